@@ -26,6 +26,8 @@ pub enum Row<'a> {
     None,
     /// A row of a batch.
     Batch(&'a Batch, usize),
+    /// A row of columns that are in no batch.
+    Columns(&'a [&'a meridian_datum::Column], usize),
     /// Values.
     Values(&'a [Datum]),
     /// Two rows side by side: the columns of the first, then those of the second.
@@ -39,6 +41,7 @@ impl Row<'_> {
         match self {
             Row::None => panic!("an expression without input mentions column {index}"),
             Row::Batch(batch, row) => batch.get(index, *row),
+            Row::Columns(columns, row) => columns[index].get(*row),
             Row::Values(values) => values[index].clone(),
             Row::Variables(variables) => variables.column(index).clone(),
             Row::Pair(a, b) => match a.get(index) {

@@ -8,12 +8,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use meridian_datum::column::kernels;
+use meridian_datum::column::kernels::{self, Comparison, Kernel, TextTest};
 use meridian_datum::{
     ArrayValue, Batch, Column, DataType, Datum, Nulls, Operand, ResolvedFunction, Result, Vector, Volatility,
     cast_column,
 };
-use meridian_plan::Expr;
+use meridian_plan::{Expr, as_sort_key};
 use smallvec::SmallVec;
 
 use super::Scope;
@@ -24,11 +24,42 @@ use super::scalar::{Row, in_set, is_null};
 const VECTORISED_BYTES: usize = 4 * crate::ops::BATCH_BYTES;
 const VECTORISED_ROW_BYTES: usize = 128;
 
+/// The columns that a view picks its rows from.
+#[derive(Clone, Copy, Debug)]
+enum Home<'a> {
+    Batch(&'a Batch),
+    /// Borrowed columns, and their length.
+    Columns(&'a [&'a Column], usize),
+}
+
+impl<'a> Home<'a> {
+    fn len(self) -> usize {
+        match self {
+            Home::Batch(batch) => batch.len(),
+            Home::Columns(_, len) => len,
+        }
+    }
+
+    fn column(self, index: usize) -> &'a Column {
+        match self {
+            Home::Batch(batch) => batch.column(index),
+            Home::Columns(columns, _) => columns[index],
+        }
+    }
+
+    fn row(self, row: usize) -> Row<'a> {
+        match self {
+            Home::Batch(batch) => Row::Batch(batch, row),
+            Home::Columns(columns, _) => Row::Columns(columns, row),
+        }
+    }
+}
+
 /// Some rows of a batch.
 #[derive(Clone, Copy, Debug)]
 struct View<'a> {
     /// The rows' home.
-    batch: &'a Batch,
+    batch: Home<'a>,
     /// Which; `None` is all.
     rows: Option<&'a [u32]>,
 }
@@ -36,7 +67,7 @@ struct View<'a> {
 impl<'a> View<'a> {
     /// All rows of a batch.
     fn all(batch: &'a Batch) -> Self {
-        View { batch, rows: None }
+        View { batch: Home::Batch(batch), rows: None }
     }
 
     /// How many rows.
@@ -112,6 +143,22 @@ fn is_constant(e: &Expr) -> bool {
     e.is_row_independent() && !e.is_volatile() && !super::calls(e)
 }
 
+/// `true` if a call cannot fail, and computing it for the few other rows costs less than copying the view's arguments.
+fn is_cheaper_for_all(function: &ResolvedFunction, args: &[Expr], view: View<'_>) -> bool {
+    let ([Expr::Column { index, ty }, Expr::Const(..) | Expr::Param { .. }], Some(rows)) = (args, view.rows)
+    else {
+        return false;
+    };
+    2 * rows.len() > view.batch.len()
+        && match function.def.kernel {
+            Some(Kernel::JsonText) => true,
+            Some(Kernel::Compare(_) | Kernel::Text(TextTest::Like { .. }, _)) => {
+                ty.is_enum() || matches!(view.batch.column(*index), Column::Text(_) | Column::Char(_))
+            }
+            _ => false,
+        }
+}
+
 fn owned<'a>(column: Column) -> Values<'a> {
     Values::Column(Cow::Owned(column))
 }
@@ -119,7 +166,7 @@ fn owned<'a>(column: Column) -> Values<'a> {
 impl Scope<'_> {
     /// The column of an expression over a batch.
     pub fn column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
-        match self.vectorised(batch, || self.whole_column(e, batch))? {
+        match self.vectorised(batch.len(), || self.whole_column(e, batch))? {
             Some(column) => Ok(column),
             None => self.eval.interruptible(|| self.row_by_row(e, View::all(batch))),
         }
@@ -127,7 +174,7 @@ impl Scope<'_> {
 
     /// The columns of expressions over a batch; `None` if they are too large to be computed for all rows at once.
     pub(crate) fn narrow_columns(&self, exprs: &[Expr], batch: &Batch) -> Result<Option<Vec<Column>>> {
-        self.vectorised(batch, || exprs.iter().map(|e| self.whole_column(e, batch)).collect())
+        self.vectorised(batch.len(), || exprs.iter().map(|e| self.whole_column(e, batch)).collect())
     }
 
     fn whole_column(&self, e: &Expr, batch: &Batch) -> Result<Column> {
@@ -138,8 +185,8 @@ impl Scope<'_> {
 
     /// Evaluates for all rows at once, and gives up when the columns on the way become large. The caller then goes row by row.
     /// Calls of routines and sequences were made before, and are not repeated by that.
-    fn vectorised<T>(&self, batch: &Batch, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
-        match batch.len() {
+    fn vectorised<T>(&self, len: usize, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
+        match len {
             0 | 1 => self.eval.interruptible(work).map(Some),
             rows => meridian_datum::attempt(VECTORISED_BYTES.max(rows * VECTORISED_ROW_BYTES), work),
         }
@@ -147,26 +194,42 @@ impl Scope<'_> {
 
     /// The rows of a batch for which a condition is true.
     pub fn filter(&self, condition: &Expr, batch: &Batch) -> Result<Vec<u32>> {
-        match self.vectorised(batch, || self.filter_parts(condition, batch))? {
+        self.filter_view(condition, View::all(batch))
+    }
+
+    /// The same for borrowed columns of some length, and only among `rows` if these are given.
+    pub(crate) fn filter_columns(
+        &self,
+        condition: &Expr,
+        (columns, len): (&[&Column], usize),
+        rows: Option<&[u32]>,
+    ) -> Result<Vec<u32>> {
+        self.filter_view(condition, View { batch: Home::Columns(columns, len), rows })
+    }
+
+    /// The passing rows of a view, numbered as in its home.
+    fn filter_view(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
+        match self.vectorised(view.len(), || self.filter_parts(condition, view))? {
             Some(rows) => Ok(rows),
-            None => self.eval.interruptible(|| Ok(self.row_by_row(condition, View::all(batch))?.true_rows())),
+            None => {
+                self.eval.interruptible(|| Ok(view.narrow(&self.row_by_row(condition, view)?.true_rows())))
+            }
         }
     }
 
-    fn filter_parts(&self, condition: &Expr, batch: &Batch) -> Result<Vec<u32>> {
-        let Expr::And(parts) = condition else {
-            return self.true_rows(condition, View::all(batch));
-        };
+    fn filter_parts(&self, condition: &Expr, whole: View<'_>) -> Result<Vec<u32>> {
+        let parts =
+            if let Expr::And(parts) = condition { &parts[..] } else { std::slice::from_ref(condition) };
         let mut rows: Option<Vec<u32>> = None;
         for part in parts {
-            let view = View { batch, rows: rows.as_deref() };
+            let view = View { batch: whole.batch, rows: rows.as_deref().or(whole.rows) };
             if view.is_empty() {
                 break;
             }
             let kept = self.true_rows(part, view)?;
-            rows = Some(view.narrow(&kept));
+            rows = Some(if view.rows.is_some() { view.narrow(&kept) } else { kept });
         }
-        Ok(rows.unwrap_or_else(|| (0..batch.len() as u32).collect()))
+        Ok(rows.unwrap_or_else(|| (0..whole.len()).map(|row| whole.home(row) as u32).collect()))
     }
 
     /// The rows of a view (numbered within it) for which a condition is true.
@@ -197,7 +260,16 @@ impl Scope<'_> {
             Expr::Call { args, .. } if len > 1 && args.iter().any(Expr::expands) => {
                 self.without_kernel(e, view)
             }
+            Expr::Call { function, args } if is_cheaper_for_all(function, args, view) => {
+                Ok(match (self.values(e, View { batch: view.batch, rows: None })?, view.rows) {
+                    (Values::Column(all), Some(rows)) => owned(all.gather(rows)),
+                    (all, _) => all,
+                })
+            }
             Expr::Call { function, args } => {
+                if let Some(column) = self.collated_comparison(function, args, view)? {
+                    return Ok(owned(column));
+                }
                 let args: SmallVec<[Values<'b>; 3]> =
                     args.iter().map(|a| self.values(a, view)).collect::<Result<_>>()?;
                 if len > 0
@@ -261,10 +333,43 @@ impl Scope<'_> {
         }
     }
 
+    /// Compares the sort keys of texts with a constant key, without making them. `None` for other calls.
+    fn collated_comparison(
+        &self,
+        function: &ResolvedFunction,
+        args: &[Expr],
+        view: View<'_>,
+    ) -> Result<Option<Column>> {
+        let [left, right] = args else { return Ok(None) };
+        let ((text, collator), other, is_turned) = match (as_sort_key(left), as_sort_key(right)) {
+            _ if view.len() < 2 => return Ok(None),
+            (Some(key), _) if is_constant(right) => (key, right, false),
+            (_, Some(key)) if is_constant(left) => (key, left, true),
+            _ => return Ok(None),
+        };
+        let comparison = match function.def.name {
+            "=" => Comparison::Eq,
+            "<>" => Comparison::Ne,
+            "<" => Comparison::Lt,
+            "<=" => Comparison::Le,
+            ">" => Comparison::Gt,
+            ">=" => Comparison::Ge,
+            _ => return Ok(None),
+        };
+        let Values::Constant(key @ Datum::Plain(_)) = self.values(other, view)? else { return Ok(None) };
+        let Values::Column(texts) = self.values(text, view)? else { return Ok(None) };
+        let mut out = Vector::with_capacity(view.len());
+        for row in 0..view.len() {
+            let order = (!texts.is_null(row)).then(|| collator.compare_row(&texts, row, &key));
+            out.push(order.map(|order| comparison.test(if is_turned { order.reverse() } else { order })));
+        }
+        Ok(Some(Column::Bool(out)))
+    }
+
     fn without_kernel<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
         let is_answered = matches!(e, Expr::Routine { .. }) && self.resolved.is_constant(e);
         if !view.is_empty() && (is_answered || is_constant(e)) {
-            return self.scalar(e, Row::Batch(view.batch, view.home(0))).map(Values::Constant);
+            return self.scalar(e, view.batch.row(view.home(0))).map(Values::Constant);
         }
         self.row_by_row(e, view).map(owned)
     }
@@ -326,7 +431,7 @@ impl Scope<'_> {
         let mut out = Column::with_capacity(&e.ty(), view.len());
 
         for row in 0..view.len() {
-            let value = self.scalar(e, Row::Batch(view.batch, view.home(row)))?;
+            let value = self.scalar(e, view.batch.row(view.home(row)))?;
             meridian_budget::tick(32);
             out.push(value);
         }

@@ -10,6 +10,7 @@ use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::physical::Aggregate;
 
 use super::calls::{CallInput, CallState};
+use super::extremes::CollatedExtreme;
 use super::filter::project;
 use super::groups::{GroupTable, hash_row};
 use super::partial::Partial;
@@ -119,7 +120,14 @@ impl<'a> AggregateOp<'a> {
                 inputs = self.inputs(batch.into_columns().into_iter().skip(keys.len()));
             } else {
                 for call in &self.plan.aggregates {
-                    inputs.push(CallInput::evaluate(self.ctx, call, &batch).await?);
+                    inputs.push(match CollatedExtreme::of_call(call) {
+                        Some(extreme) => {
+                            let columns: Vec<&Column> = keys.iter().collect();
+                            let groups = GroupTable::new(&self.key_types).insert_all(&columns, len);
+                            CallInput::of_argument(extreme.argument(self.ctx.scope(), &batch, &groups)?)
+                        }
+                        None => CallInput::evaluate(self.ctx, call, &batch).await?,
+                    });
                 }
             }
             if self.rows_max != usize::MAX {

@@ -1,12 +1,11 @@
 //! The calls of aggregates: their arguments, and their states by group.
 
-use std::collections::HashSet;
-
-use meridian_datum::{AggState, AggregateFn, Batch, Column, DataType, Datum, Result};
+use meridian_datum::{AggState, AggregateFn, Batch, Column, DataType, Datum, IntKind, Result, Vector};
 use meridian_plan::physical::{AggregateCall, Aggregation, Folding, SortKey};
 
 use super::filter::project;
 use super::fold::Folded;
+use super::groups::{GroupTable, hash_row};
 use crate::context::Ctx;
 use crate::memory::Reservation;
 use crate::spill::{SortedRows, Sorter};
@@ -37,6 +36,11 @@ impl CallInput {
             }
         };
         Ok(CallInput { args: args.into_columns(), order_args: order_args.into_columns(), rows })
+    }
+
+    /// The only argument of a call without FILTER and ORDER BY.
+    pub(super) fn of_argument(argument: Column) -> CallInput {
+        CallInput { args: vec![argument], order_args: Vec::new(), rows: None }
     }
 
     pub(super) fn heap_size(&self) -> usize {
@@ -155,7 +159,7 @@ impl States<'_> {
 /// Arguments of a call with DISTINCT.
 struct DistinctArgs<'a> {
     /// Those that were fed, with their groups.
-    seen: HashSet<(u32, Vec<Datum>)>,
+    seen: GroupTable,
     /// Rows with arguments that are not among those, once they are too many: arguments, order arguments, group. They are
     /// sorted, so that equal ones come together.
     late: Option<Sorter<'a>>,
@@ -173,11 +177,13 @@ fn compared(call: &AggregateCall) -> std::ops::Range<usize> {
     if is_by_args { 0..args } else { args..args + call.order_args.len() }
 }
 
+fn groups_column(groups: &[u32]) -> Column {
+    Column::Int(IntKind::Int, Vector::from_values(groups.iter().map(|group| i64::from(*group)).collect()))
+}
+
 /// Columns with a last one for the groups.
 fn with_groups(columns: impl IntoIterator<Item = Column>, groups: &[u32]) -> Batch {
-    let groups_column =
-        Column::from_datums(&DataType::Int8, groups.iter().map(|&g| Datum::Int(i64::from(g))));
-    Batch::new(columns.into_iter().chain([groups_column]).collect(), groups.len())
+    Batch::new(columns.into_iter().chain([groups_column(groups)]).collect(), groups.len())
 }
 
 /// Takes the last column off.
@@ -195,7 +201,12 @@ impl<'a> CallState<'a> {
         let key = |column| SortKey { column, descending: false, nulls_first: false };
         let group = call.args.len() + call.order_args.len();
         let keys = || [group].into_iter().chain(compared(call)).map(key).collect();
-        let new = || DistinctArgs { seen: HashSet::new(), late: None, is_closed: false, keys: keys() };
+        let new = || {
+            let values = if compared(call).start == 0 { &call.args } else { &call.order_args };
+            let types: Vec<DataType> =
+                values.iter().map(meridian_plan::Expr::ty).chain([DataType::Int8]).collect();
+            DistinctArgs { seen: GroupTable::new(&types), late: None, is_closed: false, keys: keys() }
+        };
         let collects = matches!(&call.function, Aggregation::BuiltIn(function) if function.collects());
         CallState {
             call,
@@ -244,21 +255,17 @@ impl<'a> CallState<'a> {
             return self.take(ctx, &input.args, &input.order_args, groups).await;
         };
         let values = if compared(self.call).start == 0 { &input.args } else { &input.order_args };
-        let (mut rows, mut late, mut grown) = (Vec::new(), Vec::new(), 0);
-        for (row, &group) in groups.iter().enumerate() {
-            let key = (group, values.iter().map(|c| c.get(row)).collect::<Vec<Datum>>());
-            if distinct.is_closed {
-                if !distinct.seen.contains(&key) {
-                    late.push(row as u32);
-                }
-                continue;
-            }
-            let size = 64 + key.1.iter().map(|d| d.heap_size() + 24).sum::<usize>();
-            if distinct.seen.insert(key) {
-                rows.push(row as u32);
-                grown += size;
-            }
-        }
+        let (numbers, before) = (groups_column(groups), distinct.seen.heap_size());
+        let keys: Vec<&Column> = values.iter().chain([&numbers]).collect();
+        let (rows, late): (Vec<u32>, Vec<u32>) = if distinct.is_closed {
+            let is_new = |row: &u32| {
+                distinct.seen.find_hashed(&keys, *row as usize, hash_row(&keys, *row as usize)).is_none()
+            };
+            (Vec::new(), (0..groups.len() as u32).filter(is_new).collect())
+        } else {
+            (distinct.seen.insert_new(&keys, groups.len()), Vec::new())
+        };
+        let mut grown = distinct.seen.heap_size().saturating_sub(before);
         let gather = |columns: &[Column], rows: &[u32]| -> Vec<Column> {
             columns.iter().map(|c| c.gather(rows)).collect()
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{Batch, Column, Datum, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 
+use super::cutoff::Cutoff;
 use super::partial::Partial;
 use super::{BoxOperator, JoinFilter, Next, Operator};
 use super::{Pieces, rows_like};
@@ -157,6 +158,8 @@ pub(super) struct ProjectOp<'a> {
     out: Pieces,
     /// A batch whose results are large, the answers of its subqueries, and its next row.
     wide: Option<(Batch, Resolved, usize)>,
+    /// Set if the expressions make sort keys for a Top-N sort.
+    cutoff: Option<Cutoff>,
 }
 
 impl<'a> ProjectOp<'a> {
@@ -171,7 +174,23 @@ impl<'a> ProjectOp<'a> {
             is_idle: false,
             out: Pieces::default(),
             wide: None,
+            cutoff: None,
         }
+    }
+
+    /// The next input rows that are of use above.
+    async fn read(&mut self) -> Result<Option<Batch>> {
+        let Some(cutoff) = &mut self.cutoff else { return self.input.next(self.rows_max).await };
+        while let Some(batch) = self.input.next(self.rows_max.min(cutoff.step)).await? {
+            // An ever smaller part of the rows passes, so ever more of them are needed for a better cutoff.
+            cutoff.step = cutoff.step.saturating_mul(2);
+            let batch = cutoff.keep(self.ctx.scope(), Some(self.exprs), batch)?;
+            if !batch.is_empty() {
+                return Ok(Some(batch));
+            }
+            self.ctx.stmt.checkpoint().await?;
+        }
+        Ok(None)
     }
 
     /// The results for the next rows of the input.
@@ -187,7 +206,7 @@ impl<'a> ProjectOp<'a> {
         let (batch, resolved, mut row) = match self.wide.take() {
             Some(wide) => wide,
             None => {
-                let Some(batch) = self.input.next(self.rows_max).await? else { return Ok(None) };
+                let Some(batch) = self.read().await? else { return Ok(None) };
                 let resolved = self.ctx.resolve(self.exprs, &batch).await?;
                 if let Some(columns) = self.ctx.scope_with(&resolved).narrow_columns(self.exprs, &batch)? {
                     return Ok(Some(Batch::new(columns, batch.len())));
@@ -267,6 +286,14 @@ impl Operator for ProjectOp<'_> {
 
     fn limit(&mut self, rows: usize) {
         self.input.limit(rows);
+    }
+
+    fn cut_off(&mut self, cutoff: &Cutoff) {
+        if let Some(own) = &mut self.cutoff {
+            own.last.clone_from(&cutoff.last);
+        } else if cutoff.pays_below(self.exprs) && self.ctx.stmt.is_enabled("enable_limit_pushdown") {
+            self.cutoff = Some(cutoff.clone());
+        }
     }
 
     fn aggregate(&mut self, partial: &Arc<Partial>) {

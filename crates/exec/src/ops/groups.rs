@@ -60,72 +60,86 @@ pub(crate) fn hash_rows(columns: &[&Column], len: usize) -> Vec<u64> {
 
 const EMPTY: u32 = u32::MAX;
 
+/// A table with fewer rows is in the processor's cache.
+const CACHED_ROWS: usize = 1 << 13;
+
 /// Chains of row numbers by hash.
 #[derive(Debug)]
 pub(super) struct Chains {
     heads: Vec<u32>,
-    next: Vec<u32>,
-    hashes: Vec<u64>,
+    /// For each row its hash, and the next row of its chain.
+    links: Vec<Link>,
+}
+
+/// A row of a chain, and the low half of a hash. It also is the state of a search for that hash.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Link {
+    next: u32,
+    hash: u32,
 }
 
 impl Chains {
     /// For about `rows` rows.
     pub(super) fn with_capacity(rows: usize) -> Self {
         let heads = (rows * 2).next_power_of_two().max(16);
-        Chains { heads: vec![EMPTY; heads], next: Vec::with_capacity(rows), hashes: Vec::with_capacity(rows) }
+        Chains { heads: vec![EMPTY; heads], links: Vec::with_capacity(rows) }
     }
 
     /// How many rows.
     pub(super) fn len(&self) -> usize {
-        self.next.len()
+        self.links.len()
     }
 
     /// Appends the next row.
     pub(super) fn push(&mut self, hash: u64) {
-        if self.next.len() * 2 >= self.heads.len() {
+        if self.links.len() * 2 >= self.heads.len() {
             self.grow();
         }
-        let row = self.next.len() as u32;
-        let mask = self.heads.len() - 1;
-        let head = &mut self.heads[hash as usize & mask];
-        self.next.push(std::mem::replace(head, row));
-        self.hashes.push(hash);
+        let (row, hash, mask) = (self.links.len() as u32, hash as u32, self.heads.len() - 1);
+        let next = std::mem::replace(&mut self.heads[hash as usize & mask], row);
+        self.links.push(Link { next, hash });
     }
 
-    /// Appends a row that no lookup finds.
+    /// Appends a row that no lookup finds. Such a row links to itself.
     pub(super) fn push_unreachable(&mut self) {
-        self.next.push(EMPTY);
-        self.hashes.push(0);
+        self.links.push(Link { next: self.links.len() as u32, hash: 0 });
     }
 
     fn grow(&mut self) {
         let size = self.heads.len() * 4;
-        let mut in_chain = vec![false; self.next.len()];
-        for &head in &self.heads {
-            let mut at = head;
-            while at != EMPTY {
-                in_chain[at as usize] = true;
-                at = self.next[at as usize];
-            }
-        }
         self.heads = vec![EMPTY; size];
-        for (row, is_in) in in_chain.into_iter().enumerate() {
-            if is_in {
-                let head = &mut self.heads[self.hashes[row] as usize & (size - 1)];
-                self.next[row] = std::mem::replace(head, row as u32);
-            }
+        for (row, link) in (0_u32..).zip(&mut self.links).filter(|(row, link)| link.next != *row) {
+            link.next = std::mem::replace(&mut self.heads[link.hash as usize & (size - 1)], row);
         }
     }
 
-    /// The rows with this hash, latest first.
     #[inline]
-    pub(super) fn matches(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
-        let mut at = self.heads[hash as usize & (self.heads.len() - 1)];
+    fn search(&self, hash: u64) -> Link {
+        Link { next: self.heads[hash as u32 as usize & (self.heads.len() - 1)], hash: hash as u32 }
+    }
+
+    /// Begins a search for each hash. In a large table, most of them then stand at their first match: the steps are taken
+    /// for all together and without branches, so that their cache misses overlap.
+    pub(super) fn searches(&self, hashes: &[u64]) -> Vec<Link> {
+        let mut searches: Vec<Link> = hashes.iter().map(|hash| self.search(*hash)).collect();
+        for _ in 0..if self.len() < CACHED_ROWS { 0 } else { 2 } {
+            for search in &mut searches {
+                let link = self.links[(search.next as usize).min(self.len() - 1)];
+                let moves = (search.next != EMPTY) & (link.hash != search.hash);
+                search.next = std::hint::select_unpredictable(moves, link.next, search.next);
+            }
+        }
+        searches
+    }
+
+    /// The rows with the hash of a search, latest first.
+    #[inline]
+    pub(super) fn matches(&self, mut search: Link) -> impl Iterator<Item = u32> + '_ {
         std::iter::from_fn(move || {
-            while at != EMPTY {
-                let row = at;
-                at = self.next[row as usize];
-                if self.hashes[row as usize] == hash {
+            while search.next != EMPTY {
+                let (row, link) = (search.next, self.links[search.next as usize]);
+                search.next = link.next;
+                if link.hash == search.hash {
                     return Some(row);
                 }
             }
@@ -139,12 +153,18 @@ impl Chains {
 pub(super) struct GroupTable {
     keys: Vec<Column>,
     chains: Chains,
+    /// The heap bytes of the keys that are datums, which would take a walk to measure.
+    datum_bytes: usize,
 }
 
 impl GroupTable {
     /// For rows of these types.
     pub(super) fn new<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Self {
-        GroupTable { keys: types.into_iter().map(Column::new).collect(), chains: Chains::with_capacity(8) }
+        GroupTable {
+            keys: types.into_iter().map(Column::new).collect(),
+            chains: Chains::with_capacity(8),
+            datum_bytes: 0,
+        }
     }
 
     /// How many distinct rows.
@@ -155,9 +175,12 @@ impl GroupTable {
     /// The number of a row with this hash, if it is there.
     #[inline]
     pub(super) fn find_hashed(&self, columns: &[&Column], row: usize, hash: u64) -> Option<u32> {
-        self.chains
-            .matches(hash)
-            .find(|&g| self.keys.iter().zip(columns).all(|(k, c)| k.eq_rows(g as usize, c, row)))
+        self.chains.matches(self.chains.search(hash)).find(|group| self.is_in(*group, columns, row))
+    }
+
+    #[inline]
+    fn is_in(&self, group: u32, columns: &[&Column], row: usize) -> bool {
+        self.keys.iter().zip(columns).all(|(k, c)| k.eq_rows(group as usize, c, row))
     }
 
     /// The number of a row, and whether it was not there before.
@@ -167,17 +190,24 @@ impl GroupTable {
 
     /// The numbers of all rows. Those that were not there get the next ones, in their order.
     pub(super) fn insert_all(&mut self, columns: &[&Column], len: usize) -> Vec<u32> {
-        let hashes = hash_rows(columns, len).into_iter().enumerate();
-        hashes.map(|(row, hash)| self.insert_hashed(columns, row, hash).0).collect()
+        let hashes = hash_rows(columns, len);
+        let searches = if self.len() < CACHED_ROWS { Vec::new() } else { self.chains.searches(&hashes) };
+        let number = |(row, hash): (usize, u64)| match searches.get(row) {
+            Some(found) if found.next != EMPTY && self.is_in(found.next, columns, row) => found.next,
+            _ => self.insert_hashed(columns, row, hash).0,
+        };
+        hashes.into_iter().enumerate().map(number).collect()
     }
 
     /// The rows that were not there.
     pub(super) fn insert_new(&mut self, columns: &[&Column], len: usize) -> Vec<u32> {
-        let hashes = (0..).zip(hash_rows(columns, len));
-        hashes
-            .filter(|(row, hash)| self.insert_hashed(columns, *row as usize, *hash).1)
-            .map(|(row, _)| row)
-            .collect()
+        let (known, mut fresh) = (self.len(), Vec::new());
+        for (row, group) in (0..).zip(self.insert_all(columns, len)) {
+            if group as usize == known + fresh.len() {
+                fresh.push(row);
+            }
+        }
+        fresh
     }
 
     #[inline]
@@ -189,6 +219,9 @@ impl GroupTable {
         self.chains.push(hash);
         for (k, c) in self.keys.iter_mut().zip(columns) {
             k.append_range(c, row..row + 1);
+            if let Column::Datum(values) = k {
+                self.datum_bytes += values[group as usize].heap_size();
+            }
         }
         (group, true)
     }
@@ -200,7 +233,11 @@ impl GroupTable {
 
     /// Bytes held, approximately.
     pub(super) fn heap_size(&self) -> usize {
-        self.keys.iter().map(Column::heap_size).sum::<usize>() + self.chains.len() * 20
+        let size = |column: &Column| match column {
+            Column::Datum(values) => size_of_val(values.as_slice()),
+            other => other.heap_size(),
+        };
+        self.keys.iter().map(size).sum::<usize>() + self.datum_bytes + self.chains.len() * 20
     }
 }
 
@@ -213,6 +250,20 @@ pub(super) fn columns_of(batch: &Batch) -> Vec<&Column> {
 mod tests {
     use super::*;
     use meridian_datum::Datum;
+
+    #[test]
+    fn searches_of_a_large_table_find_all_rows_of_their_hash() {
+        let (mut chains, rows) = (Chains::with_capacity(0), 2 * CACHED_ROWS as u32);
+        // Four hashes share each chain.
+        let hash = |row: u32| u64::from(((row / 2 % 4) << 30) | (row / 8));
+        (0..rows)
+            .for_each(|row| if row % 7 == 1 { chains.push_unreachable() } else { chains.push(hash(row)) });
+        let hashes: Vec<u64> = (0..rows + 64).map(hash).collect();
+        for (row, search) in (0_u32..).zip(chains.searches(&hashes)) {
+            let wanted = [row | 1, row & !1].into_iter().filter(|row| *row < rows && row % 7 != 1);
+            assert!(chains.matches(search).eq(wanted), "{row}");
+        }
+    }
 
     #[test]
     fn rows_are_found_again_through_growth() {

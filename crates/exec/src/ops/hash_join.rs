@@ -5,7 +5,7 @@ use meridian_plan::physical::{HashJoin, Operator};
 use meridian_plan::{Expr, Plan};
 
 use super::filter::project;
-use super::groups::{Chains, columns_of, hash_rows};
+use super::groups::{Chains, Link, columns_of, hash_rows};
 use super::join::JoinOp;
 use super::join_filter::JoinFilter;
 use crate::context::Ctx;
@@ -26,6 +26,8 @@ pub(super) struct HashKeys<'a> {
     /// Right rows with a NULL in the key.
     with_null: Vec<u32>,
     filters: bool,
+    /// The estimated rows that a filter would be applied to.
+    probes: f64,
     /// The left input begins only when it has the filters.
     pub(super) holds_back_left: bool,
 }
@@ -69,22 +71,22 @@ impl<'a> HashKeys<'a> {
     /// What left rows need in order to have a match.
     pub(super) fn filters(&self) -> impl Iterator<Item = JoinFilter> {
         let keys = self.left_exprs.iter().zip(&self.right).filter(|_| self.filters);
-        keys.filter_map(|(key, keys)| JoinFilter::new(key, keys))
+        keys.filter_map(|(key, keys)| JoinFilter::new(key, keys, self.probes))
     }
 
-    /// The keys of left rows, and their hashes.
-    pub(super) async fn left_columns(&self, ctx: Ctx<'_>, left: &Batch) -> Result<(Vec<Column>, Vec<u64>)> {
+    /// The keys of left rows, and the searches for their matches.
+    pub(super) async fn left_columns(&self, ctx: Ctx<'_>, left: &Batch) -> Result<(Vec<Column>, Vec<Link>)> {
         let keys = project(ctx, self.left_exprs, left).await?;
         let hashes = hash_rows(&columns_of(&keys), left.len());
-        Ok((keys.into_columns(), hashes))
+        Ok((keys.into_columns(), self.chains.searches(&hashes)))
     }
 
     /// Appends the right rows whose keys equal those of a left row, in their order. Right rows with a NULL are in no chain,
     /// so that a left one with a NULL equals none.
     #[inline]
-    pub(super) fn candidates(&self, left: &[Column], row: usize, hash: u64, out: &mut Vec<u32>) {
+    pub(super) fn candidates(&self, left: &[Column], row: usize, search: Link, out: &mut Vec<u32>) {
         let first = out.len();
-        for r in self.chains.matches(hash) {
+        for r in self.chains.matches(search) {
             if self.right.iter().zip(left).all(|(a, b)| a.eq_rows(r as usize, b, row)) {
                 out.push(r);
             }
@@ -139,6 +141,7 @@ impl HashJoinOp {
             chains: Chains::with_capacity(0),
             with_null: Vec::new(),
             filters,
+            probes: rows_to_narrow(&join.left),
             holds_back_left: filters && rows_to_narrow(&join.left) > ROWS_WORTH_A_ROUND_TRIP,
         };
         JoinOp::new(ctx, join.kind, &join.left, &join.right, join.on.as_ref(), Some(keys))

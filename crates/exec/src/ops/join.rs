@@ -14,6 +14,7 @@ use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::{JoinKind, NestedLoopJoin};
 
+use super::groups::Link;
 use super::hash_join::HashKeys;
 use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_pairs};
 use super::{Ahead, BoxOperator, JoinFilter, Next, Nothing, Operator, Pieces, build, concat};
@@ -79,7 +80,7 @@ struct Chunks {
 struct Probe {
     batch: Batch,
     keys: Vec<Column>,
-    hashes: Vec<u64>,
+    searches: Vec<Link>,
     row: usize,
     joined: Joined,
 }
@@ -276,7 +277,7 @@ impl<'a> JoinOp<'a> {
         while probe.row < probe.batch.len() && pairs.left.len() < PAIRS_MAX {
             let row = probe.row;
             match &self.keys {
-                Some(keys) => keys.candidates(&probe.keys, row, probe.hashes[row], &mut pairs.right),
+                Some(keys) => keys.candidates(&probe.keys, row, probe.searches[row], &mut pairs.right),
                 None => pairs.right.extend(0..self.right.len() as u32),
             }
             // For NOT IN, a comparison that is NULL keeps a left row out as a match would.
@@ -322,11 +323,11 @@ impl<'a> JoinOp<'a> {
             self.out = Pieces::of(chunks.unmatched(self.kind, batch, self.right_types));
             return Ok(true);
         }
-        let (keys, hashes) = match &self.keys {
+        let (keys, searches) = match &self.keys {
             Some(keys) => keys.left_columns(self.ctx, &batch).await?,
             None => Default::default(),
         };
-        self.probe = Some(Probe { batch, keys, hashes, row: 0, joined: Joined::default() });
+        self.probe = Some(Probe { batch, keys, searches, row: 0, joined: Joined::default() });
         Ok(true)
     }
 }

@@ -66,6 +66,10 @@ impl Operator for MeasuredOp<'_> {
         self.op.narrow(filter);
     }
 
+    fn cut_off(&mut self, cutoff: &super::cutoff::Cutoff) {
+        self.op.cut_off(cutoff);
+    }
+
     fn aggregate(&mut self, partial: &Arc<Partial>) {
         self.partial = Some(partial.clone());
         self.op.aggregate(partial);

@@ -6,11 +6,14 @@
 pub(crate) mod advisory;
 mod aggregate;
 mod apply;
+mod borders;
 mod buckets;
 mod calls;
 mod cluster;
+mod cutoff;
 mod distinct;
 mod encryption;
+mod extremes;
 mod filter;
 mod fold;
 mod groups;
@@ -22,6 +25,7 @@ mod inverted;
 mod jobs;
 mod join;
 mod join_filter;
+mod kept_rows;
 mod lock_rows;
 mod locks;
 mod lookup;
@@ -114,6 +118,9 @@ pub(crate) trait Operator: Send + Sync {
 
     /// No more than so many further rows are of use above. An operator whose expressions have effects heeds it.
     fn limit(&mut self, _rows: usize) {}
+
+    /// The Top-N sort above has no use for further rows that the cutoff drops. It may give them all the same.
+    fn cut_off(&mut self, _cutoff: &cutoff::Cutoff) {}
 
     /// From its first rows on it gives what `partial` makes of them instead. Only scans and projections are told so.
     fn aggregate(&mut self, _partial: &Arc<partial::Partial>) {

@@ -9,6 +9,7 @@ use meridian_datum::{AggState, AggregateFn, Batch, Column, DataType, Result};
 use meridian_plan::physical::{Aggregate, AggregateCall, Aggregation};
 use meridian_plan::{Expr, Operator as Op, Plan};
 
+use super::extremes::CollatedExtreme;
 use super::groups::GroupTable;
 use crate::eval::Scope;
 
@@ -126,12 +127,12 @@ impl<'a> Groups<'a> {
         };
         for (call, states) in self.partial.calls.iter().zip(&mut self.states) {
             states.resize_with(self.table.len(), || call.function.init());
-            let mut update = |rows: &Batch, groups: &[u32]| {
-                call.function.update_groups(
-                    states,
-                    groups,
-                    &columns(&call.args, rows)?.iter().collect::<Vec<_>>(),
-                )
+            let mut update = |rows: &Batch, groups: &[u32]| -> Result<()> {
+                let args = match CollatedExtreme::of(&call.function, &call.args) {
+                    Some(extreme) => vec![extreme.argument(scope, rows, groups)?],
+                    None => columns(&call.args, rows)?,
+                };
+                call.function.update_groups(states, groups, &args.iter().collect::<Vec<_>>())
             };
             let Some(filter) = &call.filter else {
                 update(rows, &groups)?;

@@ -6,6 +6,7 @@
 //!   operator                  of 3      in their order
 //! ```
 //! A scan begins on its statement's own thread. Only one that goes on past its first pages is worth the others.
+//! Where pages are not cached, the reader [guesses](super::borders) where the next ones begin, and reads several at once.
 //!
 //! Shards of other nodes are asked to run a [fragment](crate::fragment), several of them at once. The reader hands on what they
 //! answer when it comes to their keys, and reads as rows whatever they leave.
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{Batch, Result};
-use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, SpansRequest, Stretch, trips};
+use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanPage, ScanRequest, SpansRequest, Stretch, trips};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
 use meridian_types::{KeyValues, Span};
@@ -23,6 +24,7 @@ use tokio::sync::mpsc;
 
 use super::JoinFilter;
 use super::filter::keep;
+use super::kept_rows::passing_kept;
 use super::partial::Partial;
 use crate::context::{Ctx, Statement};
 use crate::fragment::Shipped;
@@ -44,6 +46,14 @@ const SPANS_AHEAD: usize = 16;
 
 /// Answers that each of them may be ahead: about what it takes to aggregate a whole shard.
 const REMOTE_PAGES: usize = 4;
+
+/// Pages of this node that one scan begins to read at a time, and their bytes. Twice as many may be unfinished.
+const PAGES_AT_ONCE: usize = 8;
+const BYTES_AT_ONCE: usize = 10 << 20;
+
+/// A page with less of both is too quick for a task of its own, and says little about the next ones.
+const DIVIDED_ROWS_MIN: usize = 2_048;
+const DIVIDED_BYTES_MIN: usize = 1 << 20;
 
 /// What is done with a scan's pages, besides its filter.
 pub(super) struct Work<'a> {
@@ -94,6 +104,8 @@ struct Rows {
     bytes: Option<Arc<BytesRead>>,
     reverse: bool,
     locking: Locking,
+    /// Pages that are read side by side; 1 for none.
+    pages_at_once: usize,
     /// What other nodes are asked; made when the first of them is met.
     shipped: Option<OnceLock<Option<Shipped>>>,
 }
@@ -152,6 +164,11 @@ impl ReadAhead {
         if !is_plain || !scan.filter.iter().all(is_alone) || !is_of_use {
             return None;
         }
+        let divides = workers >= 2
+            && !scan.reverse
+            && scan.limit.is_none()
+            && scan.likely.is_none()
+            && ctx.stmt.is_enabled("enable_read_ahead");
         let rows = Arc::new(Rows {
             statement: ctx.stmt.shared()?,
             columns: work.columns.clone(),
@@ -161,6 +178,7 @@ impl ReadAhead {
             bytes: work.bytes.clone(),
             reverse: scan.reverse,
             locking: scan.locking,
+            pages_at_once: if divides { (2 * workers).min(PAGES_AT_ONCE) } else { 1 },
             shipped: scan.ships.then(OnceLock::new),
             read: AtomicUsize::new(0),
         });
@@ -189,6 +207,8 @@ enum Part {
     /// Nobody has looked where they are.
     Unknown(Span),
     Rows(Span),
+    /// A task reads the first page.
+    Reading(AbortOnDrop<Result<ScanPage>>),
     /// At another node, which has not run the fragment and is not asked again.
     Refused(Span),
     Remote(Span),
@@ -213,29 +233,36 @@ async fn read(
         rows.ask_ahead(&mut parts);
         let Some(part) = parts.pop_front() else { break };
         let rows = Arc::clone(&rows);
-        match part {
-            Part::Unknown(span) => rows.cut(span).into_iter().rev().for_each(|part| parts.push_front(part)),
-            Part::Remote(_) => unreachable!("the next shard of another node is at work"),
-            Part::Rows(ref span) | Part::Refused(ref span) => {
-                let page =
-                    rows.statement.wait(rows.statement.rows().scan(rows.request(span.clone()))).await?;
-                // The gateway may have learned of other shards meanwhile.
-                let rest = if matches!(part, Part::Rows(_)) { Part::Unknown } else { Part::Refused };
-                page.resume.into_iter().for_each(|span| parts.push_front(rest(span)));
-                rows.read.fetch_add(page.rows.len(), Ordering::Relaxed);
-                place.send(AbortOnDrop(tokio::spawn(inherit(async move { rows.of(&page.rows).await }))));
+        let is_refused = matches!(part, Part::Refused(_));
+        let page = match part {
+            Part::Unknown(span) => {
+                rows.cut(span).into_iter().rev().for_each(|part| parts.push_front(part));
+                continue;
             }
-            Part::Asked(mut pages, asker) => match pages.recv().await {
-                Some(page) => {
-                    parts.push_front(Part::Asked(pages, asker));
-                    rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
-                    place.send(AbortOnDrop(tokio::spawn(inherit(async move {
-                        rows.of_fragment(&page).await.map(Page::Finished)
-                    }))));
+            Part::Remote(_) => unreachable!("the next shard of another node is at work"),
+            Part::Rows(span) | Part::Refused(span) => rows.page(span).await?,
+            Part::Reading(page) => page.await?,
+            Part::Asked(mut pages, asker) => {
+                match pages.recv().await {
+                    Some(page) => {
+                        parts.push_front(Part::Asked(pages, asker));
+                        rows.read.fetch_add(page.rows_read as usize, Ordering::Relaxed);
+                        place.send(AbortOnDrop(tokio::spawn(inherit(async move {
+                            rows.of_fragment(&page).await.map(Page::Finished)
+                        }))));
+                    }
+                    None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
                 }
-                None => asker.await?.into_iter().for_each(|rest| parts.push_front(Part::Refused(rest))),
-            },
+                continue;
+            }
+        };
+        let ScanPage { rows: page, resume } = page;
+        if let Some(rest) = resume {
+            let rest = if is_refused { vec![Part::Refused(rest)] } else { rows.behind(&page, rest, &parts) };
+            rest.into_iter().rev().for_each(|part| parts.push_front(part));
         }
+        rows.read.fetch_add(page.len(), Ordering::Relaxed);
+        place.send(AbortOnDrop(tokio::spawn(inherit(async move { rows.of(&page).await }))));
     }
     Ok(())
 }
@@ -258,6 +285,35 @@ async fn ask(rows: Arc<Rows>, mut span: Span, pages: mpsc::Sender<FragmentPage>)
 impl Rows {
     fn request(&self, span: Span) -> ScanRequest {
         ScanRequest { span, reverse: self.reverse, limit: self.columns.page_rows(), locking: self.locking }
+    }
+
+    async fn page(&self, span: Span) -> Result<ScanPage> {
+        self.statement.wait(self.statement.rows().scan(self.request(span))).await
+    }
+
+    /// The parts of the rest behind a page. `later` are the parts behind that.
+    fn behind(self: &Arc<Self>, page: &KeyValues, rest: Span, later: &VecDeque<Part>) -> Vec<Part> {
+        let unfinished = later.iter().take_while(|part| matches!(part, Part::Reading(_))).count();
+        let count = self.pages_at_once.min(BYTES_AT_ONCE / page.bytes().max(1));
+        let is_long = page.len() >= DIVIDED_ROWS_MIN || page.bytes() >= DIVIDED_BYTES_MIN;
+        // Cached pages are not worth a task, and a scan that fills the cache should leave whole pages there.
+        if count < 2
+            || unfinished > count
+            || !is_long
+            || page.derived().is_some()
+            || self.statement.kv.geography().spans_regions()
+            || has_remote(&self.statement, std::slice::from_ref(&rest))
+        {
+            // The gateway may have learned of other shards meanwhile.
+            return vec![Part::Unknown(rest)];
+        }
+        let begin = |span: Span| {
+            let rows = Arc::clone(self);
+            let page = meridian_trace::scope(meridian_trace::current(), async move { rows.page(span).await });
+            Part::Reading(AbortOnDrop(tokio::spawn(inherit(page))))
+        };
+        let ends = (page.get(0).0, page.get(page.len() - 1).0);
+        super::borders::divide(ends, rest, count).into_iter().map(begin).collect()
     }
 
     fn shipped(&self) -> Option<&Shipped> {
@@ -306,6 +362,10 @@ impl Rows {
 
     async fn of(&self, page: &KeyValues) -> Result<Page> {
         self.bytes.iter().for_each(|bytes| bytes.add(page));
+        let scope = self.statement.ctx().scope();
+        if let Some(batch) = passing_kept(scope, (&self.columns, page), &self.joins, self.filter.as_ref())? {
+            return self.finish(batch, false).await.map(Page::Finished);
+        }
         let batch = JoinFilter::thin(&self.joins, self.columns.read_page(page)?);
         if self.columns.left_stand_ins(&batch) {
             return Ok(Page::Unread(batch));

@@ -11,6 +11,7 @@ use meridian_types::{Key, KeyValues, Span, limits};
 
 use super::buckets::Merged;
 use super::filter::{keep, limit_value};
+use super::kept_rows::passing_kept;
 use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::partial::Partial;
 use super::points::{PointReader, by_value};
@@ -304,6 +305,7 @@ impl<'a> ScanOp<'a> {
             if join.range().is_empty() {
                 spans.clear();
             } else if table.ordinal(first.column) == self.scan.columns[join.column]
+                && join.has_range()
                 && first.direction == Direction::Ascending
                 && index.buckets == 0
                 && !table.is_regional(index)
@@ -527,9 +529,19 @@ impl Operator for ScanOp<'_> {
                 }
                 let locks_matches = self.locks_matches;
                 let Some(rows) = self.page().await? else { break };
-                let batch = match rows {
-                    Stored::Page(rows) if locks_matches => self.lock_matching(&rows).await?,
-                    rows => {
+                let kept = match &rows {
+                    Stored::Page(page) if !locks_matches && self.primary.is_none() => passing_kept(
+                        self.ctx.scope(),
+                        (&self.reader, page),
+                        &self.joins,
+                        self.scan.filter.as_ref(),
+                    )?,
+                    _ => None,
+                };
+                let batch = match (kept, rows) {
+                    (Some(batch), _) => batch,
+                    (None, Stored::Page(rows)) if locks_matches => self.lock_matching(&rows).await?,
+                    (None, rows) => {
                         let batch = match &self.lock_rows(rows).await? {
                             Stored::Found(rows) => {
                                 self.decode(rows.iter().map(|(key, value)| (key.as_bytes(), &value[..])))?

@@ -4,10 +4,14 @@ use meridian_datum::{Batch, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::SortKey;
 
+use super::cutoff::Cutoff;
 use super::filter::{limit_value, offset_value};
 use super::{BoxOperator, Next, Operator};
 use crate::context::Ctx;
 use crate::spill::{SortedRows, Sorter, Spent, sorted_rows};
+
+/// A Top-N sort holds so many rows beyond twice the wanted ones.
+const EXCESS_ROWS: usize = 64;
 
 /// Sorts all rows, stably.
 pub(super) struct SortOp<'a> {
@@ -170,8 +174,16 @@ impl<'a> TopNOp<'a> {
         let mut sorter = Sorter::new(stmt, self.keys);
         let mut share = stmt.memory.share();
         let (mut kept, mut accounted): (Option<Batch>, usize) = (None, 0);
+        // Sorting costs more than holding a few rows too many, so the excess may grow before it is cut.
+        let most = wanted.saturating_mul(2).saturating_add(EXCESS_ROWS);
+        let mut cutoff = Cutoff { keys: self.keys.to_vec(), last: None, step: most };
+        input.cut_off(&cutoff);
         while let Some(batch) = input.next().await? {
             stmt.checkpoint().await?;
+            let batch = cutoff.keep(self.ctx.scope(), None, batch)?;
+            if batch.is_empty() {
+                continue;
+            }
             let is_full = share.is_full(batch.heap_size());
             let all = match kept.take() {
                 None => batch,
@@ -187,10 +199,11 @@ impl<'a> TopNOp<'a> {
                 self.sorted = Some(sort_rest(self.ctx, sorter, input).await?);
                 return Ok(());
             }
-            // Sorting costs more than holding a few rows too many, so the excess may grow before it is cut.
-            kept = Some(if all.len() > wanted.saturating_mul(2).saturating_add(1024) {
+            kept = Some(if all.len() >= most {
                 let mut rows = sorted_rows(self.keys, &all);
                 rows.truncate(wanted);
+                cutoff.last = Some(all.gather(&rows[wanted - 1..]));
+                input.cut_off(&cutoff);
                 all.gather(&rows)
             } else {
                 let size = all.heap_size();

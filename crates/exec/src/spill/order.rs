@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use meridian_datum::{Batch, Result};
+use meridian_datum::{Batch, Column, Result};
 use meridian_plan::physical::SortKey;
 
 use crate::context::Statement;
@@ -35,7 +35,11 @@ pub(crate) fn compare(keys: &[SortKey], a: &Batch, row_a: usize, b: &Batch, row_
 pub(crate) fn prefixes(keys: &[SortKey], batch: &Batch, rows: Range<usize>) -> Vec<u64> {
     let Some(key) = keys.first() else { return vec![0; rows.len()] };
     let column = batch.column(key.column);
-    let mut prefixes = column.prefixes(rows.clone());
+    directed(key, column, column.prefixes(rows.clone()), rows)
+}
+
+/// The prefixes of some rows of a column, in the direction of its key and with its place for NULL.
+fn directed(key: &SortKey, column: &Column, mut prefixes: Vec<u64>, rows: Range<usize>) -> Vec<u64> {
     if key.descending {
         prefixes.iter_mut().for_each(|p| *p = !*p);
     }
@@ -70,7 +74,8 @@ impl<'b> Order<'b> {
         let mut ranks: Vec<Rank> = (0..batch.len() as u32).map(|row| Rank { prefix: 0, row }).collect();
         let (mut free_bits, mut exact) = (u64::BITS, 0);
         while exact < keys.len() && free_bits > 0 && !ranks.is_empty() {
-            let prefixes = prefixes(&keys[exact..], batch, 0..batch.len());
+            let column = batch.column(keys[exact].column);
+            let prefixes = directed(&keys[exact], column, column.own_prefixes(), 0..batch.len());
             let least = prefixes.iter().copied().min().unwrap_or(0);
             let needed = u64::BITS
                 - prefixes.iter().fold(0_u64, |bits, prefix| bits | (prefix - least)).leading_zeros();
@@ -79,7 +84,7 @@ impl<'b> Order<'b> {
                 rank.prefix = rank.prefix.unbounded_shl(taken) | ((prefix - least) >> (needed - taken));
             }
             free_bits -= taken;
-            if taken < needed || !batch.column(keys[exact].column).has_exact_prefixes() {
+            if taken < needed || !column.has_exact_prefixes() {
                 break;
             }
             exact += 1;
@@ -157,7 +162,7 @@ pub(super) async fn sort_rows(stmt: &Statement, keys: &[SortKey], batch: &Batch)
 
 #[cfg(test)]
 mod tests {
-    use meridian_datum::{Column, DataType, Datum};
+    use meridian_datum::{DataType, Datum};
 
     use super::*;
 

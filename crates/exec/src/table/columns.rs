@@ -17,9 +17,9 @@ pub(super) struct Source {
     missing: Vec<u8>,
 }
 
-struct KeptColumn {
+pub(crate) struct KeptColumn {
     source: Source,
-    values: Column,
+    pub(crate) values: Column,
 }
 
 impl Source {
@@ -43,6 +43,12 @@ fn reads_alike(a: &DataType, b: &DataType) -> bool {
         (DataType::Array(a), DataType::Array(b)) => reads_alike(a, b),
         _ => a == b,
     }
+}
+
+/// The kept columns themselves, if the rows are a whole page and all of these are decoded.
+pub(super) fn of_whole(rows: &KeyValues, sources: &[Source]) -> Option<Vec<Arc<KeptColumn>>> {
+    let (_, _, derived) = rows.derived().filter(|(page, some, _)| some.len() == page.len())?;
+    sources.iter().map(|source| derived.find(|kept: &KeptColumn| kept.source.is(source))).collect()
 }
 
 /// The columns of some rows, if these are much of a page that is kept. `decode` makes one row of each pair.

@@ -305,6 +305,11 @@ impl IndexReader {
             .clamp(1, meridian_types::limits::SCAN_PAGE_ROWS)
     }
 
+    /// The columns of a cached page without a copy, if an earlier scan has decoded them.
+    pub(crate) fn kept_columns(&self, rows: &KeyValues) -> Option<Vec<std::sync::Arc<columns::KeptColumn>>> {
+        if self.layout.has_children { None } else { columns::of_whole(rows, &self.sources) }
+    }
+
     /// Decodes a page of a scan. Reuses the decoded columns of a cached page.
     pub(crate) fn read_page(&self, rows: &KeyValues) -> Result<Batch> {
         let decode = |rows: &KeyValues| {
