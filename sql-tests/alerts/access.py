@@ -106,7 +106,8 @@ def keys(drill: Run) -> None:
 def overload(drill: Run) -> None:
     cluster = drill.cluster()
     node = cluster.nodes[0]
-    node.sql("CREATE USER busy", "SET CLUSTER SETTING overload.statements = 16")
+    node.sql("CREATE USER busy", "SET CLUSTER SETTING overload.statements = 16",
+             "SET CLUSTER SETTING overload.wait_target = '10ms'")
     with drill.provoking(cluster, "Overloaded"):
         for _ in range(100):
             drill.keep_running(node, "SELECT count(*) FROM generate_series(1, 3000000)", user="busy")

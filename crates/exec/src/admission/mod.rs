@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   statement --> a place of its role --> a pause, if it is low --> the queue of its priority --> its priority's threads
-//!                 (`role`)                (`pace`)                  (`queue`)
+//!                 (`role`)                (`pace`)                  (`queue`, `window`)
 //! ```
 //! A transaction that has begun skips the pause and the queue, and keeps its role's place while it holds locks. So
 //! admission never keeps a lock holder from ending.
@@ -13,6 +13,7 @@ mod role;
 mod session;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use pace::{Bill, Pace};
-use queue::{Bounds, Queue, Verdict};
+use queue::{Bounds, Queue, Verdict, WAIT_TARGETS};
 pub use role::{RoleAccount, RoleLimits, Tally};
 pub use session::{Entry, SessionAccount};
 
@@ -36,9 +37,6 @@ const ACTIVE_MILLIS: u64 = 200;
 
 /// Beside normal statements, low ones get so many times the share that they get beside high ones.
 const BESIDE_NORMAL: u32 = 5;
-
-/// The busy tasks for each processor under overload. One would leave it idle while its place passes on.
-const PLACES_PER_CORE: usize = 4;
 
 /// The cluster settings of admission.
 #[derive(Debug)]
@@ -80,7 +78,7 @@ impl Tuning {
 }
 
 /// The answer to a transaction in the queue; `None` is a refusal.
-type Ticket = oneshot::Sender<Option<Busy>>;
+type Ticket = oneshot::Sender<Option<Start>>;
 
 /// The state of one priority. Each has its own queue, so a flood of one refuses none of another.
 #[derive(Debug, Default)]
@@ -99,6 +97,16 @@ pub(crate) struct Busy(Arc<Admission>, Priority);
 impl Drop for Busy {
     fn drop(&mut self) {
         self.0.change(self.1, |queue, _| queue.end_work());
+    }
+}
+
+/// An admitted transaction that waits for its thread, until this is dropped.
+#[derive(Debug)]
+struct Start(Arc<Admission>, Priority);
+
+impl Drop for Start {
+    fn drop(&mut self) {
+        self.0.change(self.1, |queue, _| queue.end_start());
     }
 }
 
@@ -203,12 +211,17 @@ impl Admission {
         self.levels[priority as usize].is_pressed.load(Relaxed)
     }
 
+    fn bounds(&self, priority: Priority) -> Bounds {
+        let crowd = Some(self.tuning.crowd.load(Relaxed)).filter(|crowd| *crowd > 0).unwrap_or(usize::MAX);
+        let target = self.tuning.target();
+        // Normal and high transactions share the loops, and the normal ones must give way first.
+        let late = if priority == Priority::High { target } else { target / 4 };
+        Bounds { crowd, target, late, cores: self.cores }
+    }
+
     /// Changes a queue, and delivers the verdicts that follow.
     fn change(self: &Arc<Self>, priority: Priority, change: impl FnOnce(&mut Queue<Ticket>, Duration)) {
-        let level = &self.levels[priority as usize];
-        let crowd = Some(self.tuning.crowd.load(Relaxed)).filter(|crowd| *crowd > 0).unwrap_or(usize::MAX);
-        let places = (PLACES_PER_CORE * self.cores).min(crowd.div_ceil(2));
-        let bounds = Bounds { crowd, target: self.tuning.target(), places };
+        let (level, bounds) = (&self.levels[priority as usize], self.bounds(priority));
         let verdicts = {
             let (mut queue, now) = (level.queue.lock(), self.now());
             change(&mut queue, now);
@@ -218,16 +231,16 @@ impl Admission {
         };
         // Outside of the lock, because a place that has no receiver any more is given back at once.
         for (ticket, verdict) in verdicts {
-            drop(ticket.send((verdict == Verdict::Admitted).then(|| Busy(self.clone(), priority))));
+            drop(ticket.send((verdict == Verdict::Admitted).then(|| Start(self.clone(), priority))));
         }
     }
 
     /// Waits for the verdict on a new transaction; `None` is a refusal.
-    async fn queue(self: &Arc<Self>, priority: Priority) -> Option<Busy> {
+    async fn queue(self: &Arc<Self>, priority: Priority) -> Option<Start> {
         let (ticket, mut verdict) = oneshot::channel();
         self.change(priority, |queue, now| queue.arrive(now, ticket));
         loop {
-            match timeout(self.tuning.target(), &mut verdict).await {
+            match timeout(self.tuning.target() * WAIT_TARGETS, &mut verdict).await {
                 Ok(verdict) => return verdict.ok().flatten(),
                 // The queue has no timer of its own.
                 Err(_) => self.change(priority, |_, _| {}),
@@ -244,10 +257,11 @@ impl Admission {
         Busy(self.clone(), priority)
     }
 
-    /// Takes the time for which a task has waited for its thread.
-    fn note_lateness(self: &Arc<Self>, priority: Priority, late: Duration) {
-        if late >= self.tuning.target() / 10 {
-            self.change(priority, |queue, now| queue.note_late_loop(now));
+    /// Takes the time for which a new transaction has waited for its thread.
+    fn note_round(self: &Arc<Self>, priority: Priority, round: Duration) {
+        let bounds = self.bounds(priority);
+        if round >= bounds.late || self.is_pressed(priority) {
+            self.change(priority, |queue, now| queue.note_round(now, round, bounds));
         }
     }
 

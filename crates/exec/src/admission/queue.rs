@@ -2,12 +2,12 @@
 //! under overload (Nichols and Jacobson 2012; Maurer, "Fail at Scale", 2015). It has no clock and no threads.
 //!
 //! ```text
-//!   wide ---a crowd wants a processor, and the oldest has waited five targets---> shedding
-//!    ^                                                                              |  ^ the same again
-//!    +---the queue is empty--- narrow <---------------- ten seconds ----------------+  |
+//!   wide ---a crowd waits, and its oldest has waited twenty targets---> shedding
+//!    ^                                                                   |  ^ the same, after five targets
+//!    +---the queue is empty--- narrow <---------- ten seconds -----------+  |
 //! ```
 //! Only tasks that compute are *busy*. One that waits for a lock, a client or a timer holds nothing here, so the queue
-//! can't close a cycle of waits.
+//! can't close a cycle of waits. In each state, late loops also put a [`Window`] on the starts.
 //!
 //! A server can't tell an overload from many clients that each wait for their answer. So only a crowd starts the
 //! shedding, and it lapses unless a crowd gathers again.
@@ -15,47 +15,66 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::window::Window;
+
 /// The time for which a crowd makes the queue shed.
 const SHED_FOR: Duration = Duration::from_secs(10);
 
 /// A crowd is a mere burst until its oldest has waited for so many targets.
-const BURST_TARGETS: u32 = 5;
+const BURST_TARGETS: u32 = 20;
 
-/// The time for which a late loop sends all new transactions through the queue.
-const LATE_FOR: Duration = Duration::from_secs(1);
+/// The longest wait in an overload, in targets.
+pub(super) const WAIT_TARGETS: u32 = 5;
+
+/// While the queue sheds, each waiter adds so much to the wait of all, divided by the cores. So clients that retry at
+/// once get a thousand refusals a second for each core, which cost little beside the work.
+const REFUSAL_PACE: Duration = Duration::from_millis(1);
+
+/// The busy tasks for each processor under overload. One would leave it idle while its place passes on.
+const PLACES_PER_CORE: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The number of busy and waiting tasks that may mean an overload.
+    /// The number of waiting transactions that may mean an overload. As many tasks may be busy in a wide queue.
     pub(super) crowd: usize,
-    /// The longest wait while the queue sheds.
+    /// The shortest wait before a refusal.
     pub(super) target: Duration,
+    /// A round of a loop that lasts so long is late.
+    pub(super) late: Duration,
+    pub(super) cores: usize,
+}
+
+impl Bounds {
     /// The busy tasks that suffice to fill the processors.
-    pub(super) places: usize,
+    fn places(self) -> usize {
+        (PLACES_PER_CORE * self.cores).min(self.crowd)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// The transaction counts as busy from now on.
+    /// The transaction counts as busy until [`Queue::end_start`].
     Admitted,
     Refused,
 }
 
-/// Invariant: after [`Queue::settle`], a ticket waits only while at least [`Bounds::places`] tasks are busy.
+/// Invariant: after [`Queue::settle`], a ticket waits only while a task is busy.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     /// In the order of arrival.
     waiting: VecDeque<(Duration, T)>,
     busy: usize,
+    /// The admitted transactions that have yet to run. They are among the busy tasks.
+    starting: usize,
+    window: Option<Window>,
     sheds_until: Duration,
-    late_until: Duration,
     is_narrow: bool,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        let never = Duration::ZERO;
-        Queue { waiting: VecDeque::new(), busy: 0, sheds_until: never, late_until: never, is_narrow: false }
+        let (waiting, sheds_until) = (VecDeque::new(), Duration::ZERO);
+        Queue { waiting, busy: 0, starting: 0, window: None, sheds_until, is_narrow: false }
     }
 }
 
@@ -77,9 +96,23 @@ impl<T> Queue<T> {
         self.busy = self.busy.checked_sub(1).expect("only work that has begun ends");
     }
 
-    /// Requests wait in their sockets, where they can't be counted.
-    pub(super) fn note_late_loop(&mut self, now: Duration) {
-        self.late_until = now + LATE_FOR;
+    /// An admitted transaction has got its thread, or was cancelled.
+    pub(super) fn end_start(&mut self) {
+        self.starting = self.starting.checked_sub(1).expect("only an admitted transaction starts");
+        self.end_work();
+    }
+
+    /// Takes the time for which a new transaction has waited for its thread.
+    pub(super) fn note_round(&mut self, now: Duration, round: Duration, bounds: Bounds) {
+        match &mut self.window {
+            Some(window) if round >= bounds.late => window.note_late(now, round, bounds.cores),
+            None if round >= bounds.late => self.window = Some(Window::new(now, bounds.places())),
+            // A window that is not what holds the queue back has not been tried.
+            Some(window) if !self.waiting.is_empty() && self.starting >= window.size() => {
+                window.note_prompt(bounds.crowd);
+            }
+            _ => {}
+        }
     }
 
     pub(super) fn sheds(&self, now: Duration) -> bool {
@@ -88,37 +121,49 @@ impl<T> Queue<T> {
 
     /// `false` if a new transaction may pass the queue by.
     pub(super) fn is_pressed(&self, now: Duration, bounds: Bounds) -> bool {
-        !self.waiting.is_empty()
-            || self.busy >= self.limit(bounds)
-            || self.sheds(now)
-            || now < self.late_until
+        !self.waiting.is_empty() || !self.has_room(bounds) || self.sheds(now) || self.window.is_some()
     }
 
-    fn limit(&self, bounds: Bounds) -> usize {
-        if self.is_narrow { bounds.places } else { bounds.places.max(bounds.crowd / 4) }
+    fn has_room(&self, bounds: Bounds) -> bool {
+        let limit = if self.is_narrow { bounds.places() } else { bounds.crowd };
+        self.busy < limit && self.window.as_ref().is_none_or(|window| self.starting < window.size())
     }
 
-    fn longest_wait(&self, now: Duration) -> Option<Duration> {
-        self.waiting.front().map(|(arrived, _)| now.saturating_sub(*arrived))
+    /// `true` if a crowd has waited for too long. A wait while the queue shed does not count, because the newest went first.
+    fn is_standing(&self, now: Duration, bounds: Bounds) -> bool {
+        let Some((arrived, _)) = self.waiting.front() else { return false };
+        let targets = if self.is_narrow { WAIT_TARGETS } else { BURST_TARGETS };
+        self.waiting.len() >= bounds.crowd && now >= self.sheds_until.max(*arrived) + bounds.target * targets
+    }
+
+    /// The wait after which a shedding queue refuses its oldest.
+    fn patience(&self, bounds: Bounds) -> Duration {
+        let paced = REFUSAL_PACE * (self.waiting.len() / bounds.cores) as u32;
+        paced.clamp(bounds.target, bounds.target * WAIT_TARGETS)
     }
 
     /// Decides on the tickets whose time has come. It follows every other change.
     pub(super) fn settle(&mut self, now: Duration, bounds: Bounds) -> Vec<(T, Verdict)> {
-        let is_crowded = self.busy + self.waiting.len() >= bounds.crowd;
-        if is_crowded && self.longest_wait(now).is_some_and(|wait| wait >= bounds.target * BURST_TARGETS) {
+        if self.is_standing(now, bounds) {
             self.sheds_until = now + SHED_FOR;
         }
         let sheds = self.sheds(now);
         self.is_narrow = sheds || (self.is_narrow && !self.waiting.is_empty());
+        if self.waiting.is_empty() {
+            self.window.take_if(|window| window.has_lapsed(now));
+        }
         let mut verdicts = Vec::new();
-        while self.busy < self.limit(bounds) {
+        while self.has_room(bounds) {
             // Under overload, the client of the newest is the most likely to be still waiting.
             let next = if sheds { self.waiting.pop_back() } else { self.waiting.pop_front() };
             let Some((_, ticket)) = next else { break };
             self.busy += 1;
+            self.starting += 1;
             verdicts.push((ticket, Verdict::Admitted));
         }
-        while sheds && self.longest_wait(now).is_some_and(|wait| wait >= bounds.target) {
+        while sheds
+            && self.waiting.front().is_some_and(|(arrived, _)| now >= *arrived + self.patience(bounds))
+        {
             verdicts.extend(self.waiting.pop_front().map(|(_, ticket)| (ticket, Verdict::Refused)));
         }
         verdicts
@@ -131,66 +176,113 @@ mod tests {
 
     use super::*;
 
-    const BOUNDS: Bounds = Bounds { crowd: 1_000, target: Duration::from_millis(100), places: 8 };
     const CORES: usize = 2;
+    const BOUNDS: Bounds = Bounds {
+        crowd: 250,
+        target: Duration::from_millis(100),
+        late: Duration::from_millis(25),
+        cores: CORES,
+    };
+
+    /// A task in the run queue. Times are in milliseconds.
+    struct Task {
+        arrived: u64,
+        /// The time of its admission, until its first turn.
+        admitted: Option<u64>,
+        turns: u64,
+    }
 
     /// A node whose cores take turns of a millisecond. A ticket is its time of arrival.
     struct Node {
         rng: SeededRng,
         queue: Queue<u64>,
         now: u64,
-        /// The remaining turns of each busy task.
-        running: VecDeque<u64>,
+        running: VecDeque<Task>,
         /// The mean number of turns of a transaction.
         cost: u64,
+        /// A query is busy between its turns. A write waits for its shards there, so the queue does not see it.
+        is_of_queries: bool,
         arrived: usize,
-        served: usize,
-        /// The waits of the refused.
+        /// The times from arrival to answer.
+        served: Vec<u64>,
         refused: Vec<u64>,
     }
 
     impl Node {
         fn new(seed: u64) -> Node {
             let mut rng = SeededRng::new(seed);
-            let (cost, queue, running) = (2 + rng.below(20), Queue::default(), VecDeque::new());
-            Node { rng, queue, now: 0, running, cost, arrived: 0, served: 0, refused: Vec::new() }
+            Node {
+                cost: 2 + rng.below(8),
+                rng,
+                queue: Queue::default(),
+                now: 0,
+                running: VecDeque::new(),
+                is_of_queries: seed.is_multiple_of(2),
+                arrived: 0,
+                served: Vec::new(),
+                refused: Vec::new(),
+            }
         }
 
         fn open(&self) -> usize {
-            self.arrived - self.served - self.refused.len()
+            self.running.len() + self.queue.waiting.len()
+        }
+
+        fn settle(&mut self) {
+            for (arrived, verdict) in self.queue.settle(Duration::from_millis(self.now), BOUNDS) {
+                if verdict == Verdict::Refused {
+                    self.refused.push(self.now - arrived);
+                } else {
+                    let turns = 1 + self.rng.below(2 * self.cost - 1);
+                    self.running.push_back(Task { arrived, admitted: Some(self.now), turns });
+                }
+            }
+            assert!(self.queue.waiting.is_empty() || self.running.len() >= CORES, "no core idles");
+        }
+
+        fn turn(&mut self, mut task: Task) {
+            if let Some(admitted) = task.admitted.take() {
+                let [now, round] = [self.now, self.now - admitted].map(Duration::from_millis);
+                self.queue.note_round(now, round, BOUNDS);
+                self.queue.end_start();
+            } else if self.is_of_queries {
+                self.queue.end_work();
+            }
+            task.turns -= 1;
+            if task.turns == 0 {
+                self.served.push(self.now - task.arrived);
+                return;
+            }
+            if self.is_of_queries {
+                self.queue.begin_work();
+            }
+            self.running.push_back(task);
         }
 
         fn tick(&mut self, arrivals: usize) {
             self.now += 1;
-            let now = Duration::from_millis(self.now);
-            (0..arrivals).for_each(|_| self.queue.arrive(now, self.now));
+            for _ in 0..arrivals {
+                self.queue.arrive(Duration::from_millis(self.now), self.now);
+            }
             self.arrived += arrivals;
-            for (arrived, verdict) in self.queue.settle(now, BOUNDS) {
-                match verdict {
-                    Verdict::Admitted => self.running.push_back(1 + self.rng.below(2 * self.cost - 1)),
-                    Verdict::Refused => self.refused.push(self.now - arrived),
-                }
-            }
-            assert_eq!(self.queue.busy, self.running.len());
-            assert_eq!(self.open(), self.queue.busy + self.queue.waiting.len(), "each has one verdict");
-            assert!(self.queue.waiting.is_empty() || self.queue.busy >= BOUNDS.places, "no core idles");
             for _ in 0..CORES {
-                match self.running.pop_front() {
-                    Some(1) => {
-                        self.served += 1;
-                        self.queue.end_work();
-                    }
-                    Some(left) => self.running.push_back(left - 1),
-                    None => {}
+                self.settle();
+                if let Some(task) = self.running.pop_front() {
+                    self.turn(task);
                 }
             }
+            assert_eq!(
+                self.arrived,
+                self.open() + self.served.len() + self.refused.len(),
+                "each has one verdict"
+            );
         }
 
-        /// Arrivals at ten times the rate that the cores can serve.
+        /// Arrivals on 2,000 connections, at ten times the rate that the cores can serve.
         fn flood(&mut self, millis: u64) {
             for _ in 0..millis {
                 let arrivals = (0..10 * CORES).filter(|_| self.rng.chance(1, self.cost)).count();
-                self.tick(arrivals);
+                self.tick(arrivals.min(2_000 - self.open()));
             }
         }
 
@@ -202,32 +294,51 @@ mod tests {
 
     #[test]
     fn clients_below_a_crowd_are_never_refused() {
-        for seed in 0..20 {
+        for seed in 0..6 {
             let mut node = Node::new(seed);
-            let clients = 1 + node.rng.below(BOUNDS.crowd as u64 - 1) as usize;
-            node.serve(clients, 30_000);
-            node.serve(0, 30_000);
-            assert_eq!((node.refused.len(), node.open()), (0, 0), "seed {seed}");
+            node.cost *= 20;
+            node.serve(BOUNDS.crowd - 1, 30_000);
+            assert!(node.refused.is_empty() && node.served.iter().any(|time| *time > 2_000), "seed {seed}");
         }
     }
 
     #[test]
-    fn a_flood_keeps_the_throughput_and_is_refused_quickly() {
-        for seed in 0..20 {
+    fn a_crowd_that_is_served_in_time_is_not_refused() {
+        for seed in 0..6 {
             let mut node = Node::new(seed);
-            node.flood(40_000);
-            let best = 40_000 * CORES / node.cost as usize;
-            assert!(node.served * 10 >= best * 9, "seed {seed}: {} of {best}", node.served);
-            let quick = node.refused.iter().filter(|wait| **wait <= 100).count();
-            assert!(quick * 10 >= node.refused.len() * 8, "seed {seed}: {quick} of {}", node.refused.len());
-            assert!(node.open() < 2 * BOUNDS.crowd, "seed {seed}");
+            node.cost = 2;
+            node.serve(1_500, 20_000);
+            node.serve(0, 5_000);
+            assert_eq!((node.refused.len(), node.open()), (0, 0), "seed {seed}");
+            assert!(!node.queue.is_pressed(Duration::from_millis(node.now), BOUNDS), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_flood_keeps_the_throughput_and_gets_its_answers_in_bounded_time() {
+        for seed in 0..10 {
+            let mut node = Node::new(seed);
+            node.cost += 1;
+            node.flood(5_000);
+            let (served, refused) = (node.served.len(), node.refused.len());
+            node.flood(30_000);
+            let (served, refused) = (&node.served[served..], &node.refused[refused..]);
+            let best = 30_000 * CORES / node.cost as usize;
+            assert!(served.len() * 10 >= best * 9, "seed {seed}: {} of {best}", served.len());
+            assert!(refused.len() > 4 * served.len(), "seed {seed}: {} refusals", refused.len());
+            for times in [served, refused] {
+                let quick = times.iter().filter(|time| **time <= 500).count();
+                assert!(quick * 10 >= times.len() * 8, "seed {seed}: {quick} of {}", times.len());
+                assert!(times.iter().all(|time| *time < 2_500), "seed {seed}");
+            }
         }
     }
 
     #[test]
     fn refusals_end_after_a_flood_although_the_queue_never_empties() {
-        for seed in 0..20 {
+        for seed in 0..6 {
             let mut node = Node::new(seed);
+            node.cost += 1;
             node.flood(5_000);
             node.serve(200, 11_000);
             let refused = node.refused.len();

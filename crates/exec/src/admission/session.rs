@@ -203,11 +203,11 @@ impl SessionAccount {
     /// Takes a new transaction through the queue of its priority.
     async fn queue(&self, cancel: &CancelHandle) -> Result<()> {
         let (admission, priority) = (&self.admission, self.role.priority());
-        let mut busy = None;
+        let mut start = None;
         if admission.is_pressed(priority) {
             let admitted = self.wait(Awaited::Admission, cancel, admission.queue(priority)).await;
-            busy = admitted.inspect_err(|_| admission.forget_cancelled(priority))?;
-            if busy.is_none() {
+            start = admitted.inspect_err(|_| admission.forget_cancelled(priority))?;
+            if start.is_none() {
                 self.refused.fetch_add(1, Relaxed);
                 admission.overload_refusals.fetch_add(1, Relaxed);
                 return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
@@ -215,11 +215,11 @@ impl SessionAccount {
                     .with_hint("Try the transaction again after a pause, or at another node."));
             }
         }
-        // A short statement ends within one turn. Without this yield, the requests behind it would stay in their sockets.
+        // The place is held for a round of the loop. Meanwhile the requests in the sockets reach the queue.
         let begun = Instant::now();
         tokio::task::yield_now().await;
-        admission.note_lateness(priority, begun.elapsed());
-        crate::supervisor::keep_for_turn(busy);
+        admission.note_round(priority, begun.elapsed());
+        drop(start);
         Ok(())
     }
 

@@ -32,18 +32,18 @@ async fn enter(session: &Arc<SessionAccount>, entry: Entry) -> Option<SqlState> 
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_node_refuses_only_new_transactions_of_the_flood() {
     let node = node();
-    let flood: Vec<_> = (0..20).map(|_| session(&node, Priority::Normal)).collect();
-    let busy: Vec<_> = flood[..4].iter().map(|session| session.busy().unwrap()).collect();
-    let verdicts = join_all(flood[4..].iter().map(|session| enter(session, NEW))).await;
+    let flood: Vec<_> = (0..32).map(|_| session(&node, Priority::Normal)).collect();
+    let busy: Vec<_> = flood[..16].iter().map(|session| session.busy().unwrap()).collect();
+    let verdicts = join_all(flood[16..].iter().map(|session| enter(session, NEW))).await;
     assert_eq!(verdicts, [Some(SqlState::INSUFFICIENT_RESOURCES); 16]);
     assert!(node.is_overloaded());
 
-    assert_eq!(enter(&flood[4], Entry { has_begun: true, ..NEW }).await, None);
-    assert_eq!(enter(&flood[4], Entry { is_superuser: true, administers: true, ..NEW }).await, None);
+    assert_eq!(enter(&flood[16], Entry { has_begun: true, ..NEW }).await, None);
+    assert_eq!(enter(&flood[16], Entry { is_superuser: true, administers: true, ..NEW }).await, None);
     assert_eq!(enter(&session(&node, Priority::High), NEW).await, None);
-    assert_eq!(enter(&flood[4], NEW).await, Some(SqlState::INSUFFICIENT_RESOURCES));
+    assert_eq!(enter(&flood[16], NEW).await, Some(SqlState::INSUFFICIENT_RESOURCES));
     drop(busy);
-    assert_eq!(enter(&flood[4], NEW).await, None);
+    assert_eq!(enter(&flood[16], NEW).await, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -229,15 +229,15 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: OVERLOAD_STATEMENTS,
-        default: "1000",
+        default: "250",
         range: Range::Counts(0, 1_000_000),
-        description: "A node at which so many statements want a processor may refuse new transactions. With 0 it never does.",
+        description: "A node at which so many statements wait for a processor may refuse new transactions. With 0 it never does.",
     },
     Definition {
         name: OVERLOAD_TARGET,
         default: "100ms",
         range: Range::Durations(Duration::from_millis(1), Duration::from_secs(3_600)),
-        description: "An overloaded node refuses a new transaction that has waited so long.",
+        description: "An overloaded node refuses a new transaction that has waited so long, or up to five times as long.",
     },
     Definition {
         name: LOW_PERCENT,
