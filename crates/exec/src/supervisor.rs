@@ -45,6 +45,7 @@ pub struct Supervisor {
     cancel: CancelHandle,
     node: Arc<NodeMemory>,
     account: Arc<SessionAccount>,
+    writes: Holding,
     /// The sum over those turns of the current request that allocated more than they freed.
     request_bytes: AtomicUsize,
     /// The sum over all turns.
@@ -64,8 +65,6 @@ struct Turn {
     room: Option<Holding>,
     /// The task has yielded at a checkpoint, so it waits for nothing but a processor.
     has_yielded: bool,
-    /// The place that the queue of admission has given.
-    _admitted: Option<Busy>,
 }
 
 thread_local! {
@@ -91,6 +90,7 @@ impl Supervisor {
     /// A supervisor whose session has allocated nothing.
     pub fn new(cancel: CancelHandle, node: Arc<NodeMemory>, account: Arc<SessionAccount>) -> Arc<Self> {
         Arc::new(Supervisor {
+            writes: node.holding_of(account.role()),
             cancel,
             node,
             account,
@@ -103,6 +103,11 @@ impl Supervisor {
     /// The session's account with admission.
     pub fn account(&self) -> &Arc<SessionAccount> {
         &self.account
+    }
+
+    /// The session's pending writes and temporary tables.
+    pub fn writes(&self) -> &Holding {
+        &self.writes
     }
 
     /// An empty holding that counts for the node and for the session's role.
@@ -156,15 +161,7 @@ impl Supervisor {
         poll: impl FnOnce() -> Poll<T>,
     ) -> Poll<T> {
         let (supervisor, base) = (self.clone(), thread_bytes());
-        TURN.set(Some(Turn {
-            supervisor,
-            begun,
-            patience,
-            base,
-            room: None,
-            has_yielded: false,
-            _admitted: None,
-        }));
+        TURN.set(Some(Turn { supervisor, begun, patience, base, room: None, has_yielded: false }));
         meridian_budget::set_check(Some(|bytes| on_tick(bytes).map_err(|error| Box::new(error) as _)));
         let _end = EndTurn;
         // The wall clock would also charge a thread that gives way for the time in which others ran.
@@ -203,13 +200,9 @@ pub(crate) fn current_account() -> Option<Arc<SessionAccount>> {
     TURN.with_borrow(|turn| turn.as_ref().map(|turn| turn.supervisor.account.clone()))
 }
 
-/// Keeps the place of an admitted transaction until the end of this turn.
-pub(crate) fn keep_for_turn(admitted: Option<Busy>) {
-    TURN.with_borrow_mut(|turn| {
-        if let Some(turn) = turn {
-            turn._admitted = admitted;
-        }
-    });
+/// Asks for the memory of the pending writes and temporary tables of the session whose turn it is.
+pub(crate) fn hold_writes(bytes: usize) -> Result<()> {
+    TURN.with_borrow(|turn| turn.as_ref().map_or(Ok(()), |turn| turn.supervisor.writes.resize(bytes)))
 }
 
 /// Ends the turn of a task that has more to compute. One of low priority may have to pause first.

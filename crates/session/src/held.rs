@@ -16,7 +16,7 @@ use crate::temporary::Temporaries;
 pub(crate) struct SessionMemory {
     /// Counts the allocations of the running request.
     pub(crate) supervisor: Arc<Supervisor>,
-    /// The bytes kept between statements: see [`Session::note_held`].
+    /// The bytes kept between statements, other than writes: see [`Session::note_held`].
     held: Holding,
     /// The generation of the role's limits that the session's settings show.
     pub(crate) shown_limits: u64,
@@ -32,15 +32,17 @@ impl SessionMemory {
 impl Session {
     /// Counts pending writes, the journal, temporary tables, prepared statements and portals. Returns their size.
     pub(crate) fn note_held(&self) -> usize {
-        let transaction = self
-            .transaction
-            .as_ref()
-            .map_or(0, |t| t.journal.held_bytes() + t.kv.as_ref().map_or(0, |kv| kv.held_bytes()));
+        let transaction = self.transaction.as_ref();
+        // The count of an open transaction includes the temporary tables.
+        let writes = match transaction.and_then(|t| t.kv.as_ref()) {
+            Some(kv) => kv.held_bytes(),
+            None => self.temporary.as_ref().map_or(0, Temporaries::bytes),
+        };
         let portals: usize = self.portals.all().map(|(_, portal)| portal.held_bytes()).sum();
-        let temporary = self.temporary.as_ref().map_or(0, Temporaries::bytes);
-        let bytes = transaction + portals + temporary + self.statements.bytes();
-        self.memory.held.set(bytes);
-        bytes
+        let others = transaction.map_or(0, |t| t.journal.held_bytes()) + portals + self.statements.bytes();
+        self.memory.supervisor.writes().set(writes);
+        self.memory.held.set(others);
+        writes + others
     }
 
     /// Fails if the node is short of memory and this session already holds much, or if its role is over its limit.

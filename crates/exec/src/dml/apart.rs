@@ -5,11 +5,11 @@
 //! everything. Only what checks constraints looks at them before, since a statement may not violate its own.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use meridian_datum::Result;
-use meridian_kv_api::{KvWrite, Locking};
+use meridian_kv_api::{KvWrite, Locking, write_bytes};
 use meridian_types::{Key, Span};
 use parking_lot::Mutex;
 
@@ -20,6 +20,8 @@ use crate::context::Statement;
 #[derive(Debug, Default)]
 pub(crate) struct WritesApart {
     kept: Mutex<BTreeMap<Key, Option<Bytes>>>,
+    /// The size of the writes that the transaction lacks.
+    bytes: AtomicUsize,
     /// The statement has read everything, and keeps nothing back any more.
     is_over: AtomicBool,
     /// Functions and triggers must see the writes. These go to the transaction at once, and `kept` only has their keys.
@@ -78,10 +80,21 @@ impl Statement {
             if self.writes_apart() {
                 self.apart.kept.lock().extend(writes.iter().map(|write| (write.key.clone(), None)));
             }
-            return self.wait(self.txn.write(writes)).await;
+            self.wait(self.txn.write(writes)).await?;
+        } else {
+            let bytes: usize = writes.iter().map(|w| write_bytes(&w.key, w.value.as_ref())).sum();
+            self.apart.bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.apart.kept.lock().extend(writes.into_iter().map(|w| (w.key, w.value)));
         }
-        self.apart.kept.lock().extend(writes.into_iter().map(|w| (w.key, w.value)));
-        Ok(())
+        self.hold_writes()
+    }
+
+    /// Follows a write: counts the session's pending writes and temporary tables against `role_memory_limit`.
+    pub(crate) fn hold_writes(&self) -> Result<()> {
+        if self.memory.role().memory.limit().is_none() {
+            return Ok(());
+        }
+        crate::supervisor::hold_writes(self.txn.held_bytes() + self.apart.bytes.load(Ordering::Relaxed))
     }
 
     /// The values at keys, with the statement's own writes.
@@ -150,6 +163,7 @@ impl Statement {
     /// Writes what was kept back: the statement has read everything.
     pub(crate) async fn write_apart(&self) -> Result<()> {
         self.apart.is_over.store(true, Ordering::Relaxed);
+        self.apart.bytes.store(0, Ordering::Relaxed);
         let writes = std::mem::take(&mut *self.apart.kept.lock());
         if writes.is_empty() || self.apart.writes_through.load(Ordering::Relaxed) {
             return Ok(());

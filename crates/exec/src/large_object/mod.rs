@@ -98,7 +98,8 @@ impl<'a> Objects<'a> {
     async fn put(self, section: Section, oid: u32, page: i64, value: Option<Bytes>) -> Result<()> {
         self.stmt.checkpoint().await?;
         let write = KvWrite { key: self.space.key(section, oid, page), value };
-        self.stmt.wait(self.stmt.txn.write(vec![write])).await
+        self.stmt.wait(self.stmt.txn.write(vec![write])).await?;
+        self.stmt.hold_writes()
     }
 
     /// The head of an object, if there is one.

@@ -264,6 +264,10 @@ impl KvTxn for Beside {
         if others.is_empty() { Ok(()) } else { self.kv.write(others).await }
     }
 
+    fn held_bytes(&self) -> usize {
+        self.kv.held_bytes() + self.own.bytes()
+    }
+
     fn savepoint(&self) -> Savepoint {
         let mut marks = self.marks.lock();
         marks.push((self.kv.savepoint(), self.undo.lock().len()));
@@ -318,7 +322,7 @@ impl KvTxn for Beside {
         id, read_timestamp, reads, swap_snapshot, refresh, catch_up, may_have_read, take_precedence,
         set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout, set_hedging,
         set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp,
-        written_bytes, buffered, discard_writes, is_large, expect_several_reads, held_bytes, send_buffer,
+        written_bytes, buffered, discard_writes, is_large, expect_several_reads, send_buffer,
         send_ahead, lock_for_hold, hold, take_traffic, take_waits, stop_commit
     }
 }

@@ -85,6 +85,21 @@ async fn a_role_raises_its_limit_by_no_route() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_statement_cannot_fill_a_temporary_table_past_the_memory_of_its_role() {
+    let (world, _root) = cluster("role_memory_limit = '1MB'").await;
+    let mut app = log_in(&world, "app").await;
+    let supervisor = app.supervisor();
+    expect(&mut app, "CREATE TEMP TABLE own (id int PRIMARY KEY, note text)", "").await;
+    for (rows, wanted) in [(2_000, "ERROR 53200"), (70, "")] {
+        // Each insertion is far below the limit.
+        let insert = "INSERT INTO own VALUES (i, repeat('x', 1000))";
+        let fill = format!("DO $$ BEGIN FOR i IN 1..{rows} LOOP {insert}; END LOOP; END $$");
+        supervisor.request(pin!(expect(&mut app, &fill, wanted))).await;
+    }
+    expect(&mut app, "SELECT count(*) + 7000 FROM own", "7070").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_of_a_role_take_the_limits_of_its_member() {
     let (world, _root) = cluster("priority = low").await;
     let of_jobs = |user: &str| world.factory.shared.job_account(user).role().priority();
