@@ -365,13 +365,15 @@ impl SessionView for View {
     ) -> Result<i64, SqlError> {
         let changes = match &call {
             SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } if of.head.id.is_temporary() => None,
-            SequenceCall::Next { .. } => Some("nextval()"),
-            SequenceCall::Set { .. } => Some("setval()"),
+            SequenceCall::Next { of, .. } => Some(("nextval()", of.head.id)),
+            SequenceCall::Set { of, .. } => Some(("setval()", of.head.id)),
             SequenceCall::Current(_) | SequenceCall::Last => None,
         };
-
-        if let Some(function) = changes.filter(|_| self.is_read_only()) {
-            return Err(read_only_violation(function));
+        if let Some((function, sequence)) = changes {
+            if self.is_read_only() {
+                return Err(read_only_violation(function));
+            }
+            self.trail.note_sequence_change(function, sequence, catalog)?;
         }
         if matches!(call, SequenceCall::Set { .. }) {
             // No transaction covers it, so a second run could set the sequence back.

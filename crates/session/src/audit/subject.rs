@@ -149,7 +149,7 @@ impl Tables<'_> {
         }
     }
 
-    fn object(&mut self, id: ObjectId) {
+    pub(super) fn object(&mut self, id: ObjectId) {
         let catalog = self.catalog;
         if let Some(table) = catalog.table(TableId(id.0)) {
             self.table(table);

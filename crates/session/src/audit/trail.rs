@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, ObjectId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_plan::{PlannedStatement, masked};
 use parking_lot::Mutex;
@@ -314,6 +314,40 @@ impl AuditTrail {
             self.holds_answers.fetch_or(outer.is_audited(), Ordering::Relaxed);
         } else if is_audited {
             state.last = self.queue(self.line(class.name(), "start", &names, text));
+        }
+        Ok(())
+    }
+
+    /// Makes the running statement a write, as `nextval` and `setval` do. A deferred trigger's call gets its own line.
+    pub(crate) fn note_sequence_change(
+        &self,
+        function: &str,
+        sequence: ObjectId,
+        catalog: &CatalogSnapshot,
+    ) -> Result<(), SqlError> {
+        let (audited, write) = (self.audited.load(Ordering::Relaxed), Class::Write as u8);
+        if audited == 0 {
+            return Ok(());
+        }
+        let mut state = self.state.lock();
+        if state.running.last().is_some_and(|statement| statement.classes & write != 0) {
+            return Ok(());
+        }
+        let is_audited = audited & write != 0;
+        if is_audited {
+            self.shared.server.audit.check()?;
+        }
+        let mut names = BTreeSet::new();
+        Tables { catalog, names: &mut names }.object(sequence);
+        if let Some(statement) = state.running.last_mut() {
+            statement.tables.append(&mut names);
+            statement.classes |= write;
+            if statement.class.map_or(is_audited, |class| class == Class::Read) {
+                statement.class = Some(Class::Write);
+            }
+            self.holds_answers.fetch_or(statement.is_audited(), Ordering::Relaxed);
+        } else if is_audited {
+            state.last = self.queue(self.line(Class::Write.name(), "start", &names, function));
         }
         Ok(())
     }

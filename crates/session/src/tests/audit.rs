@@ -126,6 +126,22 @@ async fn statements_of_the_classes_that_are_named_are_written() {
 }
 
 #[tokio::test]
+async fn a_change_of_a_sequence_is_a_write() {
+    let mut audited = Audited::of("write").await;
+    audited.prepare("create sequence s").await;
+    audited.prepare("create view drawn as select nextval('s')").await;
+    let Audited { output, mut root, world: _world } = audited;
+    for sql in ["select nextval('s')", "select currval('s')", "select setval('s', 9)", "select * from drawn"]
+    {
+        run_block(&mut root, sql).await;
+    }
+    let mut lines = output.take(&root, &["class", "tables"]).await;
+    lines.retain(|line| !line.starts_with("transaction"));
+    assert_eq!(lines.len(), 3, "{lines:?}");
+    assert!(lines.iter().all(|line| line.starts_with("write|") && line.contains("public.s")), "{lines:?}");
+}
+
+#[tokio::test]
 async fn a_transaction_with_lines_gets_one_for_its_end() {
     let Audited { output, mut root, world: _world } = Audited::of("write").await;
     for (end, event) in [("commit", "commit"), ("rollback", "rollback"), ("select 1 / 0; commit", "rollback")]
