@@ -12,6 +12,7 @@
 //! The session (`session`) knows what `currval` and `lastval` answer, and what the statement at hand has drawn: run again
 //! after a conflict, it draws the same.
 
+mod barging;
 mod node;
 mod row_ids;
 mod session;

@@ -13,6 +13,7 @@ use meridian_types::{Duration as Span, ReadMostly, Timestamp};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::barging::BargingLock;
 use super::store::{self, ATTEMPTS, Record, Source, Target};
 use crate::planted::{self, Bug};
 use crate::wall_clock::wait_past;
@@ -46,7 +47,7 @@ pub(crate) struct NodeSequences {
 struct Pool {
     /// Values that calls wait for.
     wanted: AtomicU64,
-    ahead: tokio::sync::Mutex<Ahead>,
+    ahead: BargingLock<Ahead>,
     /// Charges the trips of a batch to all calls that wait for it.
     trips: trips::Shared,
 }
@@ -212,8 +213,8 @@ impl NodeSequences {
         pool.wanted.fetch_add(1 + more, Ordering::Relaxed);
         let _wanted = Wanted(&pool.wanted, 1 + more);
         let mut ahead = match pool.ahead.try_lock() {
-            Ok(ahead) => ahead,
-            Err(_) => Box::pin(pool.trips.join(pool.ahead.lock())).await,
+            Some(ahead) => ahead,
+            None => Box::pin(pool.trips.join(pool.ahead.barge())).await,
         };
         loop {
             let now = self.kv.now().map_err(sql_error)?.latest();
