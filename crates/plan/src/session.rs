@@ -102,6 +102,8 @@ pub enum SessionStatement {
         args: Vec<Expr>,
         /// Each argument came with this type.
         types: Vec<DataType>,
+        /// The user-defined functions in the arguments.
+        calls: ArgumentCalls,
         /// For `EXPLAIN EXECUTE`: an EXPLAIN with the same options, to be made one [of](ParsedStatement::of) the statement.
         explain: Option<Arc<ParsedStatement>>,
     },
@@ -333,4 +335,15 @@ pub enum LargeObjectChange {
     Comment(Option<String>),
     /// Its privileges. The executor chooses the grantor.
     Grant(Vec<meridian_catalog::GrantChange>),
+}
+
+/// The most that the user-defined functions in the arguments of an EXECUTE may do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ArgumentCalls {
+    /// There are none.
+    Absent,
+    /// They may read.
+    Read,
+    /// One is volatile.
+    Write,
 }

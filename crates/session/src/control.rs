@@ -80,9 +80,10 @@ impl Session {
                 self.send_texts(&lines, describes, rows, sink)?;
                 "SHOW"
             }
-            SessionStatement::Execute { name, args, types, explain } => {
+            SessionStatement::Execute { name, args, types, calls, explain } => {
                 let named = (name.as_str(), explain.as_deref());
-                return Box::pin(self.execute_prepared(named, (args, types), describes, rows, sink)).await;
+                let args = (&args[..], &types[..], *calls);
+                return Box::pin(self.execute_prepared(named, args, describes, rows, sink)).await;
             }
             SessionStatement::Subscription(statement) => {
                 Box::pin(self.run_subscription(statement, sink)).await?;

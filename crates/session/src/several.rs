@@ -164,6 +164,9 @@ impl Session {
             SessionStatement::Commit { .. }
             | SessionStatement::PrepareTransaction(_)
             | SessionStatement::Rollback { .. } => Effect::Ends,
+            SessionStatement::Execute { calls: meridian_plan::session::ArgumentCalls::Write, .. } => {
+                Effect::MayWrite
+            }
             SessionStatement::Execute { name, .. } => {
                 let found = self.statements.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);

@@ -1,7 +1,7 @@
 //! Decides which statements become steps of the journal.
 
 use meridian_plan::ddl::CopyDirection;
-use meridian_plan::session::SessionStatement;
+use meridian_plan::session::{ArgumentCalls, SessionStatement};
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
@@ -42,6 +42,10 @@ impl Kind {
         match statement {
             SessionStatement::Declare { query, .. } if query.locks_for_session => {
                 Kind::Once(Lost::SessionLock)
+            }
+            // A replay of the prepared statement would leave out the functions' reads and writes.
+            SessionStatement::Execute { calls: ArgumentCalls::Read | ArgumentCalls::Write, .. } => {
+                Kind::Once(Lost::Arguments)
             }
             SessionStatement::Savepoint(_)
             | SessionStatement::Release(_)

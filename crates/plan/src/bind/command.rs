@@ -101,7 +101,13 @@ impl Binder<'_> {
                     bound.push(Lowerer::new(self.ctx.snapshot).expr_alone(&e)?);
                 }
                 let types = bound.iter().map(Expr::ty).collect();
-                SessionStatement::Execute { name: name.clone(), args: bound, types, explain: explain.clone() }
+                let calls = match (self.effects.calls_volatile, self.effects.calls_routine) {
+                    (true, _) => crate::session::ArgumentCalls::Write,
+                    (false, true) => crate::session::ArgumentCalls::Read,
+                    (false, false) => crate::session::ArgumentCalls::Absent,
+                };
+                let (name, explain) = (name.clone(), explain.clone());
+                SessionStatement::Execute { name, args: bound, types, calls, explain }
             }
             Command::Backup(statement) => {
                 self.effects.needs.push(match statement.action {

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
+use meridian_plan::PlannedStatement;
+use meridian_plan::session::ArgumentCalls;
 
 use crate::api::{Flow, ResultSink, RowDescription};
+use crate::execute::write_placeholder;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement, unknown_statement};
 
@@ -30,7 +33,7 @@ impl Session {
     pub(super) async fn execute_prepared(
         &mut self,
         (name, explain): (&str, Option<&meridian_plan::ParsedStatement>),
-        (args, types): (&[meridian_plan::Expr], &[DataType]),
+        (args, types, calls): (&[meridian_plan::Expr], &[DataType], ArgumentCalls),
         describes: bool,
         asked: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
@@ -68,15 +71,32 @@ impl Session {
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
             let had_run = self.transaction.as_ref().is_some_and(|t| t.has_run);
-            let statement = self.statement(&plan.planned, Vec::new())?;
+            let had_kv = self.transaction.as_ref().is_some_and(|t| t.kv.is_some());
+            // The transaction that a query would begin for itself may be too narrow for the functions.
+            let planned = if calls == ArgumentCalls::Absent || !plan.planned.is_read_only {
+                plan.planned.clone()
+            } else {
+                let writes_by_calls = calls == ArgumentCalls::Write;
+                Arc::new(PlannedStatement {
+                    is_read_only: !writes_by_calls,
+                    writes_by_calls,
+                    ..write_placeholder()
+                })
+            };
+            let statement = self.statement(&planned, Vec::new())?;
             for ((arg, from), to) in args.iter().zip(types).zip(&bases) {
                 let ctx = statement.ctx();
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
             }
-            // The arguments are no earlier statement, which partitioned DML would refuse.
-            let is_walk = crate::walk::applies(self, &plan);
-            self.transaction.iter_mut().filter(|_| is_walk).for_each(|t| t.has_run = had_run);
+            // The arguments are no earlier statement, which partitioned DML and AS OF SYSTEM TIME would refuse.
+            let (is_walk, is_past) = (crate::walk::applies(self, &plan), plan.planned.as_of.is_some());
+            if let Some(t) = self.transaction.as_mut().filter(|_| is_walk || is_past) {
+                t.has_run = had_run;
+                if is_past && !had_kv && t.kv_read_only {
+                    (t.kv, t.kv_is_spent) = (None, false);
+                }
+            }
         }
         // In the formats that Bind has asked for, where it knew the result.
         let is_asked = |own: &RowDescription, asked: &RowDescription| {

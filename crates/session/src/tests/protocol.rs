@@ -189,6 +189,11 @@ async fn prepare_keeps_as_of_system_time() {
     let before = world.factory.shared.kv.now().unwrap().latest().as_nanos();
     let prepare = format!("prepare past as select count(*) from t as of system time {before}");
     assert_eq!(simple(&mut s, &prepare).await, "PREPARE\n");
+    let prepare =
+        format!("prepare limited (int) as select count(*) from t as of system time {before} limit $1");
+    assert_eq!(simple(&mut s, &prepare).await, "PREPARE\n");
     simple(&mut s, "delete from t").await;
-    assert_eq!(simple(&mut s, "execute past").await, "[count]\n10\nSELECT 1\n");
+    for execute in ["execute past", "execute limited (1)"] {
+        assert_eq!(simple(&mut s, execute).await, "[count]\n10\nSELECT 1\n");
+    }
 }

@@ -115,6 +115,8 @@ pub(crate) enum Lost {
     ClusterChange,
     /// A statement has taken or released session-level advisory locks, which a rollback does not undo.
     SessionLock,
+    /// The arguments of an EXECUTE have called a user-defined function, which is not recorded.
+    Arguments,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
     /// A statement failed before it ran, so its error is not recorded.
@@ -144,6 +146,9 @@ impl Lost {
             Lost::ClusterChange => "It changes the cluster and is therefore not run again unnoticed.",
             Lost::SessionLock => {
                 "It has changed advisory locks of the session and is therefore not run again unnoticed."
+            }
+            Lost::Arguments => {
+                "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }
             Lost::CopyTooLong => {
                 "It copies in more data than is kept to run it again unnoticed (copy_retry_limit)."
