@@ -2,14 +2,19 @@
 //!
 //! Locking reads bypass the cache: they must see their transaction's hidden versions, and need each row's timestamp.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_keys::version;
-use meridian_storage::{KeptPage, PageCache, Reader, StorageError};
-use meridian_types::{Key, KeyValues, Span, Timestamp};
+use meridian_storage::{Filling, KeptPage, PageCache, Reader, StorageError};
+use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
 
+use crate::Marks;
 use crate::scan::{ScanOptions, Scanner};
+
+/// A scan replaces a changed page if it wants one part in so many of its rows. A shorter one leaves it to other reads.
+const REPLACING_PART: usize = 4;
 
 /// A reader of cached pages at one timestamp.
 pub struct KeptRows<'a> {
@@ -30,88 +35,200 @@ impl<'a> KeptRows<'a> {
         Some(KeptRows { reader, scanner, pages: reader.pages()?, at, last: None, row: Vec::new() })
     }
 
-    fn page_of(&mut self, key: &[u8]) -> Option<&KeptPage> {
+    /// The page that speaks for a key, to reads at some timestamps.
+    fn page_of(&mut self, key: &[u8]) -> Option<&Arc<KeptPage>> {
         if !self.last.as_ref().is_some_and(|page| page.span.contains(key)) {
-            if !self.pages.is_in_use() {
-                return None;
-            }
-            self.row.clear();
-            version::push_row_prefix(&mut self.row, key);
-            self.last = self.pages.find(&self.row, self.at);
+            self.last = self.find(key, PageCache::find);
         }
-        self.last.as_deref()
+        self.last.as_ref()
     }
 
-    /// `None` if no cached page covers the key; `Some(None)` if the row does not exist.
+    fn find(
+        &mut self,
+        key: &[u8],
+        find: fn(&PageCache, &[u8]) -> Option<Arc<KeptPage>>,
+    ) -> Option<Arc<KeptPage>> {
+        if !self.pages.is_in_use() {
+            return None;
+        }
+        self.row.clear();
+        version::push_row_prefix(&mut self.row, key);
+        find(self.pages, &self.row)
+    }
+
+    /// `None` if no cached page knows the key; `Some(None)` if the row does not exist.
     pub fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        let rows = &self.page_of(key)?.rows;
-        let at = rows.count_before(key);
-        let found = (at < rows.len()).then(|| rows.get(at)).filter(|(found, _)| *found == key);
+        let at = self.at;
+        let value = self.page_of(key).filter(|page| page.since <= at)?.get(key)?;
         // Copy the value, so that the caller does not keep the whole page alive.
-        Some(found.map(|(_, value)| Bytes::copy_from_slice(value)))
+        Some(value.map(Bytes::copy_from_slice))
     }
 
     /// Like [`Scanner::scan`], but the page may be shorter. Returns the rows and the rest of the span.
     pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Span>), StorageError> {
         assert!(options.at == self.at, "kept rows are read at one timestamp");
         let span = options.span;
-        if options.reverse || span.is_empty() || options.limit_rows == 0 {
+        if span.is_empty() || options.limit_rows == 0 {
             return self.scanner.scan(options).map(|page| (page.rows, page.resume));
         }
-        let (rows, end) = match self.page_of(span.start.as_bytes()) {
-            Some(page) => part_of(page, options),
-            None => self.read(options)?,
-        };
-        self.pages.note_read(rows.len());
-        Ok((rows, end.map(|end| Span::new(end, span.end.clone())).filter(|rest| !rest.is_empty())))
+        if options.reverse {
+            return self.scan_backward(options);
+        }
+        let (at, pages) = (self.at, self.pages);
+        let mut fills = pages.counts(options.limit_rows);
+        match self.page_of(span.start.as_bytes()) {
+            Some(page) if page.since <= at => {
+                let (part, end) = first_part(page, options);
+                if page.is_current(&part) {
+                    pages.note_read(part.len());
+                    return Ok((page.rows.slice(part), rest_from(end, span)));
+                }
+                fills &= part.len() * REPLACING_PART >= page.rows.len();
+                if fills {
+                    pages.discard(page);
+                    self.last = None;
+                }
+            }
+            Some(_) => fills = false,
+            None => fills = fills && pages.was_scanned(&version::versions_in(span).start),
+        }
+        let filling = fills.then(|| pages.begin(&version::versions_in(span))).flatten();
+        let read = self.read(options, filling, |rows| pages.counts(rows))?;
+        pages.note_read(read.rows.len());
+        Ok((read.rows, rest_from(read.end, span)))
     }
 
-    /// Reads a page from the engine, and caches it if the cache admits it. Returns its rows and its end key.
-    fn read(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Key>), StorageError> {
-        let mut versions = version::versions_in(options.span);
+    fn scan_backward(
+        &mut self,
+        options: &ScanOptions<'_>,
+    ) -> Result<(KeyValues, Option<Span>), StorageError> {
+        let span = options.span;
+        let page = span.end.as_ref().and_then(|end| self.find(end.as_bytes(), PageCache::find_before));
+        if let Some(page) = page.filter(|page| page.since <= options.at) {
+            let (part, start) = last_part(&page, options);
+            if page.is_current(&part) {
+                let rest = Span::new(span.start.clone(), Some(start));
+                let rows = part.rev().map(|at| page.rows.get(at)).collect();
+                return Ok((rows, (!rest.is_empty()).then_some(rest)));
+            }
+        }
+        self.scanner.scan(options).map(|page| (page.rows, page.resume))
+    }
+
+    /// Brings the first page of a span into the cache, unless it is there.
+    pub fn warm(&mut self, span: &Span, marks: Option<&Marks>) -> Result<Warmed, StorageError> {
+        if let Some(page) = self.find(span.start.as_bytes(), PageCache::find) {
+            return Ok(Warmed::Passed(rest_from(page.span.end.clone(), span)));
+        }
+        let Some(filling) = self.pages.begin(&version::versions_in(span)) else { return Ok(Warmed::Refused) };
+        let (limit_rows, limit_bytes) = (limits::SCAN_PAGE_ROWS, limits::SCAN_PAGE_BYTES);
+        let options = ScanOptions { span, at: self.at, reverse: false, limit_rows, limit_bytes, marks };
+        let read = self.read(&options, Some(filling), |rows| rows > 0)?;
+        let rest = rest_from(read.end, span);
+        Ok(match (read.is_kept, read.rows.is_empty()) {
+            (true, _) => Warmed::Kept(rest),
+            (false, true) => Warmed::Passed(rest),
+            (false, false) => Warmed::Refused,
+        })
+    }
+
+    /// Reads a page from the engine. With a filling it is kept, if its number of rows `counts` and there is room.
+    fn read(
+        &mut self,
+        options: &ScanOptions<'_>,
+        filling: Option<Filling<'_>>,
+        counts: impl FnOnce(usize) -> bool,
+    ) -> Result<Read, StorageError> {
         let mut span = options.span.clone();
-        let filling =
-            if self.pages.counts(options.limit_rows) { self.pages.begin(&versions.start) } else { None };
         if let Some(next) = filling.as_ref().and_then(|filling| filling.next.as_ref())
             && span.contains(next.span.start.as_bytes())
         {
-            (span.end, versions.end) = (Some(next.span.start.clone()), Some(next.versions.start.clone()));
+            span.end = Some(next.span.start.clone());
         }
-        let options = ScanOptions { span: &span, ..*options };
+        let (options, versions) = (ScanOptions { span: &span, ..*options }, version::versions_in(&span));
         // A page to be kept needs a cursor that is younger than its filling.
-        let page = match filling {
+        let mut page = match filling {
             Some(_) => Scanner::new(self.reader, None).collect(&options, versions)?,
             None => self.scanner.collect(&options, versions)?,
         };
-        let counts = self.pages.counts(page.len());
-        let lasting = filling.zip(page.lasts_since()).filter(|_| counts);
+        let counts = counts(page.len());
+        let lasting = filling.zip(page.take_lasting()).filter(|_| counts);
         let held = lasting.as_ref().and_then(|(filling, _)| filling.room(page.bytes()));
         let lasting = lasting.filter(|_| held.is_some());
         let page = page.finish(held);
         let end = page.resume.map_or(span.end, |rest| Some(rest.start));
+        let mut is_kept = false;
         if counts {
             let span = Span::new(span.start, end.clone());
             let versions = version::versions_in(&span);
             self.pages.note_scanned(versions.clone());
-            if let Some((filling, since)) = lasting {
-                filling.keep(KeptPage { versions, span, rows: page.rows.clone(), since });
+            if let Some((filling, (since, newer))) = lasting {
+                let kept = KeptPage::new(versions, span, page.rows.clone(), since);
+                newer.iter().for_each(|row| kept.mark(row.as_bytes()));
+                is_kept = filling.keep(kept);
             }
         }
-        Ok((page.rows, end))
+        Ok(Read { rows: page.rows, end, is_kept })
     }
 }
 
+/// A page from the engine.
+struct Read {
+    rows: KeyValues,
+    /// The key up to which the rows are complete.
+    end: Option<Key>,
+    is_kept: bool,
+}
+
+/// The outcome of [`KeptRows::warm`], with the rest of the span.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Warmed {
+    /// The cache has a new page.
+    Kept(Option<Span>),
+    /// It had the page, or the page has no rows.
+    Passed(Option<Span>),
+    /// It has no room, or the rows change too quickly.
+    Refused,
+}
+
+fn rest_from(start: Option<Key>, span: &Span) -> Option<Span> {
+    let start = start.filter(|start| span.end.as_ref().is_none_or(|end| start < end))?;
+    Some(Span::new(start, span.end.clone()))
+}
+
+/// The rows of a cached page that lie in a span.
+fn inside(page: &KeptPage, span: &Span) -> Range<usize> {
+    let rows = &page.rows;
+    let end = span.end.as_ref().map_or(rows.len(), |end| rows.count_before(end.as_bytes()));
+    rows.count_before(span.start.as_bytes())..end
+}
+
 /// The rows of a cached page that a scan wants, and the key up to which they are complete.
-fn part_of(page: &KeptPage, options: &ScanOptions<'_>) -> (KeyValues, Option<Key>) {
-    let span = options.span;
-    let from = page.rows.slice(page.rows.count_before(span.start.as_bytes())..page.rows.len());
-    let inside = span.end.as_ref().map_or(from.len(), |end| from.count_before(end.as_bytes()));
-    let mut rows = from;
-    rows.truncate(inside.min(options.limit_rows));
+fn first_part(page: &KeptPage, options: &ScanOptions<'_>) -> (Range<usize>, Option<Key>) {
+    let inside = inside(page, options.span);
+    let mut rows = page.rows.slice(inside.clone());
+    rows.truncate(options.limit_rows);
     rows.truncate_bytes(options.limit_bytes);
     let end = match rows.last() {
-        Some((last, _)) if rows.len() < inside => Some(Key::copy_from(last).next()),
+        Some((last, _)) if rows.len() < inside.len() => Some(Key::copy_from(last).next()),
         _ => page.span.end.clone(),
     };
-    (rows, end)
+    (inside.start..inside.start + rows.len(), end)
+}
+
+/// The rows of a cached page that a reverse scan wants, and the key from which they are complete.
+fn last_part(page: &KeptPage, options: &ScanOptions<'_>) -> (Range<usize>, Key) {
+    let inside = inside(page, options.span);
+    let (mut first, mut bytes) = (inside.end, 0);
+    while first > inside.start
+        && inside.end - first < options.limit_rows
+        && bytes < options.limit_bytes.max(1)
+    {
+        first -= 1;
+        let (key, value) = page.rows.get(first);
+        bytes += key.len() + value.len();
+    }
+    let start =
+        if first > inside.start { Key::copy_from(page.rows.get(first).0) } else { page.span.start.clone() };
+    (first..inside.end, start)
 }

@@ -41,7 +41,7 @@ pub use changes::has_changed;
 pub use garbage::Garbage;
 pub use history::{HistoryOptions, history};
 pub use interval::{Interval, Stored, stored_during, versions_during};
-pub use kept::KeptRows;
+pub use kept::{KeptRows, Warmed};
 pub use marks::{
     Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, push_hidden,
     shown_versions,

@@ -1,7 +1,7 @@
 //! Scans of a span at one timestamp, in pages.
 
 use meridian_keys::version;
-use meridian_storage::{Cursor, Family, Narrowed, Reader, StorageError};
+use meridian_storage::{Cursor, Entry, Family, Narrowed, Reader, StorageError};
 use meridian_types::{HeldBytes, Key, KeyValues, Span, Timestamp, limits};
 
 use crate::dead_rows::{Runs, stretches};
@@ -10,6 +10,9 @@ use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, is_shown, shown_since, split, spl
 /// A page of user data ends after this many rows that the read does not see, so that no read holds its thread for long.
 /// System spans are exempt: their readers may count on a single page.
 const UNSEEN_ROWS_MAX: usize = 10_000;
+
+/// A page is not kept if more of its rows have versions that its read does not see.
+const NEWER_MAX: usize = limits::SCAN_PAGE_ROWS / 8;
 
 /// What to scan.
 #[derive(Clone, Copy, Debug)]
@@ -113,9 +116,9 @@ fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), St
     let mut row = Vec::new();
     // `is_read`: the row's visible version was found. `steps`: cursor moves since then, or since the row began.
     let (mut is_read, mut steps) = (false, 0);
-    let mut more = cursor.first()?;
-    while more {
-        let (prefix, commit) = split(cursor)?;
+    let mut entry = entry_if(cursor.first()?, cursor);
+    while let Some((key, stored)) = entry {
+        let (prefix, commit) = version::split(key).map_err(|e| corrupt(key, &e.to_string()))?;
         if prefix != row {
             if !page.enters(prefix)? {
                 return Ok(());
@@ -126,13 +129,13 @@ fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), St
         }
         let mut is_hidden = false;
         if !is_read && commit <= at {
-            let (mark, value) = split_stored(cursor.value(), &row)?;
+            let (mark, value) = split_stored(stored, &row)?;
             is_hidden = !is_shown(mark, at, marks);
             if !is_hidden {
                 page.newest = page.newest.max(shown_since(mark, commit, marks).unwrap_or(commit));
                 page.has_marks |= mark.is_some();
                 if let Some(value) = value {
-                    page.push(&row, value).map_err(|what| corrupt(cursor.key(), &what))?;
+                    page.push(&row, value).map_err(|what| corrupt(key, &what))?;
                     if page.is_full() {
                         return Ok(());
                     }
@@ -142,19 +145,25 @@ fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), St
                 (is_read, steps) = (true, 0);
             }
         }
-        page.is_newest &= is_read;
+        if !is_read && steps == 0 {
+            page.note_newer(&row)?;
+        }
         // Always step over a hidden version: a seek to `at` would not get past it.
-        more = match (steps < STEPS_BEFORE_SEEK || is_hidden, is_read) {
-            (true, _) => cursor.next()?,
-            (false, false) => seek_version(cursor, &mut row, at)?,
+        entry = match (steps < STEPS_BEFORE_SEEK || is_hidden, is_read) {
+            (true, _) => cursor.next_entry()?,
+            (false, false) => entry_if(seek_version(cursor, &mut row, at)?, cursor),
             (false, true) => {
                 version::make_row_end(&mut row);
-                cursor.seek(&row)?
+                entry_if(cursor.seek(&row)?, cursor)
             }
         };
         steps += 1;
     }
     Ok(())
+}
+
+fn entry_if(is_on_key: bool, cursor: &dyn Cursor) -> Option<Entry<'_>> {
+    is_on_key.then(|| (cursor.key(), cursor.value()))
 }
 
 /// Visits rows in descending order. Each iteration starts on a row's oldest version and moves to newer ones. The last
@@ -280,8 +289,8 @@ pub(crate) struct PageBuilder<'a> {
     ends: Vec<(usize, usize)>,
     full: bool,
     newest: Timestamp,
-    /// The forward scan skipped no version that a later read might see.
-    is_newest: bool,
+    /// The rows in which the forward scan skipped a version that a later read might see. `None` if they are too many.
+    newer: Option<Vec<Key>>,
     /// The forward scan saw a version that has a mark.
     has_marks: bool,
     /// Rows that the scan has met, seen or not.
@@ -301,7 +310,7 @@ impl<'a> PageBuilder<'a> {
             ends,
             full: false,
             newest,
-            is_newest: true,
+            newer: Some(Vec::new()),
             has_marks: false,
             met: 0,
             unread: None,
@@ -320,6 +329,18 @@ impl<'a> PageBuilder<'a> {
         Ok(!self.full)
     }
 
+    #[cold]
+    fn note_newer(&mut self, row: &[u8]) -> Result<(), StorageError> {
+        match &mut self.newer {
+            Some(newer) if newer.len() < NEWER_MAX => {
+                newer.push(version::user_key(row).map_err(|e| corrupt(row, &e.to_string()))?);
+            }
+            _ => self.newer = None,
+        }
+        Ok(())
+    }
+
+    #[inline]
     fn push(&mut self, row: &[u8], value: &[u8]) -> Result<(), String> {
         self.runs.close();
         version::push_user_key(&mut self.keys, row).map_err(|e| e.to_string())?;
@@ -348,11 +369,12 @@ impl<'a> PageBuilder<'a> {
         self.keys.len() + self.values.len()
     }
 
-    /// The timestamp from which all reads see this page, until the next write. `None` if newer versions already exist.
-    pub(crate) fn lasts_since(&self) -> Option<Timestamp> {
+    /// The timestamp from which all reads see this page until the next write, and the rows that have newer versions
+    /// already. `None` if those are too many.
+    pub(crate) fn take_lasting(&mut self) -> Option<(Timestamp, Vec<Key>)> {
         // A read without marks knows only that marked versions are visible at its own timestamp.
         let is_unknown = self.has_marks && self.options.marks.is_none();
-        self.is_newest.then_some(if is_unknown { self.options.at } else { self.newest })
+        Some((if is_unknown { self.options.at } else { self.newest }, self.newer.take()?))
     }
 
     /// Builds the page. `held` accounts for its memory if it goes into the page cache.

@@ -57,6 +57,8 @@ counters! {
     cold_reads_refused,
     /// Reads that must be admitted anew, because a split, a merge, a snapshot or a removal came while they ran.
     reads_outdated,
+    /// Pages that were read ahead into the page cache, because their index is probed often.
+    pages_warmed,
     /// Reads of the disk that steps have asked for.
     fetches,
     /// Bytes of table files whose checksums were verified.

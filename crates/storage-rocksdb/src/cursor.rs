@@ -9,7 +9,7 @@
 //! ```
 
 use meridian_keys::version;
-use meridian_storage::{Cursor, Family, StorageError};
+use meridian_storage::{Cursor, Entry, Family, StorageError};
 use meridian_types::Span;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier, Snapshot};
 
@@ -94,15 +94,20 @@ impl<'a> RocksCursor<'a> {
             return Ok(false);
         };
         f(iterator, &self.span);
-        let engine = self.source.engine();
-        engine.mender.check(self.holes_known, self.family, &self.span)?;
-        if iterator.valid() {
-            return Ok(true);
-        }
-        iterator
-            .status()
-            .map_err(|error| engine.read_failure(error, self.family, self.span.start.as_bytes()))?;
-        Ok(false)
+        self.check_holes()?;
+        if self.current().valid() { Ok(true) } else { self.check_end().map(|()| false) }
+    }
+
+    #[inline]
+    fn check_holes(&self) -> Result<(), StorageError> {
+        self.source.engine().mender.check(self.holes_known, self.family, &self.span)
+    }
+
+    /// Fails if the iterator has stopped for an error, and not at the end of its span.
+    fn check_end(&self) -> Result<(), StorageError> {
+        let failure =
+            |error| self.source.engine().read_failure(error, self.family, self.span.start.as_bytes());
+        self.current().status().map_err(failure)
     }
 
     fn current(&self) -> &RawIterator<'a> {
@@ -165,6 +170,15 @@ impl Cursor for RocksCursor<'_> {
     fn next(&mut self) -> Result<bool, StorageError> {
         assert!(self.current().valid(), "the cursor is not on a key");
         self.move_to(|iterator, _| iterator.next())
+    }
+
+    fn next_entry(&mut self) -> Result<Option<Entry<'_>>, StorageError> {
+        self.iterator.as_mut().expect("the cursor is not on a key").next();
+        self.check_holes()?;
+        match self.current().item() {
+            None => self.check_end().map(|()| None),
+            entry => Ok(entry),
+        }
     }
 
     fn prev(&mut self) -> Result<bool, StorageError> {

@@ -29,6 +29,7 @@ mod cached;
 pub mod conformance;
 mod gaps;
 mod holes;
+mod kept_page;
 mod memory;
 mod narrowed;
 mod pages;
@@ -39,9 +40,10 @@ pub use batch::{Mutation, WriteBatch};
 pub use cached::Cached;
 pub use gaps::{DeadRun, Gaps, Survey};
 pub use holes::{Hole, Holes, MarkHole, Scope, Verified};
+pub use kept_page::KeptPage;
 pub use memory::{CrashPoint, Fault, MemoryEngine};
 pub use narrowed::Narrowed;
-pub use pages::{Filling, KeptPage, PageCache};
+pub use pages::{Filling, PageCache};
 pub use recall::{Recall, Ticket};
 pub use space::{Room, Space};
 
@@ -177,6 +179,9 @@ pub trait Reader: Send + Sync {
     }
 }
 
+/// A key and its value.
+pub type Entry<'a> = (&'a [u8], &'a [u8]);
+
 /// A cursor over the keys of one span of one family. Keys outside the span are never shown.
 pub trait Cursor {
     /// Moves to the first key at or after `key`. Returns false where there is none.
@@ -192,6 +197,10 @@ pub trait Cursor {
     /// # Panics
     /// When the cursor is not on a key.
     fn next(&mut self) -> Result<bool, StorageError>;
+    /// Like [`Cursor::next`], and returns the key and its value. A scan thus passes each wrapper once for a version.
+    fn next_entry(&mut self) -> Result<Option<Entry<'_>>, StorageError> {
+        Ok(if self.next()? { Some((self.key(), self.value())) } else { None })
+    }
     /// Moves one key back.
     ///
     /// # Panics

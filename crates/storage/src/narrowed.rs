@@ -2,7 +2,7 @@
 
 use meridian_types::Span;
 
-use crate::{Cursor, StorageError};
+use crate::{Cursor, Entry, StorageError};
 
 /// Shows only the keys of a smaller span, so that several spans can share one cursor.
 pub struct Narrowed<'a> {
@@ -44,6 +44,11 @@ impl Cursor for Narrowed<'_> {
 
     fn next(&mut self) -> Result<bool, StorageError> {
         Ok(self.cursor.next()? && self.is_inside())
+    }
+
+    fn next_entry(&mut self) -> Result<Option<Entry<'_>>, StorageError> {
+        let span = self.span;
+        Ok(self.cursor.next_entry()?.filter(|(key, _)| span.contains(key)))
     }
 
     fn prev(&mut self) -> Result<bool, StorageError> {

@@ -1,24 +1,28 @@
-//! Pages of rows that stay in memory, because they are scanned again and again (docs/decisions/0062).
+//! Pages of rows that stay in memory, because they are read again and again (docs/decisions/0062).
 //!
 //! A page has the newest version of every row in its span. So it answers any read at or above the newest of them, without a
-//! look at the engine, until something is written into the span.
+//! look at the engine. A write marks its row in the page, and reads of that row go to the engine from then on.
 //!
 //! ```text
 //!   scan                                 writer
-//!     begin(from a) -> filling
+//!     begin(a..z) -> filling
 //!     reads a..m from the engine         writes k to the engine
-//!                                        written(k): pages with k go; the filling notes k
-//!     keep(page a..m) -> k is in it: not kept
+//!                                        written(k): a page with k marks it; the filling notes k
+//!     keep(page a..m) -> marks k
 //! ```
-//! Invariants: pages do not overlap. A page has what the engine has, but for writes that have not returned yet: whoever reads at
-//! a timestamp that such a write may reach waits for it before asking (I-8). All spans and keys here are those of versions.
+//! Invariants: pages do not overlap. Apart from its marked rows, a page has what the engine has, but for writes that have
+//! not returned yet: a read at a timestamp that such a write may reach waits for it before asking (I-8). Spans and keys here
+//! are those of versions, unless they are called *rows*.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use meridian_types::{HeldBytes, Key, KeyValues, ReadMostly, Span, SpanSet, Timestamp, limits};
+use meridian_types::{HeldBytes, Key, ReadMostly, Span, SpanSet, Timestamp, limits};
+use parking_lot::Mutex;
+
+use crate::KeptPage;
 
 /// Scans that stop and go on leave small pages between others. A page that is read anew takes their place.
 const SMALL_ROWS: usize = limits::SCAN_PAGE_ROWS / 4;
@@ -30,18 +34,8 @@ const SCANNED_MAX: usize = 4_096;
 /// oldest one to go at once, a table that is a little larger than the cache would never be found in it.
 const IDLE_ROUNDS: u64 = 8;
 
-/// The rows of a span as the present sees them.
-#[derive(Debug)]
-pub struct KeptPage {
-    /// The versions of all keys that it speaks for.
-    pub versions: Span,
-    /// These keys.
-    pub span: Span,
-    /// By their own keys.
-    pub rows: KeyValues,
-    /// Reads at or above this see just these rows.
-    pub since: Timestamp,
-}
+/// Rows that a filling notes. At a further write it gives up the rest of its span.
+const RACED_MAX: usize = 256;
 
 #[derive(Debug)]
 struct Entry {
@@ -53,8 +47,15 @@ struct Entry {
 #[derive(Debug)]
 struct Pending {
     number: u64,
-    /// From where it began, as far as nothing was written since.
-    clean: Span,
+    raced: Mutex<Raced>,
+}
+
+/// The writes that have come since a scan began.
+#[derive(Debug)]
+struct Raced {
+    /// From where the scan began, as far as `rows` has all writes.
+    known: Span,
+    rows: Vec<Key>,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +75,12 @@ impl State {
         entry.page.versions.contains(key).then_some(entry)
     }
 
+    /// The page that has the keys just before `end`.
+    fn before(&self, end: &[u8]) -> Option<&Entry> {
+        let (_, entry) = self.pages.range::<[u8], _>((Unbounded, Excluded(end))).next_back()?;
+        entry.page.versions.end.as_ref().is_none_or(|own| own.as_bytes() >= end).then_some(entry)
+    }
+
     fn after(&self, key: &[u8]) -> impl Iterator<Item = &Entry> {
         self.pages.range::<[u8], _>((Excluded(key), Unbounded)).map(|(_, entry)| entry)
     }
@@ -86,6 +93,13 @@ impl State {
             self.at(start).into_iter().chain(inside).map(|entry| entry.page.versions.start.clone()).collect();
         for start in starts {
             self.pages.remove(&start);
+        }
+    }
+
+    /// Removes a page, unless another has taken its place.
+    fn remove_page(&mut self, page: &Arc<KeptPage>) {
+        if self.pages.get(&page.versions.start).is_some_and(|entry| Arc::ptr_eq(&entry.page, page)) {
+            self.pages.remove(&page.versions.start);
         }
     }
 
@@ -139,6 +153,11 @@ impl PageCache {
         self.held.load(Ordering::Relaxed)
     }
 
+    /// The most bytes that it may take.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
     /// Has another limit from now on.
     pub fn resize(&self, bytes_max: usize) {
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
@@ -146,7 +165,7 @@ impl PageCache {
     }
 
     fn is_above(&self, more: usize) -> bool {
-        self.bytes() + more > self.bytes_max.load(Ordering::Relaxed)
+        self.bytes() + more > self.bytes_max()
     }
 
     /// Pages grow by what is derived from them.
@@ -162,12 +181,24 @@ impl PageCache {
         self.is_in_use.load(Ordering::SeqCst)
     }
 
-    /// The page that speaks for a key to a read at `at`.
-    pub fn find(&self, key: &[u8], at: Timestamp) -> Option<Arc<KeptPage>> {
-        let state = self.state.read();
-        let entry = state.at(key).filter(|entry| entry.page.since <= at)?;
+    /// The page that speaks for a key.
+    pub fn find(&self, key: &[u8]) -> Option<Arc<KeptPage>> {
+        self.state.read().at(key).map(|entry| self.take_up(entry))
+    }
+
+    /// The page that speaks for the keys just before `end`.
+    pub fn find_before(&self, end: &[u8]) -> Option<Arc<KeptPage>> {
+        self.state.read().before(end).map(|entry| self.take_up(entry))
+    }
+
+    fn take_up(&self, entry: &Entry) -> Arc<KeptPage> {
         entry.used.store(self.tick.load(Ordering::Relaxed), Ordering::Relaxed);
-        Some(Arc::clone(&entry.page))
+        Arc::clone(&entry.page)
+    }
+
+    /// Removes a page, so that its rows can be kept anew.
+    pub fn discard(&self, page: &Arc<KeptPage>) {
+        self.state.write().remove_page(page);
     }
 
     /// Whether a page of so many rows is worth keeping.
@@ -192,55 +223,70 @@ impl PageCache {
         state.scanned.insert(versions);
     }
 
-    /// To be called before a scan from `start` on looks at the engine. `None` where its page would not be kept.
-    pub fn begin(&self, start: &Key) -> Option<Filling<'_>> {
-        if self.bytes_max.load(Ordering::Relaxed) == 0 || !self.state.read().scanned.contains(start) {
+    /// True if a key was scanned before.
+    pub fn was_scanned(&self, key: &Key) -> bool {
+        self.state.read().scanned.contains(key)
+    }
+
+    /// To be called before a scan that wants to keep its page looks at the engine. `None` while the cache is off.
+    pub fn begin(&self, versions: &Span) -> Option<Filling<'_>> {
+        if self.bytes_max() == 0 {
             return None;
         }
         self.is_in_use.store(true, Ordering::SeqCst);
         let mut state = self.state.write();
         state.next_number += 1;
         let number = state.next_number;
-        state.pending.push(Pending { number, clean: Span::new(start.clone(), None) });
-        let next = state.after(start.as_bytes()).take(2).find(|entry| entry.page.rows.len() >= SMALL_ROWS);
+        let raced = Mutex::new(Raced { known: versions.clone(), rows: Vec::new() });
+        state.pending.push(Pending { number, raced });
+        let mut later = state.after(versions.start.as_bytes()).take(2);
+        let next = later.find(|entry| entry.page.rows.len() >= SMALL_ROWS);
         Some(Filling { cache: self, number, next: next.map(|entry| Arc::clone(&entry.page)) })
     }
 
-    /// Versions were written to the engine, or removed.
-    pub fn written<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+    /// Versions were written to the engine, or removed. `push_row` appends the row of a version's key to a buffer.
+    pub fn written<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, push_row: impl Fn(&mut Vec<u8>, &[u8])) {
         let mut keys = keys.peekable();
         if keys.peek().is_none() || !self.is_in_use() {
             return;
         }
-        // Most writes concern no page, and must not hold up scans or each other.
+        // Writes share the lock with reads. Only a page that they wear out needs it alone.
         let state = self.state.read();
-        let concerns = |key: &[u8]| {
-            state.at(key).is_some() || state.pending.iter().any(|pending| pending.clean.contains(key))
-        };
-        while keys.next_if(|key| !concerns(key)).is_some() {}
-        drop(state);
-        if keys.peek().is_none() {
-            return;
-        }
-        // Pages are freed when the lock is gone.
-        let mut gone = Vec::new();
-        let mut state = self.state.write();
-        // Keys of a batch mostly ascend, and many lie between the same two pages.
-        let mut free: Option<(&[u8], Option<Key>)> = None;
-        for key in keys {
-            for pending in state.pending.iter_mut().filter(|pending| pending.clean.contains(key)) {
-                pending.clean.end = Some(Key::copy_from(key));
+        let (mut row, mut worn) = (Vec::new(), Vec::new());
+        // Keys of a batch mostly ascend, and many lie in one page, or between the same two.
+        let mut last: Option<&Entry> = None;
+        let mut free: Option<(&[u8], Option<&Key>)> = None;
+        while let Some(key) = keys.next() {
+            for pending in &state.pending {
+                let mut raced = pending.raced.lock();
+                if raced.known.contains(key) {
+                    row.clear();
+                    push_row(&mut row, key);
+                    raced.note(key, &row);
+                }
             }
-            let is_free = |(from, to): &(&[u8], Option<Key>)| {
-                *from <= key && to.as_ref().is_none_or(|to| key < to.as_bytes())
-            };
-            if free.as_ref().is_some_and(is_free) {
+            if free.is_some_and(|(from, to)| from <= key && to.is_none_or(|to| key < to.as_bytes())) {
                 continue;
             }
-            if let Some(start) = state.at(key).map(|entry| entry.page.versions.start.clone()) {
-                gone.push(state.pages.remove(&start));
+            last = last.filter(|entry| entry.page.versions.contains(key)).or_else(|| state.at(key));
+            match last {
+                Some(entry) if !entry.page.is_worn() => {
+                    row.clear();
+                    push_row(&mut row, key);
+                    entry.page.mark(&row);
+                    worn.extend(entry.page.is_worn().then(|| Arc::clone(&entry.page)));
+                }
+                None if keys.peek().is_some() => {
+                    free = Some((key, state.after(key).next().map(|entry| &entry.page.versions.start)));
+                }
+                _ => {}
             }
-            free = Some((key, state.after(key).next().map(|entry| entry.page.versions.start.clone())));
+        }
+        drop(state);
+        if !worn.is_empty() {
+            // The pages are freed with the list, when the lock is gone.
+            let mut state = self.state.write();
+            worn.iter().for_each(|page| state.remove_page(page));
         }
     }
 
@@ -251,8 +297,21 @@ impl PageCache {
         }
         let mut state = self.state.write();
         state.remove(versions);
-        for pending in state.pending.iter_mut().filter(|pending| pending.clean.overlaps(versions)) {
-            pending.clean.end = Some(versions.start.clone());
+        for pending in &mut state.pending {
+            let known = &mut pending.raced.get_mut().known;
+            if known.overlaps(versions) {
+                known.end = Some(versions.start.clone());
+            }
+        }
+    }
+}
+
+impl Raced {
+    fn note(&mut self, key: &[u8], row: &[u8]) {
+        if self.rows.len() < RACED_MAX {
+            self.rows.push(Key::copy_from(row));
+        } else {
+            self.known.end = Some(Key::copy_from(key));
         }
     }
 }
@@ -272,16 +331,24 @@ impl Filling<'_> {
         (!cache.is_above(bytes)).then(|| Arc::clone(&cache.held))
     }
 
-    /// Keeps the page, unless something was written into it since the scan began.
-    pub fn keep(self, page: KeptPage) {
+    /// Keeps the page, with marks for the writes since the scan began. False if those were too many.
+    pub fn keep(self, page: KeptPage) -> bool {
         let mut state = self.cache.state.write();
-        let is_clean =
-            |pending: &Pending| pending.number == self.number && pending.clean.contains_span(&page.versions);
-        if state.pending.iter().any(is_clean) {
+        let pending = state.pending.iter_mut().find(|pending| pending.number == self.number);
+        let raced = pending.expect("a filling is pending until it is dropped").raced.get_mut();
+        raced
+            .rows
+            .iter()
+            .map(Key::as_bytes)
+            .filter(|row| page.span.contains(row))
+            .for_each(|row| page.mark(row));
+        let is_kept = raced.known.contains_span(&page.versions) && !page.is_worn();
+        if is_kept {
             state.remove(&page.versions);
             let used = AtomicU64::new(self.cache.tick.load(Ordering::Relaxed));
             state.pages.insert(page.versions.start.clone(), Entry { page: Arc::new(page), used });
         }
+        is_kept
     }
 }
 
@@ -293,6 +360,8 @@ impl Drop for Filling<'_> {
 
 #[cfg(test)]
 mod tests {
+    use meridian_types::KeyValues;
+
     use super::*;
 
     const NOW: Timestamp = Timestamp::from_nanos(10);
@@ -301,19 +370,23 @@ mod tests {
         Span::new(Key::new(vec![page]), Some(Key::new(vec![page + 1])))
     }
 
-    /// Reads a page of 1,000 bytes as a scan does, and says whether it was found.
+    fn write(cache: &PageCache, keys: &[&[u8]]) {
+        cache.written(keys.iter().copied(), |row, key| row.extend_from_slice(key));
+    }
+
+    /// Reads a page of one row and 1,000 bytes as a scan does, and says whether it was found unchanged.
     fn scan(cache: &PageCache, page: u8, meanwhile: impl FnOnce()) -> bool {
-        let found = cache.find(&[page], NOW).is_some();
+        let found = cache.find(&[page]).is_some_and(|page| page.is_current(&(0..1)));
         cache.note_read(1);
         if !found {
-            let filling = cache.begin(&span(page).start);
+            let filling = cache.was_scanned(&span(page).start).then(|| cache.begin(&span(page))).flatten();
             meanwhile();
             cache.note_scanned(span(page));
             if let Some(filling) = filling
                 && let Some(held) = filling.room(1_000)
             {
                 let rows = KeyValues::kept((vec![page], vec![0; 975]), vec![(1, 975)], held);
-                filling.keep(KeptPage { versions: span(page), span: span(page), rows, since: NOW });
+                filling.keep(KeptPage::new(span(page), span(page), rows, NOW));
             }
         }
         found
@@ -324,24 +397,27 @@ mod tests {
     }
 
     #[test]
-    fn the_second_scan_keeps_pages_until_something_is_written_into_them() {
+    fn the_second_scan_keeps_pages_until_writes_wear_them_out() {
         let cache = PageCache::new(1 << 20, 1);
         assert_eq!([0; 3].map(|_| found_of(&cache, 0..10)), [0, 0, 10]);
-        assert!(cache.find(&[3], NOW.prev()).is_none(), "an older read may see other rows");
-        cache.written([&[7, 1][..], &[2], &[2, 9], &[200]].into_iter());
+        write(&cache, &[&[7, 1], &[2], &[2, 9], &[200]]);
+        assert_eq!(cache.find(&[7]).unwrap().get(&[7]).map(|value| value.is_some()), Some(true));
+        assert!(cache.find(&[2]).is_none());
         cache.forget(&Span::new(Key::new(vec![4, 5]), Some(Key::new(vec![6]))));
-        assert_eq!(cache.bytes(), 6_000);
+        assert_eq!(cache.bytes(), 7_000);
         assert_eq!([0; 2].map(|_| found_of(&cache, 0..10)), [6, 10]);
     }
 
     #[test]
-    fn a_page_that_is_written_while_it_is_read_is_not_kept() {
+    fn a_page_knows_the_writes_that_came_while_it_was_read() {
         let cache = PageCache::new(1 << 20, 1);
-        found_of(&cache, 0..3);
-        scan(&cache, 0, || cache.written([&[0, 1][..]].into_iter()));
-        scan(&cache, 1, || cache.forget(&Span::ALL));
-        scan(&cache, 2, || cache.written([&[1][..], &[3]].into_iter()));
-        assert_eq!([0, 1, 2].map(|page| cache.find(&[page], NOW).is_some()), [false, false, true]);
+        found_of(&cache, 0..4);
+        scan(&cache, 0, || cache.forget(&Span::ALL));
+        scan(&cache, 1, || write(&cache, &[&[1, 1]]));
+        scan(&cache, 2, || write(&cache, &[&[1, 2], &[3]]));
+        scan(&cache, 3, || write(&cache, &[&[3, 1][..]; RACED_MAX + 1]));
+        let are_current = [0, 1, 2, 3].map(|page| cache.find(&[page]).map(|page| page.is_current(&(0..1))));
+        assert_eq!(are_current, [None, Some(false), Some(true), None]);
     }
 
     #[test]

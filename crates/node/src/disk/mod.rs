@@ -15,6 +15,7 @@ pub mod shift;
 pub(crate) mod snapshot_rows;
 mod timed_reader;
 pub(crate) mod timing;
+mod warming;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::Disk;
 use super::timed_reader::TimedReader;
+use super::warming::{Pass, Warming};
 use crate::counters::Counters;
 use crate::driver::DiskOp;
 use crate::host::Host;
@@ -64,23 +65,43 @@ pub(crate) struct Readers {
     cold: Mutex<ColdReads>,
     /// Parts of reads that have not ended.
     queued: AtomicUsize,
+    warming: Warming,
 }
 
 impl Readers {
     pub(crate) fn new(disk: Arc<Disk>, counters: Arc<Counters>) -> Readers {
-        Readers { disk, counters, cold: Mutex::default(), queued: AtomicUsize::new(0) }
+        Readers {
+            disk,
+            counters,
+            cold: Mutex::default(),
+            queued: AtomicUsize::new(0),
+            warming: Warming::default(),
+        }
     }
 
     /// Answers a read from memory. After `None` the caller must [queue](Readers::queue) it.
     pub(crate) fn try_read(
         &self,
         host: &dyn Host,
-        cell: &Cell,
+        cell: &Arc<Cell>,
         read: &Admitted,
     ) -> Option<Result<Response, ShardError>> {
+        if let Some(pass) = self.warming.note(&self.disk, cell, &read.serve, read.epoch) {
+            Self::warm(host, pass);
+        }
         // An error other than a miss comes again on a thread that may record it on the disk.
         let answer = meridian_shard::serve(&self.disk.cached(), &read.serve).ok()?;
         Some(self.check(host, cell, read, answer))
+    }
+
+    /// Each step of a pass is a job of its own, so that it waits in line with reads.
+    fn warm(host: &dyn Host, pass: Pass) {
+        on_reader(host, DiskOp::Read, move |host| {
+            let readers = host.readers();
+            if let Some(pass) = readers.warming.step(&readers.disk, pass).filter(|_| !host.is_stopped()) {
+                Self::warm(host, pass);
+            }
+        });
     }
 
     /// Has a read that missed made by the readers, which answer `waiter`.

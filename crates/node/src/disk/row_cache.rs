@@ -131,6 +131,11 @@ impl Stripe {
     }
 }
 
+/// Appends the user key of a version. A malformed key belongs to no row, so a mark for any other does no harm.
+fn push_row(row: &mut Vec<u8>, key: &[u8]) {
+    version::push_user_key(row, version::row_prefix(key).unwrap_or_default()).ok();
+}
+
 /// See the module's documentation.
 pub(crate) struct RowCache {
     engine: Arc<dyn Engine>,
@@ -171,11 +176,12 @@ impl RowCache {
             }
             _ => None,
         }));
-        self.pages.written(batch.mutations().iter().filter_map(|mutation| match mutation {
+        let keys = batch.mutations().iter().filter_map(|mutation| match mutation {
             Mutation::Put { family: Family::Data, key, .. }
             | Mutation::Delete { family: Family::Data, key } => Some(&key[..]),
             _ => None,
-        }));
+        });
+        self.pages.written(keys, push_row);
         for mutation in batch.mutations() {
             match mutation {
                 Mutation::Put { family: Family::Data, key, value } => {
@@ -183,7 +189,7 @@ impl RowCache {
                 }
                 Mutation::PutRows { rows } => {
                     self.gaps.written(rows.iter().filter_map(|(key, _)| version::row_prefix(key)));
-                    self.pages.written(rows.iter().map(|(key, _)| key));
+                    self.pages.written(rows.iter().map(|(key, _)| key), push_row);
                     rows.iter().for_each(|(key, value)| self.note_version(key, is_written.then_some(value)));
                 }
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
@@ -536,17 +542,15 @@ mod tests {
                         let at = ts(now - rng.random_range(0..now.min(30)) * u64::from(rng.random_bool(0.3)));
                         let marks = (open.is_some() || at < shown).then_some(&marks);
                         let (limit_rows, limit_bytes) = (rng.random_range(1..12), rng.random_range(1..200));
-                        let all = ScanOptions {
-                            span: &span,
-                            at,
-                            reverse: false,
-                            limit_rows: 99,
-                            limit_bytes: 999,
-                            marks,
-                        };
+                        let reverse = rng.random_bool(0.3);
+                        let all =
+                            ScanOptions { span: &span, at, reverse, limit_rows: 99, limit_bytes: 999, marks };
                         let wanted = meridian_mvcc::scan(&*engine, &all).unwrap().rows;
                         let mut kept =
                             KeptRows::new(&cache, at, (now % 2 == 0).then_some(&Span::ALL)).unwrap();
+                        if rng.random_bool(0.1) {
+                            kept.warm(&span, marks).unwrap();
+                        }
                         if let Some(value) = kept.get(key(n).as_bytes()) {
                             let wanted =
                                 meridian_mvcc::get_marked(&*engine, key(n).as_bytes(), at, marks).unwrap();

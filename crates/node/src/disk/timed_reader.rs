@@ -4,7 +4,7 @@
 //! device that holds them up also holds up the probes.
 
 use bytes::Bytes;
-use meridian_storage::{Cursor, Family, Gaps, PageCache, Reader, Recall, StorageError, Ticket};
+use meridian_storage::{Cursor, Entry, Family, Gaps, PageCache, Reader, Recall, StorageError, Ticket};
 use meridian_types::{Span, Timestamp};
 
 use super::Disk;
@@ -72,6 +72,10 @@ impl Cursor for TimedCursor<'_> {
 
     fn next(&mut self) -> Result<bool, StorageError> {
         self.cursor.next()
+    }
+
+    fn next_entry(&mut self) -> Result<Option<Entry<'_>>, StorageError> {
+        self.cursor.next_entry()
     }
 
     fn prev(&mut self) -> Result<bool, StorageError> {

@@ -17,4 +17,5 @@ mod standby;
 mod streams;
 mod troubled;
 mod turns;
+mod warming;
 mod windows;
