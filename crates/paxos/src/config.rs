@@ -30,7 +30,7 @@ pub struct Config {
     pub campaign: Duration,
     /// A hand-over waits this long for the log to be chosen and the successor to have it.
     pub hand_over_wait: Duration,
-    /// The longest delay of entries for peers outside the quickest quorum. Zero delays nothing.
+    /// The time between two pulses. Peers outside the quickest quorum get their entries within four. Zero delays nothing.
     pub pace: Duration,
     /// The length of a busy leader's lease; below `renew_below`.
     pub short_lease: Option<Duration>,

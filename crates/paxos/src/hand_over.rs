@@ -42,6 +42,10 @@ impl Leader {
             out.role_change = Some(RoleChange::Leading { ballot: self.ballot, ready_at, floor });
             return;
         }
+        if self.pace.send_at.is_some() {
+            // The successor may be among the peers that lack entries.
+            self.pace.send_by(now.mono);
+        }
         self.handing_over =
             Some(HandingOver { to, floor, give_up_at: now.mono + core.config.hand_over_wait });
     }

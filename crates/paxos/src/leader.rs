@@ -257,7 +257,7 @@ impl Leader {
             let is_due = peer.is_prompt || lease.is_some() || peer.unsent_bytes + bytes >= UNSENT_BYTES_MAX;
             if peer.streaming && !is_due {
                 peer.unsent_bytes += bytes.max(1);
-                self.pace.send_at.get_or_insert(core.next_pulse(1, now));
+                self.pace.put_off(core, now);
                 if core.planted(Planted::CountUnsent) {
                     peer.skip_to(last);
                 }
@@ -379,7 +379,7 @@ impl Leader {
     }
 
     fn send_unsent(&mut self, core: &Core, now: Now, out: &mut Outputs) {
-        self.pace.send_at = None;
+        (self.pace.send_at, self.pace.check_at) = (None, None);
         for (node, peer) in self.peers.iter_mut().filter(|(_, p)| p.streaming && p.unsent_bytes > 0) {
             send_accept(core, self.ballot, *node, peer, &[], None, now, out);
         }
@@ -426,7 +426,7 @@ impl Leader {
         if self.pace.release_at.is_some_and(|at| now.mono >= at) {
             self.release_held(core, now, out);
             self.send_unsent(core, now, out);
-        } else if self.pace.send_at.is_some_and(|at| now.mono >= at) {
+        } else if self.are_unsent_due(core, now) {
             self.send_unsent(core, now, out);
         }
         if now.mono >= self.renew_at {
@@ -557,10 +557,9 @@ impl Leader {
     pub(crate) fn next_wake(&self) -> Timestamp {
         let resend = self.peers.values().filter_map(|p| p.resend_at).min();
         let hand_over = self.handing_over.as_ref().map(|h| h.give_up_at);
-        let others = [self.notify_at, self.pace.send_at, self.pace.release_at, resend, hand_over]
-            .into_iter()
-            .flatten()
-            .min();
+        let Pace { send_at, check_at, release_at, .. } = self.pace;
+        let others =
+            [self.notify_at, send_at, check_at, release_at, resend, hand_over].into_iter().flatten().min();
         let own = self.renew_at.min(self.lease_end_mono);
         others.map_or(own, |t| t.min(own))
     }

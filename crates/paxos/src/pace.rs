@@ -1,8 +1,9 @@
 //! When a leader sends what (docs/decisions/0094). Paxos allows any delay, so no invariant depends on this module.
 //!
 //! ```text
-//!   entry ------- at once ------------> the quickest peers that make a quorum
-//!         \------ at the next pulse ---> the others, with all that they lack
+//!   entry ------- at once -----------------> the quickest peers that make a quorum
+//!         \------ at the next slow pulse ---> the others, with all that they lack
+//!          \----- at a pulse before that ---> the same, if the quorum is far or late
 //!   held entry -- with the next entry, or at the next slow pulse --> as above
 //! ```
 //! Pulses are multiples of [`Config::pace`](crate::Config::pace) on the node's monotonic clock. All groups of a node
@@ -17,7 +18,7 @@ use crate::{Command, LogEntry, MemberKind, Now, Outputs};
 
 /// A peer that lacks so many bytes gets them before the pulse.
 pub(crate) const UNSENT_BYTES_MAX: usize = 256 << 10;
-/// Pulses in a slow pulse, at which held entries and the commit index leave.
+/// Pulses in a slow pulse, at which all messages leave that no client waits for.
 const SLOW_PULSE: u64 = 4;
 /// Pulses for which nothing is delayed after [`Replica::hurry`].
 const HURRY_PULSES: u64 = 20;
@@ -60,9 +61,27 @@ pub(crate) struct Pace {
     pub(crate) release_at: Option<Timestamp>,
     /// When the peers outside the quorum get their entries.
     pub(crate) send_at: Option<Timestamp>,
+    /// When the leader looks whether it needs those peers sooner.
+    pub(crate) check_at: Option<Timestamp>,
+    /// The end of the log at the last such look.
+    checked: Slot,
     hurries_until: Timestamp,
     /// The usual round trip to a quorum; `None` if it is unknown, or the leader is a quorum by itself.
     pub(crate) to_quorum: Option<Duration>,
+}
+
+impl Pace {
+    /// Notes that a peer lacks entries.
+    pub(crate) fn put_off(&mut self, core: &Core, now: Now) {
+        // Behind a far quorum, a stall shows too late to wait for it.
+        let is_far = self.to_quorum.is_none_or(|trip| trip >= core.config.pace);
+        self.send_by(core.next_pulse(if is_far { 1 } else { SLOW_PULSE }, now));
+        self.check_at.get_or_insert(core.next_pulse(1, now));
+    }
+
+    pub(crate) fn send_by(&mut self, at: Timestamp) {
+        self.send_at = Some(self.send_at.map_or(at, |earlier| earlier.min(at)));
+    }
 }
 
 impl Core {
@@ -91,11 +110,28 @@ impl Leader {
         }
     }
 
+    /// True if the peers outside the quorum get their entries in this tick: their time has come, a peer of the quorum is
+    /// late, or an entry has not been chosen for a whole pulse.
+    pub(crate) fn are_unsent_due(&mut self, core: &Core, now: Now) -> bool {
+        if self.pace.send_at.is_some_and(|at| now.mono >= at) {
+            return true;
+        }
+        if self.pace.check_at.take_if(|at| now.mono >= *at).is_none() {
+            return false;
+        }
+        let (chosen, last) = (core.log.chosen(), core.log.last());
+        self.pace.check_at = (chosen < last).then(|| core.next_pulse(1, now));
+        chosen < std::mem::replace(&mut self.pace.checked, last) || self.is_quorum_late(now)
+    }
+
+    fn is_quorum_late(&self, now: Now) -> bool {
+        self.peers.values().any(|peer| peer.is_prompt && peer.round_trip.is_late(now))
+    }
+
     /// Marks the peers that get the next entries at once.
     pub(crate) fn choose_prompt_peers(&mut self, core: &Core, now: Now) {
         self.pace.to_quorum = self.mark_quorum(core);
-        let is_late = self.peers.values().any(|peer| peer.is_prompt && peer.round_trip.is_late(now));
-        if self.pace.to_quorum.is_none() || is_late || self.is_hurried(core, now) {
+        if self.pace.to_quorum.is_none() || self.is_quorum_late(now) || self.is_hurried(core, now) {
             self.peers.values_mut().for_each(|peer| peer.is_prompt = true);
         }
     }

@@ -53,7 +53,7 @@ impl Replica {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
         if matches!(question, Question::Proposal { .. }) {
-            // The gateway's voter is distant, so it would get the entry only at the next pulse.
+            // The gateway's voter is distant, so it would get the entry only at a later pulse.
             self.paxos(paxos::Input::Announce, cx);
         }
         self.questions.push(OpenQuestion { id, question, deadline: cx.now.mono + PATIENCE });

@@ -27,7 +27,13 @@ fn the_second_follower_gets_one_batch() {
     let trace = run(&mut world, "propose n1 a; deliver; propose n1 b; deliver; propose n1 c; deliver");
     assert_eq!((accepts(&trace), trace.matches("n1 chosen").count()), ([3, 0], 3), "{trace}");
     let trace = run(&mut world, "advance 5ms");
-    assert_eq!((accepts(&trace), trace.matches("n3 chosen").count()), ([0, 1], 3), "{trace}");
+    assert_eq!(
+        accepts(&trace),
+        [0, 0],
+        "the quorum has answered, so the batch waits for the slow pulse: {trace}"
+    );
+    let trace = run(&mut world, "advance 5ms");
+    assert_eq!((accepts(&trace), trace.matches("n3 chosen").count()), ([1, 1], 3), "{trace}");
 }
 
 #[test]
@@ -35,6 +41,14 @@ fn a_late_follower_costs_one_pulse_once() {
     let mut world = busy();
     assert!(run(&mut world, "disk n2 slow; propose n1 a; advance 5ms").contains("n1 chosen"));
     assert!(run(&mut world, "propose n1 b; deliver").contains("n1 chosen"));
+}
+
+#[test]
+fn a_slow_disk_of_the_leader_costs_two_pulses() {
+    let mut world = busy();
+    run(&mut world, "advance 10ms");
+    assert!(!run(&mut world, "disk n1 slow; propose n1 a; advance 5ms").contains("n1 chosen"));
+    assert!(run(&mut world, "advance 5ms").contains("n1 chosen"));
 }
 
 #[test]
