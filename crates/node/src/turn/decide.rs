@@ -16,7 +16,7 @@ use std::sync::Arc;
 use meridian_paxos::{Envelope, Persist, PersistToken};
 use meridian_types::{Duration, GroupId, Timestamp};
 
-use super::log_queue::{BATCH_BYTES, Batch, PROPOSAL_BYTES, Pace, Recent};
+use super::log_queue::{BATCH_BYTES, Batch, Harvest, PROPOSAL_BYTES, Pace, Recent};
 use super::stalled::{Progress, Stalls};
 use super::timer::Timer;
 use crate::copies::Records;
@@ -35,6 +35,13 @@ pub(super) struct LogJob {
     pub(super) after: Vec<Envelope>,
     /// The job's size in the backlog.
     pub(super) bytes: usize,
+}
+
+impl LogJob {
+    /// True for a small job for which no other node waits.
+    fn is_proposal(&self) -> bool {
+        self.after.is_empty() && self.bytes < PROPOSAL_BYTES
+    }
 }
 
 /// The thread that takes a turn.
@@ -143,8 +150,9 @@ pub(super) struct Turn {
     /// The batches that are not durable yet, oldest first.
     unwritten: VecDeque<(u64, Released)>,
     has_log_failed: bool,
-    /// The jobs are held back, so that the next batch grows.
-    is_gathering: bool,
+    /// The number of jobs when a pause first met one for which another leader waits.
+    paused_with: Option<usize>,
+    harvest: Harvest,
     chosen: Vec<Arc<Cell>>,
     /// One of `chosen` leads, so a client waits for its apply.
     leads: bool,
@@ -164,7 +172,8 @@ impl Turn {
             batches: 0,
             unwritten: VecDeque::new(),
             has_log_failed: false,
-            is_gathering: false,
+            paused_with: None,
+            harvest: Harvest::default(),
             chosen: Vec::new(),
             leads: false,
             slow_applies: Recent::default(),
@@ -180,7 +189,7 @@ impl Turn {
 
     /// True if the next [`Event::Idle`] has use for the log queue's pace, which costs a lock that all turns share.
     pub(super) fn wants_pace(&self) -> bool {
-        !matches!(self.stage, Stage::Sleep | Stage::Finish) && self.proposals() > 0
+        !matches!(self.stage, Stage::Sleep | Stage::Finish) && self.small_jobs() > 0
     }
 
     pub(super) fn step(&mut self, event: Event, now: Timestamp, actions: &mut VecDeque<Action>) {
@@ -242,15 +251,13 @@ impl Turn {
             }
             Stage::Apply => {
                 // A follower applies after its answer, because the leader waits only for the sync.
-                if self.leads || self.is_gathering || !self.has_writes() {
+                if self.leads || !self.has_writes() {
                     self.apply(by, actions);
                 }
                 Stage::Write
             }
             Stage::Write => {
-                let pace = pace.filter(|pace| pace.lets_grow(self.proposals(), now));
-                self.is_gathering = pace.is_some();
-                if let Some(pace) = pace {
+                if let Some(pace) = pace.filter(|pace| self.pauses(*pace, now)) {
                     actions.extend([Action::SendAnswers, Action::Gather(pace.until.min(self.timer.next()))]);
                     return Stage::Tick;
                 }
@@ -273,10 +280,21 @@ impl Turn {
         !self.jobs.is_empty() || !self.records.is_empty()
     }
 
-    /// The number of jobs, if they are small and no other leader waits for one of them; otherwise zero.
-    fn proposals(&self) -> usize {
-        let may_wait = |job: &LogJob| job.after.is_empty() && job.bytes < PROPOSAL_BYTES;
-        if self.jobs.iter().all(may_wait) { self.jobs.len() } else { 0 }
+    /// The number of jobs, if all are small; otherwise zero.
+    fn small_jobs(&self) -> usize {
+        if self.jobs.iter().all(|job| job.bytes < PROPOSAL_BYTES) { self.jobs.len() } else { 0 }
+    }
+
+    /// True if the jobs are held back, so that the next batch grows.
+    fn pauses(&mut self, pace: Pace, now: Timestamp) -> bool {
+        if !pace.lets_grow(self.small_jobs(), now) {
+            return false;
+        }
+        if self.jobs.iter().all(LogJob::is_proposal) {
+            return true;
+        }
+        self.paused_with.get_or_insert(self.jobs.len());
+        self.harvest.is_worth_a_pause()
     }
 
     fn apply(&mut self, by: Taker, actions: &mut VecDeque<Action>) {
@@ -289,9 +307,14 @@ impl Turn {
 
     /// Encodes all jobs and records. The turns do this side by side, outside of the log queue.
     fn write(&mut self, by: Taker, actions: &mut VecDeque<Action>) {
-        let mut batch = Batch { proposals: self.proposals(), ..Batch::default() };
+        if let Some(count) = self.paused_with.take() {
+            self.harvest.note(self.jobs.len() > count);
+        }
+        let mut batch = Batch::default();
         let (mut jobs, mut waiting) = (std::mem::take(&mut self.jobs), Released::default());
-        for LogJob { cell, token, persist, after, bytes } in jobs.drain(..) {
+        for job in jobs.drain(..) {
+            batch.proposals += usize::from(job.is_proposal());
+            let LogJob { cell, token, persist, after, bytes } = job;
             batch.jobs += 1;
             waiting.bytes += bytes;
             waiting.messages.extend(after);

@@ -27,14 +27,17 @@ const LARGE_JOBS: usize = 64;
 /// A busy leader starts a write no sooner than this after the last one. Commit wait runs meanwhile.
 const SPACING: Duration = Duration::from_micros(400);
 
-/// A leader is busy if the last write and the next have so many proposals together. A lone client has fewer.
+/// A leader is busy if the last write and the next have so many jobs together. A lone client has fewer.
 const BUSY_PROPOSALS: usize = 3;
 
-/// A write of so many proposals gains little by growing.
+/// A write of so many jobs gains little by growing.
 const ENOUGH_PROPOSALS: usize = 16;
 
-/// A larger proposal is not held back.
+/// A larger job is not held back.
 pub(super) const PROPOSAL_BYTES: usize = LARGE_BYTES / ENOUGH_PROPOSALS;
+
+/// A node counts as a leader for so many writes after one with a proposal of its own.
+const LEADING_WRITES: u32 = 4;
 
 /// How many of the recent operations were slow.
 #[derive(Default)]
@@ -60,7 +63,7 @@ pub(crate) struct Batch {
     pub(super) number: u64,
     pub(super) writes: WriteBatch,
     pub(super) jobs: usize,
-    /// The number of jobs if all of them may be held back; otherwise zero.
+    /// The number of jobs that are small proposals of this node.
     pub(super) proposals: usize,
 }
 
@@ -86,20 +89,39 @@ impl LogWrite {
     }
 }
 
-/// The pause after a write that held only proposals.
+/// The pause after a short write of a node that leads.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     pub(super) until: Timestamp,
-    /// The proposals of that write.
+    /// The jobs of that write.
     before: usize,
 }
 
 impl Pace {
-    /// True if a write of so many proposals is to wait for more.
-    pub(super) fn lets_grow(self, proposals: usize, now: Timestamp) -> bool {
-        now < self.until
-            && (1..ENOUGH_PROPOSALS).contains(&proposals)
-            && self.before + proposals >= BUSY_PROPOSALS
+    /// True if a write of so many small jobs is to wait for more.
+    pub(super) fn lets_grow(self, jobs: usize, now: Timestamp) -> bool {
+        now < self.until && (1..ENOUGH_PROPOSALS).contains(&jobs) && self.before + jobs >= BUSY_PROPOSALS
+    }
+}
+
+/// Decides whether the entries of other leaders wait for the end of a pause, by whether recent pauses have gathered
+/// anything. The entries of a lone client come all at once, and would wait in vain.
+#[derive(Default)]
+pub(super) struct Harvest {
+    /// The pauses, taken or left out, since the last one that has gathered a job.
+    fruitless: u32,
+}
+
+impl Harvest {
+    /// After so many fruitless pauses, only one of so many is taken.
+    const PATIENCE: u32 = 8;
+
+    pub(super) fn is_worth_a_pause(&self) -> bool {
+        self.fruitless < Harvest::PATIENCE || self.fruitless.is_multiple_of(Harvest::PATIENCE)
+    }
+
+    pub(super) fn note(&mut self, has_grown: bool) {
+        self.fruitless = if has_grown { 0 } else { self.fruitless.wrapping_add(1) };
     }
 }
 
@@ -131,18 +153,22 @@ enum Holder {
 pub(super) struct LogQueue {
     batches: VecDeque<Batch>,
     holder: Holder,
-    /// The proposals of the write under way, if one is.
+    /// The jobs of the write under way, if one is; zero if no pause follows it.
     writing: Option<usize>,
+    /// The writes for which this node still counts as a leader.
+    leads_for: u32,
     pace: Option<Pace>,
     slow_writes: Recent,
 }
 
+/// The number of jobs, if all are small proposals of this node; otherwise zero.
 fn proposals<'a>(mut batches: impl Iterator<Item = &'a Batch>) -> usize {
-    batches.try_fold(0, |sum, batch| (batch.proposals > 0).then_some(sum + batch.proposals)).unwrap_or(0)
+    let is_own = |batch: &Batch| batch.proposals > 0 && batch.proposals == batch.jobs;
+    batches.try_fold(0, |sum, batch| is_own(batch).then_some(sum + batch.proposals)).unwrap_or(0)
 }
 
 impl LogQueue {
-    /// The pause for which a turn holds its proposals back. Once another has begun a write, holding back would only
+    /// The pause for which a turn holds its jobs back. Once another has begun a write, holding back would only
     /// miss the next one.
     pub(super) fn pace(&self) -> Option<Pace> {
         self.pace.filter(|_| self.holder == Holder::Idle)
@@ -218,7 +244,11 @@ impl LogQueue {
             bytes += batch.writes.bytes();
             batches.push(batch);
         }
-        let under_way = self.writing.replace(proposals(batches.iter()));
+        let has_own = batches.iter().any(|batch| batch.proposals > 0);
+        self.leads_for = if has_own { LEADING_WRITES } else { self.leads_for.saturating_sub(1) };
+        let is_paced = self.leads_for > 0 && bytes < LARGE_BYTES;
+        let jobs = if is_paced { batches.iter().map(|batch| batch.jobs).sum() } else { 0 };
+        let under_way = self.writing.replace(jobs);
         assert!(under_way.is_none(), "one write of the log is under way at a time");
         LogWrite(batches)
     }

@@ -6,7 +6,7 @@ const START: Timestamp = Timestamp::from_nanos(1_000_000_000);
 const QUICK: Duration = Duration::from_micros(100);
 
 fn batch(turn: usize, number: u64, proposals: usize) -> Batch {
-    let mut batch = Batch { turn, number, jobs: 1, proposals, ..Batch::default() };
+    let mut batch = Batch { turn, number, jobs: proposals.max(1), proposals, ..Batch::default() };
     batch.writes.put(Family::Log, &b"key"[..], &b"value"[..]);
     batch
 }
@@ -56,6 +56,29 @@ fn the_spacing_holds_for_all_turns_until_another_leader_waits() {
     assert!(matches!(queue.append(batch(2, 1, 1), true, START), Appended::Queued));
     assert!(matches!(queue.append(batch(3, 1, 0), true, START), Appended::WakeWriter));
     assert_eq!(for_writer(&mut queue, START), Ok(vec![(1, 1), (2, 1), (3, 1)]));
+}
+
+#[test]
+fn only_a_node_that_leads_pauses_after_the_entries_of_other_leaders() {
+    let mut queue = LogQueue::default();
+    let mut is_paced = |proposals| {
+        queue.append(batch(0, 1, proposals), true, START);
+        queue.end_write(QUICK, START);
+        queue.pace().is_some()
+    };
+    assert_eq!([0, 1, 0, 0, 0, 0].map(&mut is_paced), [false, true, true, true, true, false]);
+}
+
+#[test]
+fn fruitless_pauses_become_rare_until_one_gathers_a_job() {
+    let mut harvest = log_queue::Harvest::default();
+    let mut pauses = |has_grown| {
+        let pauses = harvest.is_worth_a_pause();
+        harvest.note(has_grown && pauses);
+        pauses
+    };
+    assert_eq!((0..88).filter(|_| pauses(false)).count(), 8 + 10);
+    assert!((0..20).all(|_| pauses(true)));
 }
 
 #[test]
