@@ -74,9 +74,10 @@ impl<'a> Dispatch<'a> {
             let result = Err(ShardError::UnknownGroup { group });
             return self.inner.peers.send(peer, PeerMessage::Answer { id: call, result });
         };
+        let is_unhurried = matches!(request, Request::Conclude { .. });
         // `request` registers the waiter under the replica's lock, before another thread can reply.
-        let begun =
-            self.inner.replicas.request(self.inner, &cell, request, peer, || Waiter::Remote { peer, call });
+        let waiter = || Waiter::Remote { peer, call, is_unhurried };
+        let begun = self.inner.replicas.request(self.inner, &cell, request, peer, waiter);
         match begun {
             RequestState::Ready(result) => {
                 self.inner.peers.send(peer, PeerMessage::Answer { id: call, result })

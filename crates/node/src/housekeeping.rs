@@ -127,10 +127,11 @@ impl Inner {
         let awaited = self.peers.awaited();
         self.replicas.send_beats(self, rounds.done, &awaited);
         self.peers.watch_links(rounds.done, &awaited, giving_way::can_lead(&self.disk, self.clock.now()));
-        if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
-            && let Some(links) = self.peers.links()
-        {
-            links.close_idle(&awaited);
+        if let Some(links) = self.peers.links() {
+            links.send_unhurried();
+            if rounds.done.is_multiple_of(IDLE_LINKS_EVERY) {
+                links.close_idle(&awaited);
+            }
         }
         self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
         let stretch = 1 + (self.replicas.cells().count() / REPLICAS_A_LOOK) as u64;

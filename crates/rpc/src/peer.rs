@@ -407,6 +407,15 @@ pub trait Links: Send + Sync {
     /// Writes only the answers.
     fn flush_answers(&self, turn: usize);
 
+    /// Queues an answer that leaves with the next message of its link, or at [`Links::send_unhurried`]. Returns the
+    /// answer if its call came over no link.
+    fn queue_unhurried(&self, _to: NodeId, answer: PeerMessage) -> Option<PeerMessage> {
+        Some(answer)
+    }
+
+    /// Has the answers written that no other message has taken along. The node calls this at intervals.
+    fn send_unhurried(&self) {}
+
     /// Reads and writes the link that was reported to a turn as `token`.
     fn serve(&self, turn: usize, token: u32, handler: &dyn PeerHandler);
 

@@ -301,9 +301,17 @@ impl Peers {
     pub(crate) fn deliver(&self, waiter: Waiter, answer: Answer) {
         match waiter {
             Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
-            Waiter::Remote { peer, call } => {
+            Waiter::Remote { peer, call, is_unhurried } => {
                 self.take_waiting(peer, call);
-                self.send(peer, PeerMessage::Answer { id: call, result: answer });
+                // A refusal is urgent: the caller has to try elsewhere.
+                let links = self.links().filter(|_| is_unhurried && answer.is_ok());
+                let message = PeerMessage::Answer { id: call, result: answer };
+                let Some(links) = links else { return self.send(peer, message) };
+                self.traces.sends(peer, &message);
+                match links.queue_unhurried(peer, message) {
+                    Some(message) => self.send(peer, message),
+                    None => self.counters.messages_sent.add(1),
+                }
             }
         }
     }

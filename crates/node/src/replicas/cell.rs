@@ -35,6 +35,8 @@ pub(crate) enum Waiter {
         peer: NodeId,
         /// The caller's id for the call.
         call: u64,
+        /// No client waits for the answer, so it is worth no frame of its own.
+        is_unhurried: bool,
     },
 }
 

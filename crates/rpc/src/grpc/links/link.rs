@@ -47,7 +47,32 @@ struct Queue {
     /// Each with its weight.
     messages: VecDeque<(usize, PeerMessage)>,
     bytes: usize,
+    /// Some sender has been told to see to a flush.
+    is_due: bool,
     is_closed: bool,
+}
+
+impl Queue {
+    fn push(&mut self, mut message: PeerMessage) -> Result<(), SendError> {
+        let weight = message.weight();
+        if self.is_closed {
+            return Err(SendError::Disconnected);
+        }
+        let is_full = self.bytes + weight > QUEUE_BYTES_MAX || self.messages.len() >= QUEUE_MESSAGES_MAX;
+        if is_full && !message.is_answer() {
+            return Err(SendError::Full);
+        }
+        self.bytes += weight;
+        if let Some((before, last)) = self.messages.back_mut()
+            && *before + weight <= MERGED_BYTES
+            && merge(last, &mut message)
+        {
+            *before += weight;
+        } else {
+            self.messages.push_back((weight, message));
+        }
+        Ok(())
+    }
 }
 
 #[derive(Default)]
@@ -122,26 +147,15 @@ impl Link {
     }
 
     /// Queues a message. Returns `true` for the first one, whose sender must see to a flush.
-    pub(super) fn push(&self, mut message: PeerMessage) -> Result<bool, SendError> {
-        let weight = message.weight();
+    pub(super) fn push(&self, message: PeerMessage) -> Result<bool, SendError> {
         let mut queue = self.queue.lock();
-        if queue.is_closed {
-            return Err(SendError::Disconnected);
-        }
-        let is_full = queue.bytes + weight > QUEUE_BYTES_MAX || queue.messages.len() >= QUEUE_MESSAGES_MAX;
-        if is_full && !message.is_answer() {
-            return Err(SendError::Full);
-        }
-        queue.bytes += weight;
-        if let Some((before, last)) = queue.messages.back_mut()
-            && *before + weight <= MERGED_BYTES
-            && merge(last, &mut message)
-        {
-            *before += weight;
-            return Ok(false);
-        }
-        queue.messages.push_back((weight, message));
-        Ok(queue.messages.len() == 1)
+        queue.push(message)?;
+        Ok(!std::mem::replace(&mut queue.is_due, true))
+    }
+
+    /// Queues a message that leaves with the next flush, and asks for none.
+    pub(super) fn push_unhurried(&self, message: PeerMessage) -> Result<(), SendError> {
+        self.queue.lock().push(message)
     }
 
     pub(super) fn has_queued(&self) -> bool {
@@ -165,6 +179,9 @@ impl Link {
             messages.push(message);
         }
         queue.bytes -= bytes;
+        if queue.messages.is_empty() {
+            queue.is_due = false;
+        }
         messages
     }
 
@@ -363,6 +380,22 @@ mod tests {
         }
         assert_eq!(received[0], accept(1, 1, 1..4, 9));
         assert!(received[1..] == apart);
+    }
+
+    #[test]
+    fn an_unhurried_message_leaves_before_the_next_one_which_still_asks_for_a_flush() {
+        let [near, far] = pair();
+        let messages = [1, 2].map(|id| PeerMessage::Cancel { id });
+        for _ in 0..2 {
+            near.push_unhurried(messages[0].clone()).unwrap();
+            assert_eq!(near.push(messages[1].clone()), Ok(true));
+            assert_eq!(near.flush().unwrap(), Flushed::All);
+            let mut frames = Vec::new();
+            while frames.is_empty() {
+                far.receive(|frame| frames.push(frame)).unwrap();
+            }
+            assert_eq!(frames, [messages.to_vec()]);
+        }
     }
 
     #[test]

@@ -352,6 +352,22 @@ impl Links for Arc<TcpLinks> {
         self.flush_each(turn, unsent);
     }
 
+    fn queue_unhurried(&self, to: NodeId, answer: PeerMessage) -> Option<PeerMessage> {
+        let PeerMessage::Answer { id, .. } = answer else { return Some(answer) };
+        let table = self.table(Role::Serving(Lane::of_call(id))).read();
+        let Some(link) = table.get(&to) else { return Some(answer) };
+        // The caller fails the calls of a closed link.
+        link.push_unhurried(answer).ok();
+        None
+    }
+
+    fn send_unhurried(&self) {
+        for lane in 1..Lane::COUNT {
+            let table = self.table(Role::Serving(Lane(lane as u8))).read();
+            table.values().filter(|link| link.has_queued()).for_each(|link| link.task.wake());
+        }
+    }
+
     fn serve(&self, turn: usize, token: u32, handler: &dyn PeerHandler) {
         let polled = self.turns[turn].polled.read().get(&token).cloned();
         let Some((role @ Role::Log(number), link)) = polled else { return };
