@@ -43,7 +43,7 @@ impl SltClient {
     }
 }
 
-#[async_trait::async_trait]
+#[foreign_async_trait::async_trait]
 impl AsyncDB for SltClient {
     type Error = SltError;
     type ColumnType = DefaultColumnType;

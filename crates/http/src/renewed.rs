@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use async_trait::async_trait;
+use foreign_async_trait::async_trait;
 use object_store::CredentialProvider;
 
 type Reader<T> = Arc<dyn Fn() -> Option<T> + Send + Sync>;

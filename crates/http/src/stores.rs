@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
+use foreign_async_trait::async_trait;
 use hyper::{StatusCode, header};
 use object_store::client::{
     self, HttpClient, HttpConnector, HttpErrorKind, HttpRequest, HttpResponse, HttpService,

@@ -14,13 +14,9 @@ macro_rules! forward {
     };
     // The signature that `async_trait` gives the method.
     (async fn $name:ident($($arg:ident: $ty:ty),*) -> $result:ty) => {
-        fn $name<'own, 'call>(
-            &'own self $(, $arg: $ty)*
-        ) -> std::pin::Pin<Box<dyn Future<Output = $result> + Send + 'call>>
-        where
-            'own: 'call,
-            Self: 'call,
-        {
+        fn $name<'call>(
+            &'call self $(, $arg: $ty)*
+        ) -> std::pin::Pin<Box<dyn Future<Output = $result> + Send + 'call>> {
             self.kv.$name($($arg),*)
         }
     };

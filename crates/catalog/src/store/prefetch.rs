@@ -130,11 +130,7 @@ type Reply<'call, T> = Pin<Box<dyn Future<Output = Result<T, KvError>> + Send + 
 
 /// Only the catalog's store uses the wrapper, so the optional methods keep their defaults.
 impl KvTxn for Prefetched<'_> {
-    fn get<'own, 'call>(&'own self, key: Key, locking: Locking) -> Reply<'call, Option<Bytes>>
-    where
-        'own: 'call,
-        Self: 'call,
-    {
+    fn get<'call>(&'call self, key: Key, locking: Locking) -> Reply<'call, Option<Bytes>> {
         let known = self.known.lock().get(&key).filter(|(lock, _)| *lock >= locking.lock).cloned();
         match known {
             Some((_, value)) => Box::pin(std::future::ready(Ok(value))),
@@ -142,11 +138,7 @@ impl KvTxn for Prefetched<'_> {
         }
     }
 
-    fn write<'own, 'call>(&'own self, writes: Vec<KvWrite>) -> Reply<'call, ()>
-    where
-        'own: 'call,
-        Self: 'call,
-    {
+    fn write<'call>(&'call self, writes: Vec<KvWrite>) -> Reply<'call, ()> {
         for KvWrite { key, value } in &writes {
             self.known.lock().insert(key.clone(), (ReadLock::Exclusive, value.clone()));
             self.written.lock().insert(key.clone(), value.clone());
