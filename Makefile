@@ -9,7 +9,7 @@ CRATES := --locked --workspace --exclude meridian-benches --exclude meridian-sim
 # The build that `demo` and `test` share (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES)
 
-.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check fmt bench
+.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check fmt bench figures
 
 setup:
 	@./deploy/setup
@@ -138,3 +138,8 @@ fmt:
 
 bench: setup
 	$(CARGO) bench --locked -p meridian-benches
+
+# On demand: measures docs/performance.md, and writes its tables and the README's. A has sections and options.
+figures: $(if $(MERIDIAN_BIN),,release)
+	@./deploy/setup figures
+	./benches/figures.py $(A)
