@@ -105,8 +105,14 @@ says 'rows of table public.kinds: both sides have 13' 'rows of table public.deri
 expect 3 "$(grep -c '^differs' said)"
 expect '2|2' "$(traces)"
 sql "$copy" -c 'SELECT lo_unlink(1)' >/dev/null
+late='REVOKE SELECT ON kinds FROM clerks; ALTER TABLE log ALTER part SET DEFAULT 0;
+      CREATE OR REPLACE VIEW totals_seen AS SELECT * FROM totals WHERE n > 0'
+sql "$shop" -c "$late"
 killed_at 'public.kinds is copied' finish --copy public.kinds
-step 0 finish --copy public.derived
+step 0 finish --copy public.derived --leave-behind
+says 'the rights on public.kinds' 'view public.totals_seen has another query' 'the default of column public.log.part'
+expect 3 "$(grep -c '^stays behind' said)"
+sql "$copy" -c "$late"
 expect '1|1' "$(traces)"
 step 0 finish
 says 'only compared'

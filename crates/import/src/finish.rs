@@ -16,7 +16,7 @@ use crate::sides::Sides;
 use crate::sql::{LABEL, user_relations};
 use crate::tables::{self, Name, Tables};
 use crate::witness::Witness;
-use crate::{objects, progress, remainder};
+use crate::{definitions, objects, progress, remainder};
 
 /// The source is watched for writers at least so long. Asynchronous commits reach its log within this time, too.
 const QUIET: Duration = Duration::from_secs(2);
@@ -159,6 +159,7 @@ async fn compare_objects(source: &mut Server, target: &mut Server) -> Result<Fin
         .difference(&copies)
         .for_each(|object| findings.omission(format!("only the source has {object}")));
     copies.difference(&originals).for_each(|object| findings.note(format!("only the target has {object}")));
+    definitions::compare(source, target, &mut findings).await?;
     Ok(findings)
 }
 

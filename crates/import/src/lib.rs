@@ -13,6 +13,7 @@ mod check;
 mod compare;
 mod conninfo;
 mod database;
+mod definitions;
 mod error;
 mod findings;
 mod finish;
