@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """Priorities and overload on one node: a high role's latency beside 64 low clients, and ten times the load.
 
-    priorities.py [--binary FILE] [--only neighbours|overload] [--flood reports|reads|transfers] [--set NAME=VALUE]...
+    priorities.py [--binary FILE] [--only neighbours|overload] [--flood reports|reads|transfers] [--seconds N]
+                  [--set NAME=VALUE]...
 
-Takes about 90 s. A build without priorities runs the same clients without them. Needs pgbench, and Debian's
-python3-psycopg and python3-psutil.
+Takes about 90 s, and `--only overload --seconds 10` about 25 s.
+A build without priorities runs the same clients without them. Needs pgbench, and Debian's python3-psycopg and python3-psutil.
 """
 
 import argparse
@@ -186,32 +187,38 @@ def receive(connection: socket.socket) -> bytes:
     return data
 
 
-def operator_seconds(url: str) -> float:
-    """A login and a query, in the middle of the flood. psycopg can't wait on a descriptor beyond the pool's."""
-    time.sleep(5)
+def login_seconds(url: str, query: str) -> float:
+    """A login and a query. psycopg can't wait on a descriptor beyond the pool's."""
     begun = time.monotonic()
-    run("psql", "-X", url, "-c", "SELECT count(*) FROM meridian.sessions")
+    run("psql", "-X", url, "-c", query)
     return time.monotonic() - begun
 
 
-def overload(node: Meridian, statement: str) -> None:
+def visitors(url: str, pause: float) -> list[float]:
+    """The seconds of an operator and of a high role, in the middle of the flood."""
+    time.sleep(pause)
+    return [login_seconds(url, "SELECT count(*) FROM meridian.sessions"),
+            login_seconds(url.replace("root", "web"), "UPDATE account SET balance = 0 WHERE id = 1")]
+
+
+def overload(node: Meridian, statement: str, seconds: int) -> None:
     def milliseconds(times: list[float]) -> str:
         return " / ".join(str(round(1000 * quantile(times, share))) for share in (0.5, 0.99)) if times else "-"
 
-    pool, seconds = Pool(node.port, statement), 20
+    pool = Pool(node.port, statement)
     pool.closed_loop(2, 1)
-    best = max(pool.closed_loop(clients, 2) for clients in (2, 8, 64))
+    best = max(pool.closed_loop(clients, max(1, seconds / 10)) for clients in (2, 8, 64))
     pool.open_loop(10 * best, 6)
     with ThreadPoolExecutor() as threads:
-        operator = threads.submit(operator_seconds, node.urls[0])
+        visits = threads.submit(visitors, node.urls[0], seconds / 4)
         outcomes = pool.open_loop(10 * best, seconds)
     row("best/s", "served/s at ten times", "share", "served p50 / p99 (ms)", "refused/s", "refused p50 / p99 (ms)",
-        "without a connection/s", "an operator's login and query (ms)")
-    row(*["---"] * 8)
+        "without a connection/s", "an operator's login and query (ms)", "a high role's (ms)")
+    row(*["---"] * 9)
     served = len(outcomes.served) / seconds
     row(round(best), round(served), f"{served / best:.0%}", milliseconds(outcomes.served),
         round(len(outcomes.refused) / seconds), milliseconds(outcomes.refused), round(outcomes.unsent / seconds),
-        round(1000 * operator.result()))
+        *(round(1000 * took) for took in visits.result()))
 
 
 def main() -> None:
@@ -220,6 +227,7 @@ def main() -> None:
     parser.add_argument("--port", type=int, default=27600)
     parser.add_argument("--only", choices=["neighbours", "overload"])
     parser.add_argument("--flood", choices=FLOODS, default="reports")
+    parser.add_argument("--seconds", type=int, default=20, help="the measured time of the flood")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a cluster setting")
     options = parser.parse_args()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -237,7 +245,7 @@ def main() -> None:
             neighbours(node)
             print()
         if options.only != "neighbours":
-            overload(node, FLOODS[options.flood])
+            overload(node, FLOODS[options.flood], options.seconds)
 
 
 if __name__ == "__main__":
