@@ -6,8 +6,7 @@
 
 use std::io;
 
-use meridian_truetime::{KernelReading, Leap};
-use meridian_types::{Duration, Timestamp};
+use meridian_types::{Duration, KernelReading, Leap, Timestamp};
 
 /// Reads the clock.
 ///

@@ -14,7 +14,7 @@
 //! | systemd-timesyncd | no error, no estimate | nothing |
 //! | linuxptp | no error, and leaves the estimate alone | the operator's word |
 
-use meridian_types::{Duration, Timestamp, TtInterval};
+use meridian_types::{Duration, KernelReading, Leap, Timestamp, TtInterval};
 
 use crate::planted::Planted;
 
@@ -29,37 +29,6 @@ const LOCAL_REFERENCE: u32 = 0x7f7f_0101;
 
 /// Chronyd moves the time of its last update along with the clock that it corrects, by less than this.
 const CORRECTED_MEANWHILE: Duration = Duration::from_secs(1);
-
-/// A leap second at the end of the current day of UTC.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Leap {
-    /// None, or it has begun.
-    #[default]
-    None,
-    /// The day gets one second more.
-    Insert,
-    /// The day lacks its last second.
-    Delete,
-}
-
-/// What the kernel says of its clock.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct KernelReading {
-    /// The time of day.
-    pub time: Timestamp,
-    /// How far off it may be, by what the daemon said last and the drift since.
-    pub error_max: Duration,
-    /// The daemon's estimate of the error. The kernel keeps it as it was told.
-    pub error_estimated: Duration,
-    /// What the kernel has yet to correct by slewing the clock.
-    pub correction: Duration,
-    /// The daemon steers the clock by the kernel's own loop, so that `correction` is all that is left to correct.
-    pub is_steered_by_kernel: bool,
-    /// The leap second that was announced.
-    pub leap: Leap,
-    /// The kernel holds the clock synchronised.
-    pub is_synchronised: bool,
-}
 
 /// What chronyd says of the clock that it keeps (`chronyc tracking`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

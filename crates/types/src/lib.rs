@@ -11,6 +11,7 @@
 mod changes;
 mod derived;
 mod ids;
+mod kernel_clock;
 mod key;
 mod key_values;
 mod key_versions;
@@ -25,6 +26,7 @@ pub mod version;
 pub use changes::{Change, ChangePosition, ChangesPage, ChangesRequest, FirstChanges};
 pub use derived::{Derived, HeldBytes};
 pub use ids::{Ballot, ClusterId, FolderId, GroupId, NodeId, Slot, TxnId};
+pub use kernel_clock::{KernelReading, Leap};
 pub use key::{Key, Span};
 pub use key_values::{KeyValues, SortedKeyValues};
 pub use key_versions::{KeyVersion, VersionsPage, VersionsRequest, VersionsResume};

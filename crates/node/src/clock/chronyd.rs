@@ -14,8 +14,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration as StdDuration;
 
 use bytes::Buf;
-use meridian_truetime::{ChronyReport, Leap};
-use meridian_types::{Duration, Timestamp};
+use meridian_truetime::ChronyReport;
+use meridian_types::{Leap, Duration, Timestamp};
 use tokio::net::UdpSocket;
 
 /// Where chronyd answers unless its configuration says otherwise.

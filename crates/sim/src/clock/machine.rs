@@ -3,8 +3,8 @@
 //! The time of day is off by an offset that moves in a straight line from one event to the next: the crystal's drift, and the
 //! correction that the daemon makes by slewing. Daemons differ in what they tell of it.
 
-use meridian_truetime::{ChronyReport, KernelReading, Leap, SystemClock, Unbounded};
-use meridian_types::{Duration, SeededRng, Timestamp, TtInterval};
+use meridian_truetime::{ChronyReport, SystemClock, Unbounded};
+use meridian_types::{KernelReading, Leap, Duration, SeededRng, Timestamp, TtInterval};
 
 const SECOND: u64 = 1_000_000_000;
 
