@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use crate::RoutineVolatility;
 use crate::directory::of_name;
 use crate::ids::{ObjectId, TableId};
 use crate::object::Object;
@@ -18,12 +19,21 @@ pub struct Reach {
     tables: BTreeSet<TableId>,
     /// A statement is put together at run time, and may name any table.
     is_dynamic: bool,
+    /// One of the routines may write to the tables.
+    is_volatile: bool,
+    /// One of the routines may create an object, or return to the savepoint of an exception handler.
+    changes_transaction: bool,
 }
 
 impl Reach {
     /// `true` if the routine may name one of these tables.
     pub fn includes_any(&self, mut tables: impl Iterator<Item = TableId>) -> bool {
         self.is_dynamic || tables.any(|table| self.tables.contains(&table))
+    }
+
+    /// `true` if the routine neither writes nor returns to a savepoint.
+    pub fn only_reads(&self) -> bool {
+        !self.is_dynamic && !self.changes_transaction && (!self.is_volatile || self.tables.is_empty())
     }
 }
 
@@ -58,7 +68,9 @@ impl CatalogSnapshot {
             }
             // The functions of libraries run the queries that they are given.
             reach.is_dynamic |= routine.symbol().is_some();
+            reach.is_volatile |= routine.volatility == RoutineVolatility::Volatile;
             for name in names_in(&routine.body) {
+                reach.changes_transaction |= name == "exception" || name == "create";
                 reach.is_dynamic |= name == "execute";
                 let entry = of_name(&name);
                 reach.tables.extend(self.tables_with(entry).filter(|t| t.name == name).map(|t| t.id));

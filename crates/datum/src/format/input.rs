@@ -253,8 +253,20 @@ fn parse_single(text: &str) -> Result<f32> {
     Ok(v)
 }
 
+/// Uses a table, because a branch between digits and letters is often mispredicted in random UUIDs.
 fn hex_value(b: u8) -> Option<u8> {
-    char::from(b).to_digit(16).map(|d| d as u8)
+    static VALUES: [u8; 256] = {
+        let (mut values, mut byte) = ([u8::MAX; 256], 0_usize);
+        while byte < 128 {
+            if let Some(digit) = (byte as u8 as char).to_digit(16) {
+                values[byte] = digit as u8;
+            }
+            byte += 1;
+        }
+        values
+    };
+    let value = VALUES[usize::from(b)];
+    (value < 16).then_some(value)
 }
 
 pub(crate) fn decode_hex(text: &str) -> Result<Vec<u8>> {

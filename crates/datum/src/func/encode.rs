@@ -9,13 +9,18 @@ use crate::func::digest::md5;
 use crate::func::registry::Ty::{Bytea, Text, Uuid};
 use crate::func::registry::{FunctionDef, def};
 
-fn hex(bytes: &[u8]) -> String {
+fn hex_digits(byte: u8) -> [u8; 2] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    bytes
-        .iter()
-        .flat_map(|b| [DIGITS[usize::from(b >> 4)], DIGITS[usize::from(b & 15)]])
-        .map(char::from)
-        .collect()
+    [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|byte| hex_digits(*byte)).map(char::from).collect()
+}
+
+fn md5_text(message: &[u8]) -> Datum {
+    let digits = md5(message).map(hex_digits);
+    Datum::from(std::str::from_utf8(digits.as_flattened()).expect("hexadecimal digits are ASCII"))
 }
 
 const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -121,8 +126,8 @@ pub(super) fn random_uuid(ctx: &EvalContext, _: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("md5", &[Text], Text, |_, a| Ok(Datum::from(hex(&md5(text(&a[0]).as_bytes()))))),
-    def("md5", &[Bytea], Text, |_, a| Ok(Datum::from(hex(&md5(bytes(&a[0])))))),
+    def("md5", &[Text], Text, |_, a| Ok(md5_text(text(&a[0]).as_bytes()))),
+    def("md5", &[Bytea], Text, |_, a| Ok(md5_text(bytes(&a[0])))),
     def("encode", &[Bytea, Text], Text, encode),
     def("decode", &[Text, Text], Bytea, decode),
     def("gen_random_uuid", &[], Uuid, random_uuid).volatile(),

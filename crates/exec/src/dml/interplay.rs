@@ -78,6 +78,16 @@ impl Interplay {
 }
 
 impl Target<'_> {
+    /// `true` if the statement's routines only read, and only other tables than the written one.
+    pub(super) fn is_unknown_to_routines(&self) -> bool {
+        let stmt = self.ctx.stmt;
+        let is_routine = |id: &&ObjectId| matches!(stmt.catalog.object(**id), Some(Object::Routine(_)));
+        stmt.planned.uses.iter().filter(is_routine).all(|id| {
+            let reach = stmt.catalog.reach(*id);
+            reach.only_reads() && !reach.includes_any(written_tables(stmt, self.plan).into_iter())
+        })
+    }
+
     /// The number of rows that an UPDATE or a DELETE reads before it writes them.
     pub(super) fn rows_at_once(&self, may_write_along: bool) -> usize {
         match (self.is_row_by_row, may_write_along) {

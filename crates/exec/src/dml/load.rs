@@ -8,12 +8,15 @@
 //! The loader only tries. What it gives back, the caller inserts as any rows, which is how errors get their words and their
 //! order. While one lot is on its way the next one is gathered.
 
-use meridian_catalog::{IndexState, Object};
+use std::collections::BTreeMap;
+
+use meridian_catalog::{IndexState, TableRef};
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvError, NewRows};
 
-use super::{TableRow, Target};
+use super::{Parts, TableRow, Target, WRITE_ROWS};
 use crate::changes::Written;
+use crate::foreign_keys::References;
 use crate::run::AbortOnDrop;
 use crate::table::EntryBuffer;
 
@@ -37,9 +40,19 @@ pub(crate) struct Loader<T> {
     gathered: Lot<T>,
     bytes: usize,
     rows: usize,
-    sent: Option<(Lot<T>, AbortOnDrop<Result<bool, KvError>>)>,
+    sent: Option<Sent<T>>,
     written: u64,
 }
+
+/// A lot that is on its way.
+struct Sent<T> {
+    lot: Lot<T>,
+    counts: Counts,
+    loading: AbortOnDrop<Result<bool, KvError>>,
+}
+
+/// The number of a lot's rows in its table, or in each of its partitions.
+type Counts = Vec<(TableRef, usize)>;
 
 impl<T> Default for Loader<T> {
     fn default() -> Self {
@@ -51,8 +64,7 @@ impl Target<'_> {
     /// Whether nothing looks at the table, or writes, between one new row and the next.
     fn is_left_alone(&self) -> bool {
         let (stmt, table) = (self.ctx.stmt, &self.plan.table);
-        let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
-        self.parts.is_none()
+        self.parts.as_ref().is_none_or(|parts| !parts.have_triggers() && self.writer.log.is_none())
             && self.triggers.is_none()
             && self.plan.returning.is_none()
             && self.plan.parent.is_none()
@@ -66,7 +78,12 @@ impl Target<'_> {
             && table.foreign_keys.iter().all(|key| key.parent != table.id)
             && !stmt.planned.writes_apart
             && !stmt.visibility.keeps_rows()
-            && !stmt.planned.uses.iter().copied().any(is_routine)
+            && self.is_unknown_to_routines()
+    }
+
+    /// `true` if the checks of new rows may write flags, which a transaction can't while a lot is on its way.
+    fn may_flag(&self) -> bool {
+        self.watch.as_ref().is_some_and(|watch| watch.flags_parents())
     }
 }
 
@@ -116,7 +133,7 @@ impl<T> Loader<T> {
 
     /// Waits for what is on its way, so that the transaction can go on without the statement.
     pub(crate) async fn abandon(self) {
-        if let Some((_, loading)) = self.sent {
+        if let Some(Sent { loading, .. }) = self.sent {
             // The transaction knows how it went.
             let _ = loading.await;
         }
@@ -127,37 +144,42 @@ impl<T> Loader<T> {
         let lot = std::mem::take(&mut self.gathered);
         crate::supervisor::current_account().iter().for_each(|account| account.note_written(self.bytes));
         (self.bytes, self.rows) = (0, 0);
-        // The checks of these rows may write flags, which a transaction can't while a lot is on its way.
-        let may_flag = target.watch.as_ref().is_some_and(|watch| watch.flags_parents());
-        let mut back = if may_flag { self.settle(target).await? } else { Vec::new() };
-        let entries = Self::entries(target, lot.iter().map(|(batch, _)| batch).collect()).await;
+        let mut back = if target.may_flag() { self.settle(target).await? } else { Vec::new() };
+        let entries = encode(target, lot.iter().map(|(batch, _)| batch).collect()).await;
         back.extend(self.settle(target).await?);
-        let Some(entries) = entries?.filter(|_| back.is_empty()) else {
+        let Some((entries, counts)) = entries?.filter(|_| back.is_empty()) else {
             self.tries = Some(false);
             back.extend(lot);
             return Ok(back);
         };
         let stmt = target.ctx.stmt;
-        stmt.deferred.footprint(|footprint| footprint.note_written(target.plan.table.id));
+        stmt.deferred
+            .footprint(|footprint| counts.iter().for_each(|(table, _)| footprint.note_written(table.id)));
         stmt.pin_written_tables().await?;
         let loading = stmt.wait(stmt.txn.clone().begin_load(entries)).await?;
         let loading = meridian_trace::scope(meridian_trace::current(), loading);
         let threads = stmt.session.long_statements().cloned().unwrap_or_else(tokio::runtime::Handle::current);
-        self.sent = Some((lot, AbortOnDrop(threads.spawn(meridian_kv_api::trips::inherit(loading)))));
+        let loading = AbortOnDrop(threads.spawn(meridian_kv_api::trips::inherit(loading)));
+        self.sent = Some(Sent { lot, counts, loading });
         Ok(back)
     }
 
     /// Waits for the lot that is on its way; gives it back if it was not written.
     async fn settle(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
-        let Some((lot, loading)) = self.sent.take() else { return Ok(Vec::new()) };
+        let Some(Sent { lot, counts, loading }) = self.sent.take() else { return Ok(Vec::new()) };
         let (stmt, table) = (target.ctx.stmt, &target.plan.table);
         if !stmt.wait(loading).await? {
             self.tries = Some(false);
             return Ok(lot);
         }
-        let rows = lot.iter().map(|(batch, _)| batch.len()).sum();
+        let rows: usize = lot.iter().map(|(batch, _)| batch.len()).sum();
         if target.writer.log.is_none() {
-            stmt.count_rows(table, meridian_kv_api::Use::Inserted, rows);
+            for (own, rows) in &counts {
+                stmt.count_rows(own, meridian_kv_api::Use::Inserted, *rows);
+                if own.id != table.id {
+                    stmt.session.note_written(own.id, *rows as u64);
+                }
+            }
         } else {
             for (batch, _) in &lot {
                 let mut rows: Vec<TableRow> = (0..batch.len()).map(|row| batch.row(row)).collect();
@@ -169,46 +191,106 @@ impl<T> Loader<T> {
         self.written += rows as u64;
         Ok(Vec::new())
     }
+}
 
-    /// The entries of rows in all indexes; `None` where one of them is refused.
-    async fn entries(target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<NewRows>> {
-        let (stmt, table, writer) = (target.ctx.stmt, &target.plan.table, &target.writer);
-        let row_id = table.key_ordinals().last().copied().filter(|_| table.has_row_id());
-        let (mut new, mut rows) = (NewRows::default(), Vec::<TableRow>::new());
-        for batch in batches {
-            stmt.checkpoint().await?;
-            rows.resize(batch.len(), vec![Datum::Null; batch.columns().len()]);
-            for (at, column) in batch.columns().iter().enumerate() {
-                rows.iter_mut().enumerate().for_each(|(row, values)| values[at] = column.get(row));
-            }
-            if let Some(at) = row_id {
-                rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
-                target.number(&mut rows).await?;
-            }
-            if rows.iter_mut().any(|row| writer.complete(row).is_err())
-                || target.constraints.check(target.ctx, &rows).await.is_err()
-                || writer.check_regions(stmt, &[], &rows).is_err()
-            {
+/// The entries of a lot in all indexes, once its foreign keys are checked; `None` where a row is refused.
+async fn encode(target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<(NewRows, Counts)>> {
+    let stmt = target.ctx.stmt;
+    let (mut new, mut references) = (NewRows::default(), References::default());
+    let (mut rows, mut count) = (Vec::<TableRow>::new(), 0);
+    let mut by_leaf: BTreeMap<usize, Vec<TableRow>> = BTreeMap::new();
+    for batch in batches {
+        stmt.checkpoint().await?;
+        count += batch.len();
+        rows.resize(batch.len(), vec![Datum::Null; batch.columns().len()]);
+        for (at, column) in batch.columns().iter().enumerate() {
+            rows.iter_mut().enumerate().for_each(|(row, values)| values[at] = column.get(row));
+        }
+        let is_taken = match &target.parts {
+            Some(parts) => route(target, parts, &mut rows, &mut by_leaf).await,
+            None => encode_rows(target, &mut rows, &mut new, &mut references).await?,
+        };
+        if !is_taken {
+            return Ok(None);
+        }
+    }
+    let mut counts = Vec::new();
+    if let Some(parts) = &target.parts {
+        for (leaf, mut rows) in by_leaf {
+            let leaf = parts.target(leaf)?;
+            if !leaf.is_left_alone() || leaf.may_flag() || leaf.writer.log.is_some() {
                 return Ok(None);
             }
-            for index in std::iter::once(&writer.primary).chain(&writer.secondary) {
-                let mut entries = EntryBuffer::default();
-                if rows.iter().any(|row| index.push_entries(row, &mut entries).is_err()) {
+            counts.push((leaf.plan.table.clone(), rows.len()));
+            for rows in rows.chunks_mut(WRITE_ROWS) {
+                stmt.checkpoint().await?;
+                if !encode_rows(leaf, rows, &mut new, &mut references).await? {
                     return Ok(None);
                 }
-                // A row id is drawn fresh and cannot be there already.
-                let may_meet = index.unique && !(index.is_table_primary() && table.hides_key());
-                if may_meet { &mut new.unique } else { &mut new.others }.push(entries.finish());
-                if index.has_claims() {
-                    // A claim that is there may be stale. The ordinary insertion finds out.
-                    let claims = rows.iter().filter_map(|row| index.new_claim(None, row).transpose());
-                    let claims =
-                        claims.map(|claim| claim.map(|claim| (claim.key, claim.value.unwrap_or_default())));
-                    new.unique.push(claims.collect::<Result<_>>()?);
-                }
             }
-            target.added(&rows).await?;
         }
-        Ok(Some(new))
+    } else {
+        counts.push((target.plan.table.clone(), count));
     }
+    references.check(stmt).await?;
+    Ok(Some((new, counts)))
+}
+
+/// Adds rows of a partitioned table to those of their partitions. Returns `false` if one is refused.
+async fn route(
+    target: &Target<'_>,
+    parts: &Parts<'_>,
+    rows: &mut [TableRow],
+    by_leaf: &mut BTreeMap<usize, Vec<TableRow>>,
+) -> bool {
+    if rows.iter_mut().any(|row| target.writer.complete(row).is_err())
+        || target.constraints.check(target.ctx, rows).await.is_err()
+    {
+        return false;
+    }
+    for row in &*rows {
+        let Ok(leaf) = parts.place(row) else { return false };
+        let Ok(own) = parts.lower(leaf, row) else { return false };
+        by_leaf.entry(leaf).or_default().push(own);
+    }
+    true
+}
+
+/// Adds the entries and the references of rows. Returns `false` if one is refused.
+async fn encode_rows<'t>(
+    target: &'t Target<'_>,
+    rows: &mut [TableRow],
+    new: &mut NewRows,
+    references: &mut References<'t>,
+) -> Result<bool> {
+    let (stmt, table, writer) = (target.ctx.stmt, &target.plan.table, &target.writer);
+    if let Some(at) = table.key_ordinals().last().copied().filter(|_| table.has_row_id()) {
+        rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
+        target.number(rows).await?;
+    }
+    if rows.iter_mut().any(|row| writer.complete(row).is_err())
+        || target.constraints.check(target.ctx, rows).await.is_err()
+        || writer.check_regions(stmt, &[], rows).is_err()
+    {
+        return Ok(false);
+    }
+    for index in std::iter::once(&writer.primary).chain(&writer.secondary) {
+        let mut entries = EntryBuffer::default();
+        if rows.iter().any(|row| index.push_entries(row, &mut entries).is_err()) {
+            return Ok(false);
+        }
+        // A row id is drawn fresh and cannot be there already.
+        let may_meet = index.unique && !(index.is_table_primary() && table.hides_key());
+        if may_meet { &mut new.unique } else { &mut new.others }.push(entries.finish());
+        if index.has_claims() {
+            // A claim that is there may be stale. The ordinary insertion finds out.
+            let claims = rows.iter().filter_map(|row| index.new_claim(None, row).transpose());
+            let claims = claims.map(|claim| claim.map(|claim| (claim.key, claim.value.unwrap_or_default())));
+            new.unique.push(claims.collect::<Result<_>>()?);
+        }
+    }
+    if let Some(watch) = &target.watch {
+        Box::pin(watch.gather(stmt, rows, |_, _| true, references)).await?;
+    }
+    Ok(true)
 }

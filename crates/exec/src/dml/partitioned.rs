@@ -47,7 +47,7 @@ impl<'a> Parts<'a> {
         Parts { ctx, routing, triggers, targets: routing.leaves.iter().map(|_| OnceLock::new()).collect() }
     }
 
-    fn target(&self, leaf: usize) -> Result<&Target<'a>> {
+    pub(super) fn target(&self, leaf: usize) -> Result<&Target<'a>> {
         if let Some(known) = self.targets[leaf].get() {
             return Ok(known);
         }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
 use bytes::Bytes;
-use meridian_catalog::{IndexId, IndexState, Object, TriggerEvent};
+use meridian_catalog::{IndexId, IndexState, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
@@ -81,11 +81,10 @@ impl Unwritten {
 /// True if no trigger, function, constraint or subscriber looks at the table between two rows of the statement.
 fn is_unobserved(target: &Target<'_>) -> bool {
     let stmt = target.ctx.stmt;
-    let is_routine = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(_)));
     target.triggers.is_none()
         && target.writer.exclusions.is_empty()
         && target.writer.log.is_none()
-        && !stmt.planned.uses.iter().copied().any(is_routine)
+        && target.is_unknown_to_routines()
         && stmt.is_enabled("enable_batched_writes")
 }
 

@@ -24,6 +24,7 @@ mod moving;
 mod parents;
 mod period;
 mod referenced;
+mod references;
 mod search;
 mod validation;
 
@@ -31,7 +32,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, Matching, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_kv_api::{LockWait, Locking};
+use meridian_kv_api::LockWait;
 use meridian_plan::modify::Modify;
 use meridian_plan::same_value;
 use meridian_types::Key;
@@ -44,6 +45,7 @@ pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
 pub(crate) use global::lock_all_children;
 pub(crate) use link::{Link, Side};
 pub(crate) use referenced::ReferencedEntries;
+pub(crate) use references::References;
 pub(crate) use search::child_regions;
 pub use validation::KeyValidation;
 
@@ -229,53 +231,26 @@ impl Watch {
         rows: &[TableRow],
         concerns: impl Fn(&Link, usize) -> bool,
     ) -> Result<()> {
-        for link in self.own.iter().filter(|link| link.has_regional_parent()) {
-            let rows =
+        let mut references = References::default();
+        self.gather(stmt, rows, concerns, &mut references).await?;
+        references.check(stmt).await
+    }
+
+    /// Adds the parents that rows need to `references`. Those in regional tables are looked for at once.
+    pub(crate) async fn gather<'w>(
+        &'w self,
+        stmt: &Statement,
+        rows: &[TableRow],
+        concerns: impl Fn(&Link, usize) -> bool,
+        references: &mut References<'w>,
+    ) -> Result<()> {
+        for link in &self.own {
+            let rows: Vec<&TableRow> =
                 rows.iter().enumerate().filter(|(at, _)| concerns(link, *at)).map(|(_, row)| row).collect();
-            Box::pin(self.refer_by_region(stmt, link, rows)).await?;
-        }
-        let mut wanted = Vec::new();
-        for link in self.own.iter().filter(|link| !link.has_regional_parent()) {
-            for (_, row) in rows.iter().enumerate().filter(|(at, _)| concerns(link, *at)) {
-                if let Some(values) = link.reference(stmt, row)? {
-                    // A period has no single parent. Without a key, it is looked at when the statement ends.
-                    let key = if link.key().has_period {
-                        None
-                    } else {
-                        link.parent_key(stmt, Side::Child, &values)?
-                    };
-                    wanted.push((key, link, values));
-                }
-            }
-        }
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        wanted.sort_by(|(a, ..), (b, ..)| a.cmp(b));
-        wanted.dedup_by(|(a, one, _), (b, other, _)| a.is_some() && a == b && Arc::ptr_eq(one, other));
-        let mut there = Vec::new();
-        for locking in [Locking::KEY_SHARE, Locking::GLOBAL_PARENT] {
-            let mut keys: Vec<Key> = wanted
-                .iter()
-                .filter(|(_, link, _)| link.parent_locking() == locking)
-                .filter_map(|(key, ..)| key.clone())
-                .collect();
-            keys.dedup();
-            let mut found = Vec::new();
-            if rows.len() > 1 && !stmt.is_enabled("enable_batched_foreign_keys") {
-                for key in &keys {
-                    found.push(stmt.written_at(key.clone(), locking).await?);
-                }
-            } else if !keys.is_empty() {
-                found = stmt.written(keys.clone(), locking).await?;
-            }
-            there.extend(keys.into_iter().zip(found).filter_map(|(key, value)| value.map(|_| key)));
-        }
-        there.sort_unstable();
-        let is_there = |key: &Key| there.binary_search(key).is_ok();
-        for (key, link, values) in wanted {
-            if !key.as_ref().is_some_and(is_there) {
-                push(stmt, link, Cause::Referring, vec![KeyChange { key: values, next: None }])?;
+            if link.has_regional_parent() {
+                Box::pin(self.refer_by_region(stmt, link, rows)).await?;
+            } else {
+                references.add(stmt, link, &rows)?;
             }
         }
         Ok(())
