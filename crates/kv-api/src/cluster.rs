@@ -332,6 +332,11 @@ pub trait Cluster: Send + Sync {
     /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
     async fn merge_at(&self, key: Key) -> Result<(), KvError>;
 
+    /// Waits until the nodes that answer know their long runs of deleted rows, so that scans skip them.
+    async fn await_surveys(&self) -> Result<(), KvError> {
+        Ok(())
+    }
+
     /// What scrubs have shown, for each shard.
     async fn scrubs(&self) -> Result<Vec<ScrubInfo>, KvError>;
 

@@ -135,6 +135,11 @@ pub trait NodeAdmin: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The number of a node's surveys of deleted rows that have begun. `None` if it has none to do, or does not answer.
+    async fn survey_round(&self, _node: NodeId) -> Option<u64> {
+        None
+    }
+
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
 
@@ -563,6 +568,12 @@ impl Cluster for ClusterAdmin {
 
     async fn merge_at(&self, key: Key) -> Result<(), KvError> {
         self.merge(&key, Urgency::commanded()).await
+    }
+
+    async fn await_surveys(&self) -> Result<(), KvError> {
+        let places = self.nodes.places().await?;
+        join_all(places.iter().map(|place| crate::surveys::wait(&*self.nodes, place.node))).await;
+        Ok(())
     }
 
     async fn scrubs(&self) -> Result<Vec<ScrubInfo>, KvError> {

@@ -84,6 +84,7 @@ mod shifted;
 mod site;
 mod snapshot;
 mod split;
+mod surveys;
 mod sweep;
 #[cfg(test)]
 mod tests;

@@ -21,6 +21,7 @@ impl Member {
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.page_bytes = node.page_bytes() as u64;
         status.draining = self.is_drained();
+        status.survey_round = node.survey_round();
         status.disk_failed = node.is_disk_failed();
         let Space { free, total, room } = node.space();
         let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();

@@ -49,7 +49,7 @@ pub use marks::{
 pub use rows::Rows;
 pub use scan::{Page, ScanOptions, Scanner, scan};
 pub use shift::shifted_version;
-pub use vacuum::{Expired, expired_in};
+pub use vacuum::{Expired, TOMBSTONES_PER_SAMPLE, expired_in};
 
 use bytes::Bytes;
 use meridian_keys::version;
@@ -238,6 +238,15 @@ pub fn push_version(
     version::push(row, key, at);
     stored.push(if value.is_some() { VALUE } else { TOMBSTONE });
     stored.extend_from_slice(value.unwrap_or_default());
+}
+
+/// `Some` if a stored version is a tombstone, with its mark if it was written hidden.
+#[inline]
+pub fn as_tombstone(stored: &[u8]) -> Option<Option<Timestamp>> {
+    if !matches!(stored.first(), Some(&(TOMBSTONE | HIDDEN_TOMBSTONE))) {
+        return None;
+    }
+    split_stored(stored, &[]).ok().map(|(mark, _)| mark)
 }
 
 /// Removes every version of every key in `span` without a trace: a replica leaves the node, or is built anew.

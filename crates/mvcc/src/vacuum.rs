@@ -5,12 +5,16 @@
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{Family, Reader, StorageError};
-use meridian_types::{Span, Timestamp};
+use meridian_types::{Key, Span, Timestamp};
 
 use crate::{corrupt, leave_row, split, split_stored};
 
 /// A row with more expired versions than this keeps its tombstone until a later search.
 const VERSIONS_MAX: usize = 1 << 18;
+
+/// One of so many tombstones leads a survey to its run. It is prime, so that every index gets its share when rows are
+/// deleted one by one.
+pub const TOMBSTONES_PER_SAMPLE: usize = 127;
 
 /// The result of one step through a span.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub struct Expired {
     pub bytes: usize,
     /// The oldest tombstone that has to stay; [`Timestamp::MAX`] if there is none.
     pub oldest_left: Timestamp,
+    /// The prefixes of a sample of the rows whose tombstones have to stay.
+    pub sample: Vec<Key>,
     /// The part of the span that was not searched.
     pub rest: Option<Span>,
 }
@@ -35,9 +41,15 @@ pub fn expired_in<R: Reader + ?Sized>(
     horizon: Timestamp,
     limit: usize,
 ) -> Result<Expired, StorageError> {
-    let mut expired = Expired { versions: Vec::new(), bytes: 0, oldest_left: Timestamp::MAX, rest: None };
+    let mut expired = Expired {
+        versions: Vec::new(),
+        bytes: 0,
+        oldest_left: Timestamp::MAX,
+        sample: Vec::new(),
+        rest: None,
+    };
     let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
-    let (mut row, mut rows) = (Vec::new(), 0);
+    let (mut row, mut rows, mut left) = (Vec::new(), 0, 0_usize);
     let mut more = cursor.first()?;
     while more {
         let (prefix, commit) = split(&*cursor)?;
@@ -66,6 +78,10 @@ pub fn expired_in<R: Reader + ?Sized>(
         }
         if is_dead {
             expired.oldest_left = expired.oldest_left.min(commit);
+            left += 1;
+            if left.is_multiple_of(TOMBSTONES_PER_SAMPLE) {
+                expired.sample.push(Key::copy_from(&row));
+            }
         }
         more = leave_row(&mut *cursor, &mut row)?;
     }

@@ -143,6 +143,9 @@ impl Inner {
             self.upkeep
                 .start(self, Job::SilentStreams, move |_, host| snapshots.give_up_silent_streams(host));
         }
+        if rounds.done.is_multiple_of(stretch) {
+            self.upkeep.survey(self);
+        }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
             self.upkeep.collect_garbage(self);
         }

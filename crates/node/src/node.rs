@@ -280,6 +280,11 @@ impl Node {
         }
     }
 
+    /// The number of surveys of deleted rows that have begun; `None` if none is running or due.
+    pub fn survey_round(&self) -> Option<u64> {
+        self.inner.disk.tombstones().round()
+    }
+
     /// True if [`Node::vacuum`] may find work.
     pub fn wants_vacuum(&self) -> bool {
         self.inner.upkeep.wants_vacuum(&self.inner)

@@ -255,6 +255,8 @@ pub struct NodeStatus {
     pub disk: DiskStatus,
     /// It gives its leaderships away.
     pub draining: bool,
+    /// The number of its surveys of deleted rows that have begun; `None` if none is running or due.
+    pub survey_round: Option<u64>,
     /// Nanoseconds since it started.
     pub uptime_ns: u64,
     /// Counters by name.

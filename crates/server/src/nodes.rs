@@ -191,6 +191,11 @@ impl NodeAdmin for PeerNodes {
         self.peer(node)?.data_keys().await.map_err(unavailable)
     }
 
+    async fn survey_round(&self, node: NodeId) -> Option<u64> {
+        let peer = self.peer(node).ok()?;
+        answer_of(node, peer.node_status(NO_REPLICAS)).await?.survey_round
+    }
+
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
         Ok(!status.draining && is_well(&status) && status.clock.interval.is_some())

@@ -156,6 +156,8 @@ impl Session {
             }
             SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {
+                    let surveyed = self.cancel.guard(self.shared.cluster.await_surveys()).await?;
+                    surveyed.map_err(meridian_exec::sql_error)?;
                     self.shared.note_upkeep_of(&self.database, tables, meridian_kv_api::Upkeep::Vacuum);
                 }
                 if *analyze {

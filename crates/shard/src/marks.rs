@@ -263,6 +263,14 @@ pub(crate) fn span_of(writes: &[Write]) -> Span {
     Span::new(first.clone(), Some(last.next()))
 }
 
+impl crate::replica::Replica {
+    /// The marks for a read of the newest versions that belongs to no transaction. `None` while the data engine may have
+    /// versions whose mark is gone.
+    pub fn marks(&self) -> Option<Arc<Marks>> {
+        (self.state.marks.erasing == 0).then(|| self.state.marks.all())
+    }
+}
+
 impl State {
     pub(crate) fn apply_hide(&mut self, hidden: HiddenChunk, batch: &mut WriteBatch) -> Effect {
         let HiddenChunk { txn, layer, mark, at, writes, .. } = hidden;

@@ -56,6 +56,8 @@ struct State {
     recent_bytes: usize,
     watches: BTreeMap<u64, Watch>,
     next_watch: u64,
+    /// A dead row of each gap that was forgotten as a whole.
+    forgotten: Vec<Key>,
 }
 
 fn bounds(span: &Span) -> (Bound<&Key>, Bound<&Key>) {
@@ -284,7 +286,17 @@ impl Gaps {
         let met: Vec<Key> = state.overlapping(span).map(|(start, _)| start.clone()).collect();
         for start in met {
             state.gaps.remove(&start);
+            let row = state.sample.range::<Key, _>(&start..).next().cloned();
+            state.forgotten.extend(row);
         }
+    }
+
+    /// A row of each gap that was [forgotten](Self::forget) since the last call. Most of these rows are still dead.
+    pub fn take_forgotten(&self) -> Vec<Key> {
+        if self.state.read().forgotten.is_empty() {
+            return Vec::new();
+        }
+        std::mem::take(&mut self.state.write().forgotten)
     }
 }
 
@@ -353,6 +365,7 @@ mod tests {
         gaps.forget(&Span::new(row(45), None));
         survey.keep(run(60..70));
         assert_eq!(skipped(&gaps, 99), [(12, 20), (21, 40)]);
+        assert_eq!((gaps.take_forgotten(), gaps.take_forgotten()), (vec![row(41)], vec![]));
     }
 
     #[test]

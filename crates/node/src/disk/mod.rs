@@ -15,6 +15,7 @@ pub mod shift;
 pub(crate) mod snapshot_rows;
 mod timed_reader;
 pub(crate) mod timing;
+pub(crate) mod tombstones;
 mod warming;
 
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use self::no_wait::assert_may_wait;
 use self::room::Rooms;
 use self::row_cache::RowCache;
 use self::timing::{Operation, Throttled, Timed, Timings};
+use self::tombstones::Tombstones;
 use crate::planted::Bugs;
 use crate::{Counters, NodeClock, NodeOptions};
 
@@ -53,6 +55,7 @@ pub(crate) struct Disk {
     counters: Arc<Counters>,
     log: Arc<dyn Engine>,
     rooms: Rooms,
+    tombstones: Tombstones,
     timings: Timings,
     health: Health,
     /// Never cleared: the node neither votes nor leads until its process starts again.
@@ -77,6 +80,7 @@ impl Disk {
             counters: counters.clone(),
             log,
             rooms: Rooms::default(),
+            tombstones: Tombstones::default(),
             timings: Timings::new(clock, counters),
             health: Health::default(),
             has_failed: AtomicBool::new(false),
@@ -233,10 +237,19 @@ impl Disk {
             batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
         let _timed = self.enter(if is_small { Operation::Apply } else { Operation::LargeWrite });
         if batch.moves_files() {
-            self.write_files(batch, durability)
+            self.write_files(batch, durability)?;
         } else {
-            self.data.write_kept(batch, durability)
+            self.data.write_kept(batch, durability)?;
         }
+        self.tombstones.note(batch);
+        Ok(())
+    }
+
+    /// The tombstones that wait for a survey. Those of gaps that were forgotten join them.
+    pub(crate) fn tombstones(&self) -> &Tombstones {
+        let forgotten = self.data.gaps().map(Gaps::take_forgotten).unwrap_or_default();
+        forgotten.iter().for_each(|row| self.tombstones.add(row.as_bytes(), None));
+        &self.tombstones
     }
 
     /// Only a batch that takes in files makes the engine read, and so it may meet a bad block.

@@ -202,3 +202,21 @@ fn the_vacuum_spares_a_tombstone_until_the_backfill_beneath_it_is_over() {
     vacuum_until_gone(machine_time(), "late");
     (0..3).for_each(|i| assert_eq!(versions(i, "live").len(), 1));
 }
+
+#[test]
+fn each_replica_finds_a_long_run_of_dead_rows_without_a_query() {
+    let mut cluster = Cluster::new(NodeOptions::default());
+    let writes = |rows: std::ops::Range<u32>, value: Option<Bytes>| -> Vec<Write> {
+        rows.map(|n| Write { key: row(n), value: value.clone() }).collect()
+    };
+    cluster.commit(0, GROUP, &writes(0..1_000, Some(Bytes::from_static(b"live"))));
+    cluster.commit(0, GROUP, &writes(10..990, None));
+    let dead = meridian_keys::version::versions_in(&Span::new(row(10), Some(row(989))));
+    for i in 0..3 {
+        let node = cluster.node(i);
+        eventually("one gap covers the run", || {
+            let (gap, _) = node.inner.disk.reader().gaps()?.first_in(&dead, Timestamp::MAX, false)?;
+            (gap == dead && node.survey_round().is_none()).then_some(())
+        });
+    }
+}

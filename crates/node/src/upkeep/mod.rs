@@ -7,6 +7,7 @@ mod log_shares;
 mod logs;
 mod relief;
 pub(crate) mod size;
+mod survey;
 pub(crate) mod vacuum;
 
 use std::sync::Arc;

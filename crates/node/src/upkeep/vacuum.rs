@@ -185,6 +185,8 @@ impl Upkeep {
             cell.rows_epoch()
         };
         let expired = meridian_mvcc::expired_in(self.disk.reader(), span, horizon, STEP_VERSIONS)?;
+        // A node that has just started knows no gaps.
+        expired.sample.iter().for_each(|row| self.disk.tombstones().add(row.as_bytes(), None));
         for versions in expired.versions.chunks(BATCH_VERSIONS) {
             let mut batch = WriteBatch::new();
             versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
