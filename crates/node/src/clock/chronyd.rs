@@ -15,7 +15,7 @@ use std::time::Duration as StdDuration;
 
 use bytes::Buf;
 use meridian_truetime::ChronyReport;
-use meridian_types::{Leap, Duration, Timestamp};
+use meridian_types::{Duration, Leap, Timestamp};
 use tokio::net::UdpSocket;
 
 /// Where chronyd answers unless its configuration says otherwise.

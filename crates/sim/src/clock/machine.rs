@@ -4,7 +4,7 @@
 //! correction that the daemon makes by slewing. Daemons differ in what they tell of it.
 
 use meridian_truetime::{ChronyReport, SystemClock, Unbounded};
-use meridian_types::{KernelReading, Leap, Duration, SeededRng, Timestamp, TtInterval};
+use meridian_types::{Duration, KernelReading, Leap, SeededRng, Timestamp, TtInterval};
 
 const SECOND: u64 = 1_000_000_000;
 
