@@ -9,7 +9,7 @@ CRATES := --locked --workspace --exclude meridian-benches --exclude meridian-sim
 # The build that `demo` and `test` share (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES)
 
-.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check fmt bench figures
+.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check lint clippy fmt bench figures
 
 setup:
 	@./deploy/setup
@@ -127,10 +127,18 @@ differential: release
 	$(CARGO) build --release $(CRATES) --bin differential
 	./sql-tests/differential
 
-check:
+check: lint clippy
+
+# The checks that compile nothing. A test that knows the clone which compiled it fails in the next one; `package_folder`
+# in cluster.rs falls back on that clone for programs only.
+lint:
 	@./deploy/setup check
-	./deploy/lint-python
+	@! git grep -n 'env!("CARGO_MANIFEST_DIR")' -- '*.rs' ':!sql-tests/src/cluster.rs' || \
+		{ echo 'read CARGO_MANIFEST_DIR when the test runs, with std::env::var' >&2; exit 1; }
 	$(CARGO) fmt --all --check
+	./deploy/lint-python
+
+clippy: setup
 	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
 
 fmt:

@@ -1,11 +1,13 @@
-//! A boxed method behaves like the `async fn` that it was written as.
+//! A method of `async_trait` behaves like the `async fn` that it was written as.
+//!
+//! In the macro's own crate, this test would have `syn` compiled a second time.
 
 use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use meridian_async_trait::async_trait;
+use async_trait::async_trait;
 
 struct Word<'a>(&'a str);
 
