@@ -47,7 +47,7 @@ fn has_open_calls(e: &Expr, answers: &Resolved) -> bool {
     if is_call(e) {
         return !(answers.is_steady && answers.is_constant(e));
     }
-    let mut found = false;
+    let mut found = matches!(e, Expr::Subquery(s) if answers.is_postponed(s));
     e.for_each_child(&mut |child| found = found || has_open_calls(child, answers));
     found
 }
@@ -123,6 +123,11 @@ fn walk<'f>(
             Expr::Subquery(s) if s.is_volatile => {
                 let value = Box::pin(ctx.answer(s, row)).await?;
                 answers.add(&**s, row, rows, value);
+                Ok(())
+            }
+            Expr::Subquery(s) if answers.is_postponed(s) => {
+                let value = Box::pin(ctx.answer(s, Row::None)).await?;
+                answers.catch_up(s, value);
                 Ok(())
             }
             // Its left side was evaluated with it.

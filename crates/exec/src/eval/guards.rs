@@ -16,20 +16,25 @@ enum Passes {
 
 /// The operands of CASE, COALESCE, AND and OR that are evaluated before a subquery, in their order.
 #[derive(Default)]
-pub(super) struct Guards<'e>(Vec<(&'e Expr, Passes)>);
+pub(super) struct Guards<'e> {
+    operands: Vec<(&'e Expr, Passes)>,
+    /// `true` if an operand is left out because it calls a function that has no answer yet.
+    pub(super) await_call: bool,
+}
 
 impl<'e> Guards<'e> {
     /// The guards of a subquery within `root`, which has nothing volatile.
     pub(super) fn of(root: &'e Expr, subquery: &Subquery) -> Self {
         let mut guards = Guards::default();
         guards.find(root, subquery);
+        guards.await_call = guards.operands.iter().any(|(e, _)| calls(e));
         // Calls are answered after subqueries, and may change the session's settings.
-        guards.0.retain(|(e, _)| !calls(e) && !e.any(&mut |e| matches!(e, Expr::Session { .. })));
+        guards.operands.retain(|(e, _)| !calls(e) && !e.any(&mut |e| matches!(e, Expr::Session { .. })));
         guards
     }
 
     fn find(&mut self, e: &'e Expr, subquery: &Subquery) -> bool {
-        let before = self.0.len();
+        let before = self.operands.len();
         let is_found = match e {
             Expr::Subquery(s) => std::ptr::eq(&**s, subquery),
             Expr::And(args) => args.iter().any(|arg| self.find_or_pass(arg, subquery, Passes::AllBut(false))),
@@ -42,8 +47,8 @@ impl<'e> Guards<'e> {
                     if self.find_or_pass(when, subquery, Passes::True) || self.find(value, subquery) {
                         return true;
                     }
-                    self.0.pop();
-                    self.0.push((when, Passes::AllBut(true)));
+                    self.operands.pop();
+                    self.operands.push((when, Passes::AllBut(true)));
                 }
                 self.find(otherwise, subquery)
             }
@@ -54,7 +59,7 @@ impl<'e> Guards<'e> {
             }
         };
         if !is_found {
-            self.0.truncate(before);
+            self.operands.truncate(before);
         }
         is_found
     }
@@ -62,14 +67,14 @@ impl<'e> Guards<'e> {
     fn find_or_pass(&mut self, e: &'e Expr, subquery: &Subquery, passes: Passes) -> bool {
         let is_found = self.find(e, subquery);
         if !is_found {
-            self.0.push((e, passes));
+            self.operands.push((e, passes));
         }
         is_found
     }
 
     /// `false` if the row will not ask for the subquery. The scope has the answers of the earlier subqueries.
     pub(super) fn let_through(&self, scope: Scope<'_>, row: Row<'_>) -> bool {
-        self.0.iter().all(|(e, passes)| match (scope.datum(e, row), passes) {
+        self.operands.iter().all(|(e, passes)| match (scope.datum(e, row), passes) {
             // The evaluation itself reports an error.
             (Err(_), _) => true,
             (Ok(value), Passes::True) => matches!(value, Datum::Bool(true)),

@@ -32,6 +32,8 @@ pub struct Resolved {
     pub(super) shared: Vec<(usize, Datum)>,
     /// Nothing volatile is called for this batch, so a call that needs no row is made once.
     pub(super) is_steady: bool,
+    /// The addresses of the [postponed](Asked::postponed) subqueries that no row has asked for. Their answer is NULL.
+    postponed: Vec<usize>,
     /// The size of the answers that are kept for each row.
     bytes: usize,
 }
@@ -47,12 +49,37 @@ enum Answer {
 impl Resolved {
     /// No subqueries.
     pub const fn none() -> Self {
-        Resolved { answers: Vec::new(), shared: Vec::new(), is_steady: false, bytes: 0 }
+        Resolved {
+            answers: Vec::new(),
+            shared: Vec::new(),
+            is_steady: false,
+            postponed: Vec::new(),
+            bytes: 0,
+        }
     }
 
     /// `true` if a call has one answer for all rows.
     pub(super) fn is_constant(&self, call: &Expr) -> bool {
         self.answers.iter().any(|(of, answer)| *of == address(call) && matches!(answer, Answer::Constant(_)))
+    }
+
+    /// Must follow the answers of all other subqueries, whose guards would take the NULL for a value.
+    fn postpone(&mut self, subqueries: &[&Subquery]) {
+        for s in subqueries {
+            self.postponed.push(address(*s));
+            self.answers.push((address(*s), Answer::Constant(Ok(Datum::Null))));
+        }
+    }
+
+    pub(super) fn is_postponed(&self, s: &Subquery) -> bool {
+        self.postponed.contains(&address(s))
+    }
+
+    /// Sets the value of a postponed subquery, for all rows.
+    pub(super) fn catch_up(&mut self, s: &Subquery, value: Datum) {
+        self.postponed.retain(|of| *of != address(s));
+        self.answers.retain(|(of, _)| *of != address(s));
+        self.answers.push((address(s), Answer::Constant(Ok(value))));
     }
 
     /// Refuses answers that outgrow the statement's memory, and more of them once it is cancelled.
@@ -198,6 +225,8 @@ pub(super) fn address<T>(of: &T) -> usize {
 struct Asked<'e> {
     /// The outermost subqueries, in the order of evaluation.
     subqueries: SmallVec<[(&'e Subquery, Guards<'e>); 1]>,
+    /// Subqueries without inputs behind a call, as in `coalesce(f(), (SELECT ...))`. They run with the calls.
+    postponed: Vec<&'e Subquery>,
     /// The expressions that call functions on sequences.
     calls: SmallVec<[&'e Expr; 2]>,
 }
@@ -213,6 +242,17 @@ impl<'e> Asked<'e> {
             if (1..=GUARDED_MAX).contains(&(asked.subqueries.len() - before)) && !e.is_volatile() {
                 asked.subqueries[before..].iter_mut().for_each(|(s, guards)| *guards = Guards::of(e, s));
             }
+        }
+        // A volatile call might write what the subquery reads.
+        let may_write =
+            |e: &Expr| e.is_volatile() || e.any(&mut |e| matches!(e, Expr::Subquery(s) if s.is_volatile));
+        if asked.subqueries.iter().any(|(_, guards)| guards.await_call)
+            && !asked.calls.iter().any(|e| may_write(e))
+        {
+            let waits = |s: &Subquery, guards: &Guards<'_>| guards.await_call && inputs_of(s).is_empty();
+            asked.postponed =
+                asked.subqueries.iter().filter(|(s, guards)| waits(s, guards)).map(|(s, _)| *s).collect();
+            asked.subqueries.retain(|(s, guards)| !waits(s, guards));
         }
         asked
     }
@@ -282,6 +322,7 @@ impl<'a> Ctx<'a> {
             out.answers.push((address(s), answer));
         }
         if !asked.calls.is_empty() {
+            out.postpone(&asked.postponed);
             Box::pin(call_all(*self, &asked.calls, Rows::Batch(batch), &mut out)).await?;
         }
         Ok(out)
@@ -301,6 +342,7 @@ impl<'a> Ctx<'a> {
             out.answers.push((address(s), Answer::Constant(answer)));
         }
         if !asked.calls.is_empty() {
+            out.postpone(&asked.postponed);
             Box::pin(call_all(*self, &asked.calls, Rows::One(row), &mut out)).await?;
         }
         Ok(out)

@@ -1,4 +1,4 @@
-//! Removes what no result depends on: columns of subqueries and views, and left joins that can't change the rows.
+//! Removes what no result depends on: columns of subqueries and views, and joins that can't change the rows.
 
 use super::push_down::{rejects_nulls, split};
 use super::simplify::is_row;
@@ -8,10 +8,12 @@ use crate::logical::{ColId, ColSet, Rel};
 use crate::lower::partial::comparable;
 use crate::physical::JoinKind;
 
-/// `false` for the many statements that have neither an outer join nor a subquery in a select list.
+/// `false` for the many statements that have neither an outer or lateral join nor a subquery in a select list.
 pub(super) fn may_apply(rel: &Rel) -> bool {
     rel.any(&|rel| match rel {
-        Rel::Join { kind, .. } => matches!(kind, JoinKind::Left | JoinKind::Right | JoinKind::Full),
+        Rel::Join { kind, lateral, .. } => {
+            *lateral || matches!(kind, JoinKind::Left | JoinKind::Right | JoinKind::Full)
+        }
         Rel::Project { exprs, .. } => exprs.iter().any(|(_, e)| e.has_subquery()),
         _ => false,
     })
@@ -30,7 +32,10 @@ pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
         }
         Rel::Aggregate(_) => needed = ColSet::new(),
         Rel::Join { kind, left, right, on, lateral } => {
-            if *kind == JoinKind::Left && !needed.intersects(&right.col_set()) && is_removable(right, on) {
+            let is_true = |cond: &Expr| matches!(cond, Expr::Const(meridian_datum::Datum::Bool(true), _));
+            let keeps_left_rows = *kind == JoinKind::Left
+                || (*kind == JoinKind::Inner && *lateral && on.iter().all(is_true) && has_one_row(right));
+            if keeps_left_rows && !needed.intersects(&right.col_set()) && is_removable(right, on) {
                 *rel = std::mem::replace(&mut **left, Rel::single_row());
                 return trim(rel, needed);
             }
@@ -84,6 +89,15 @@ fn rows_have_effects(rel: &Rel) -> bool {
 /// Whether the right side of a join matches at most once, and does nothing else.
 fn is_removable(right: &Rel, on: &[Expr]) -> bool {
     is_single(right, &fixed_by(on, right)) && !rows_have_effects(right) && !on.iter().any(has_effects)
+}
+
+/// `true` for an aggregate without groups.
+fn has_one_row(rel: &Rel) -> bool {
+    match rel {
+        Rel::Project { input, .. } => has_one_row(input),
+        Rel::Aggregate(a) => a.keys.is_empty() && a.sets.is_none(),
+        _ => false,
+    }
 }
 
 /// The columns of `rel` that conditions equate with a value from outside it.

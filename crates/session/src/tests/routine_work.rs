@@ -9,6 +9,11 @@ async fn rows_that_are_not_wanted_are_not_read() {
     let mut root = world.session().await;
     run_block(&mut root, "create table t (a int primary key, b int)").await;
     run_block(&mut root, &format!("insert into t select g, g from generate_series(1, {ROWS}) g")).await;
+    run_block(
+        &mut root,
+        "create function one() returns int language plpgsql stable as 'begin return 1; end'",
+    )
+    .await;
     let (count, mut before) =
         ("select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 't'", 0);
     for steps in [
@@ -17,6 +22,9 @@ async fn rows_that_are_not_wanted_are_not_read() {
         "for q in c loop exit; end loop",
         "open c; fetch c into r; close c",
         "perform coalesce(n, (select sum(b) from t))",
+        "perform coalesce(one(), (select sum(b) from t))",
+        "perform a from t where a < 9 and (one() <= b or b < (select sum(b) from t))",
+        "perform x.a from t x, lateral (select sum(b) from t where b > x.a) y where x.a < 3",
     ] {
         let sql = format!(
             "do $$ declare r record; n int := 1; c cursor for select * from t; begin {steps}; end $$"
