@@ -16,6 +16,7 @@ mod cached;
 mod catalogue;
 mod compare;
 mod expression;
+mod indexed;
 mod probe;
 mod reason;
 mod schema;
@@ -36,12 +37,19 @@ use self::schema::Schema;
 use self::tree::Tree;
 use crate::connect;
 
-/// Statements of one seed.
+/// Statements of one seed: on the small tables, and then on the [`indexed`] one.
 const STATEMENTS: usize = 200;
+const INDEXED_STATEMENTS: usize = 40;
 
 /// The switches that PostgreSQL has too. Odd seeds go without these methods in turn.
-const METHODS: [&str; 6] =
-    ["", "seqscan", "indexscan", "hashjoin", "hashjoin mergejoin", "mergejoin nestloop"];
+const METHODS: [&str; 6] = [
+    "bitmapscan incremental_sort",
+    "seqscan",
+    "indexscan",
+    "hashjoin",
+    "hashjoin mergejoin",
+    "mergejoin nestloop",
+];
 
 /// The names of a server's switches, without `enable_`.
 async fn switches(client: &Client) -> Vec<String> {
@@ -128,11 +136,22 @@ impl Pair {
         let off = self.switched_off(seed);
         let switch = |to: &str| off.iter().map(|way| format!("SET enable_{way} = {to};")).collect::<String>();
         self.subject.batch_execute(&switch("off")).await.expect("settings are taken");
-        for number in 0..STATEMENTS {
+        let mut indexed_table = String::new();
+        for number in 0..STATEMENTS + INDEXED_STATEMENTS {
             if Instant::now() >= until {
                 break;
             }
-            let tree = statement::random(&mut rng, &self.catalogue, &schema);
+            if number == STATEMENTS {
+                indexed_table = indexed::create(&mut rng);
+                for client in [&self.oracle, &self.subject] {
+                    client.batch_execute(&indexed_table).await.expect("the indexed table is made");
+                }
+            }
+            let tree = if number < STATEMENTS {
+                statement::random(&mut rng, &self.catalogue, &schema)
+            } else {
+                indexed::random(&mut rng)
+            };
             report.statements += 1;
             match self.try_one(&tree).await {
                 Verdict::Equal => report.equal += 1,
@@ -142,13 +161,13 @@ impl Pair {
                 Verdict::Differs => {
                     let small = self.shrink(tree).await;
                     let found = self.describe(&small, &schema).await;
-                    println!("-- seed {seed}, statement {number}\n{}{found}", switch("off"));
+                    println!("-- seed {seed}, statement {number}\n{}{indexed_table}{found}", switch("off"));
                     report.differences.push(found);
                 }
             }
         }
         self.subject.batch_execute(&switch("on")).await.expect("settings are taken");
-        let drop = schema.drop();
+        let drop = format!("{}DROP TABLE IF EXISTS {};", schema.drop(), indexed::TABLE);
         for client in [&self.oracle, &self.subject] {
             client.batch_execute(&drop).await.expect("the tables go");
         }
