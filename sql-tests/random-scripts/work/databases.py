@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from client import Session
 
-from .meter import Meridian, Meter, Postgres, Request, Work, column
+from .meter import Meridian, Meter, Postgres, Request, Work, column, processor_clock
 
-SCHEMA = Path(__file__).with_name("schema.sql").read_text()
+SCHEMA = "".join(Path(__file__).with_name(name).read_text() for name in ("tracker.sql", "shops.sql"))
 VALUE = re.compile(r"`(.*?)`")
 
 
@@ -66,25 +66,38 @@ class Pair:
             list(pool.map(lambda port: load(port, database, rows, port == ports.postgres), ports[:2]))
         self.postgres = Postgres(ports.postgres, database)
         self.meridian = Meridian(ports.meridian, database, ports.http)
-        self.janitor = Session(ports.postgres, database, "root")
         self.meters: tuple[Meter, Meter] = (self.postgres, self.meridian)
+        # These sessions have no timeout, and keep their switches.
+        self.janitors = {meter: Session(meter.session.port, database, "root") for meter in self.meters}
         for meter in self.meters:
             meter.session.require(f"SET app.person = 77; SET statement_timeout = {int(timeout * 1000)}")
         self.vacuum()
 
     def vacuum(self) -> None:
         """Undone writes leave dead entries in PostgreSQL's indexes, which would count as its work."""
-        self.janitor.require("VACUUM (INDEX_CLEANUP ON)")
+        self.janitors[self.postgres].require("VACUUM (INDEX_CLEANUP ON)")
+
+    def use_processor_time(self, meridian_pid: int) -> None:
+        self.postgres.clock = processor_clock(int(self.postgres.column("SELECT pg_backend_pid()")[0]))
+        self.meridian.clock = processor_clock(meridian_pid)
 
     def requests(self, text: str) -> list[Request]:
-        messages = text.removeprefix("BIND").replace("$BATCH", str(self.rows // 100)).split(";;")
-        return [request(sql.strip(), text.startswith("BIND")) for sql in messages]
+        """The measured part of a statement."""
+        messages = text.rpartition("MEASURE")[2].removeprefix("BIND").replace("$BATCH", str(self.rows // 100))
+        return [request(sql.strip(), text.startswith("BIND")) for sql in messages.split(";;")]
+
+    def prepare(self, meter: Meter, text: str) -> list[Request]:
+        """Commits the part of a statement that is not measured, and returns the rest."""
+        if preparation := text.rpartition("MEASURE")[0]:
+            for step in self.requests(preparation):
+                self.janitors[meter].require(step.sql)
+        return self.requests(text)
 
     def measure(self, text: str) -> tuple[Work, Work]:
-        requests = self.requests(text)
-        return self.postgres.measure(requests), self.meridian.measure(requests)
+        theirs, ours = (meter.measure(self.prepare(meter, text)) for meter in self.meters)
+        return theirs, ours
 
     def retime(self, text: str, works: tuple[Work, Work]) -> None:
         """Keeps the shorter time, since other processes and cold caches only add to it."""
         for meter, work in zip(self.meters, works):
-            work.ms = min(work.ms, meter.run(self.requests(text))[1])
+            work.ms = min(work.ms, meter.run(self.prepare(meter, text))[1])

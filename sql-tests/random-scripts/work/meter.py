@@ -4,8 +4,10 @@ import re
 import socket
 import struct
 import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from http.client import HTTPConnection
 from typing import NamedTuple
 
@@ -33,16 +35,31 @@ class Request(NamedTuple):
         return parse + bind + message(b"E", bytes(5)) + message(b"S", b"")
 
 
+class Counts(NamedTuple):
+    # Rows of scans and entries of indexes.
+    rows: int
+    # Rows that are read from a table for the entries of an index.
+    fetches: int
+    # Calls of the store.
+    calls: int
+
+
 @dataclass
 class Work:
     answer: Answer
-    rows: int
-    calls: int
     ms: float
+    rows: int = 0
+    fetches: int = 0
+    calls: int = 0
 
     def __str__(self) -> str:
-        calls = f", {self.calls} calls" if self.calls else ""
-        return f"{self.rows} rows{calls}, {self.ms:.1f} ms {self.answer.error}".strip()
+        others = "".join(f"{count} {name}, " for name in ("fetches", "calls") if (count := getattr(self, name)))
+        return f"{self.rows} rows, {others}{self.ms:.1f} ms {self.answer.error}".strip()
+
+
+def processor_clock(pid: int) -> Callable[[], float]:
+    """Seconds that all threads of a process have run. Linux derives the id of this clock from the pid."""
+    return partial(time.clock_gettime, ~pid << 3 | 2)
 
 
 def is_ordered(sql: str) -> bool:
@@ -56,9 +73,9 @@ class Meter:
     def __init__(self, port: int, database: str) -> None:
         self.session = Session(port, database, "root")
         self.session.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.clock: Callable[[], float] = time.perf_counter
 
-    def counters(self) -> tuple[int, int]:
-        """The rows read and the calls of the store so far."""
+    def counters(self) -> Counts:
         raise NotImplementedError
 
     def send(self, request: Request) -> Answer:
@@ -69,9 +86,9 @@ class Meter:
         """The answers up to the first error, and their milliseconds."""
         whole, seconds = Answer(), 0.0
         for request in requests:
-            began = time.perf_counter()
+            began = self.clock()
             answer = self.send(request)
-            seconds += time.perf_counter() - began
+            seconds += self.clock() - began
             if answer.state != SUCCESS:
                 whole = Answer(answer.state, [], answer.error)
                 break
@@ -81,12 +98,12 @@ class Meter:
         return whole, seconds * 1000
 
     def measure(self, requests: list[Request], undo: bool = True) -> Work:
-        rows, calls = self.counters()
+        before = self.counters()
         answer, ms = self.run(requests, undo)
         # A failed block answers no query.
         is_failed = answer.state != SUCCESS and self.session.in_block
-        rows_after, calls_after = (rows, calls) if is_failed else self.counters()
-        return Work(answer, rows_after - rows, calls_after - calls, ms)
+        after = before if is_failed else self.counters()
+        return Work(answer, ms, *(b - a for a, b in zip(before, after)))
 
     def column(self, sql: str) -> list[str]:
         return column(self.session, sql)
@@ -104,23 +121,31 @@ def column(session: Session, sql: str) -> list[str]:
 
 
 class Postgres(Meter):
-    # Rows of sequential scans and entries of indexes: those that the session has published, and those that it still holds.
-    ROWS = """SELECT coalesce(sum(pg_stat_get_tuples_returned(oid) + pg_stat_get_xact_tuples_returned(oid)), 0)
-              FROM pg_class WHERE oid >= 16384"""
+    # Each count has a part that the session has published, and one that it still holds. A search that an index answers
+    # alone counts as a fetch, and so does a row of a sequential scan, which takes the place of fetches.
+    COUNTS = """SELECT coalesce(sum(returned), 0), coalesce(sum(sought) + sum(returned) FILTER (WHERE is_table), 0)
+                FROM (SELECT pg_stat_get_tuples_returned(oid) + pg_stat_get_xact_tuples_returned(oid) AS returned,
+                             pg_stat_get_tuples_fetched(oid) + pg_stat_get_xact_tuples_fetched(oid)
+                             + pg_stat_get_numscans(oid) + pg_stat_get_xact_numscans(oid) AS sought,
+                             relkind = 'r' AS is_table
+                      FROM pg_class WHERE oid >= 16384) AS relations"""
 
     def __init__(self, port: int, database: str) -> None:
         super().__init__(port, database)
         # Parallel workers publish their counts late.
         self.session.require("SET max_parallel_workers_per_gather = 0; SET jit = off; SET stats_fetch_consistency = none")
 
-    def counters(self) -> tuple[int, int]:
-        return int(self.column(self.ROWS)[0]), 0
+    def counters(self) -> Counts:
+        rows, fetches = map(int, self.column(self.COUNTS)[0].split("|"))
+        return Counts(rows, fetches, 0)
 
 
 class Meridian(Meter):
     """The cluster has one node and no other client, because calls are counted by node."""
 
     ROWS = "SELECT coalesce(sum(seq_tup_read + coalesce(idx_tup_fetch, 0)), 0) FROM pg_stat_user_tables"
+    # The input of an Index Join is the next operator of the plan.
+    FETCHES = re.compile(r"Index Join on .*?->.*?actual rows=(\d+) loops=(\d+)", re.DOTALL)
     CALLS = re.compile(rb"^meridian_local_calls_total (\d+)", re.MULTILINE)
 
     def __init__(self, port: int, database: str, http_port: int) -> None:
@@ -130,8 +155,20 @@ class Meridian(Meter):
         self.observer = Session(port, database, "root")
         self.http_port = http_port
 
-    def counters(self) -> tuple[int, int]:
+    def counters(self) -> Counts:
         with closing(HTTPConnection("127.0.0.1", self.http_port)) as http:
             http.request("GET", "/metrics")
             (calls,) = self.CALLS.findall(http.getresponse().read())
-        return int(column(self.observer, self.ROWS)[0]), int(calls)
+        return Counts(int(column(self.observer, self.ROWS)[0]), 0, int(calls))
+
+    def fetches(self, requests: list[Request]) -> int:
+        """The statistics do not count fetches, so this runs the requests again, the last one under EXPLAIN.
+
+        The result is 0 if that one has no plan.
+        """
+        *earlier, last = requests
+        self.run(earlier, undo=False)
+        plan = self.send(last._replace(sql=f"EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, NATIVE) {last.sql}"))
+        if self.session.in_block:
+            self.session.require("ROLLBACK")
+        return sum(int(rows) * int(loops) for rows, loops in self.FETCHES.findall("\n".join(plan.lines)))

@@ -11,7 +11,7 @@ from client import SUCCESS
 from .databases import Pair
 from .meter import TIMED_OUT, Work
 from .tree import Kind, Tree, statement
-from .verdict import Limits, differ, explained_kinds, grows_faster
+from .verdict import Limits, differ, explained_kinds, grows_faster, too_many_fetches
 
 SWITCHES = "SELECT name FROM pg_settings WHERE name LIKE 'enable%' AND setting = 'on' ORDER BY 1"
 RETIMINGS = 3
@@ -48,17 +48,23 @@ class Search:
             return None
         if differ(*large) or theirs.answer.state != SUCCESS:
             return Finding("answer", *large)
+        meridian = self.large.meridian
+        # Each fetch follows an entry that was read, so most statements need no second run.
+        if too_many_fetches(theirs, ours.rows) and self.limits.excess(*large) != "rows":
+            ours.fetches = meridian.fetches(self.large.prepare(meridian, text))
         if self.limits.excess(*large) == "calls":
             # The node's background tasks call the store too.
-            ours.calls = min(ours.calls, self.large.meridian.measure(self.large.requests(text)).calls)
+            ours.calls = min(ours.calls, meridian.measure(self.large.prepare(meridian, text)).calls)
         for _ in range(RETIMINGS if ours.answer.state == SUCCESS else 0):
-            if self.limits.excess(*large) in (None, "time") and "ms" in self.limits.suspects(*large):
+            excess = self.limits.excess(*large)
+            if excess == "time" or (excess is None and "ms" in self.limits.suspects(*large)):
                 self.large.retime(text, large)
         if measure := self.limits.excess(*large):
             return Finding(measure, *large)
         if suspects := self.limits.suspects(*large):
             small = self.small.measure(text)
-            self.small.retime(text, small)
+            if "ms" in suspects:
+                self.small.retime(text, small)
             if any(grows_faster(measure, small, large) for measure in suspects):
                 return Finding("growth", *large, f"at {self.small.rows} rows: {small[0]} against {small[1]}")
         self.totals["runs timed out"] += ours.answer.state == TIMED_OUT
@@ -66,11 +72,11 @@ class Search:
 
     def switched(self, text: str, off: list[str]) -> Finding | None:
         """Compares the answers at the small size, without some of the planner's rules."""
-        ours, requests = self.small.meridian, self.small.requests(text)
+        ours = self.small.meridian
         (timeout,) = ours.column("SHOW statement_timeout")
         settings = "".join(f"SET {name} = off; " for name in off)
         ours.session.require(f"{settings}SET statement_timeout = {SWITCHED_TIMEOUT_MS}")
-        a, b = (Work(answer, 0, 0, ms) for answer, ms in (meter.run(requests) for meter in self.small.meters))
+        a, b = (Work(*meter.run(self.small.prepare(meter, text))) for meter in self.small.meters)
         while ours.session.run(f"SET statement_timeout = '{timeout}'; {settings.replace('= off', '= on')}").state == TIMED_OUT:
             pass
         self.totals["runs timed out"] += b.answer.state == TIMED_OUT

@@ -8,6 +8,7 @@ The notation is that of ../grammar.py, and:
     <nothing>           no text
     `value`             a parameter if the statement begins with BIND, or else a literal
     $BATCH              a hundredth of the number of tickets
+    a MEASURE b         `a` is committed before each run of `b`, and is not measured
 
 The first line of a rule is its plainest one.
 """
@@ -19,7 +20,7 @@ from dataclasses import dataclass, replace
 
 from grammar import CHOICE, read_rules
 
-RULES = read_rules("work/conditions", "work/statements")
+RULES = read_rules("work/conditions", "work/statements", "work/shops")
 FEATURE = re.compile(r"(?:\[([a-z-]+)\] )?(.*)")
 REFERENCE = re.compile(r"(<(?:\d+\.\.\d+|(?:\d+ \* )?[a-z_]+(?::\d)?)>)")
 Kind = frozenset[str]

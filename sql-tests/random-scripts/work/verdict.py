@@ -9,11 +9,16 @@ from .tree import Kind
 
 MANUAL = Path(__file__).parents[3] / "docs" / "cliffs.md"
 ROWS_FACTOR = 10
-TIME_FACTOR = 5
+FETCHES_FACTOR = 10
+FETCHES_FLOOR = 1000
 GROWTH_FACTOR = 4
 # PostgreSQL has no calls to compare with. A call should serve at least this many rows.
 ROWS_PER_CALL = 10
 CALLS_FLOOR = 150
+
+
+def too_many_fetches(theirs: Work, fetches: int) -> bool:
+    return fetches > max(FETCHES_FLOOR, FETCHES_FACTOR * theirs.fetches)
 
 
 @dataclass(frozen=True)
@@ -22,13 +27,16 @@ class Limits:
 
     rows: int
     ms: float | None
+    time_factor: float
 
     def excess(self, theirs: Work, ours: Work) -> str | None:
         if ours.rows > max(self.rows, ROWS_FACTOR * theirs.rows):
             return "rows"
+        if too_many_fetches(theirs, ours.fetches):
+            return "fetches"
         if ours.calls > max(CALLS_FLOOR, max(ours.rows, theirs.rows) / ROWS_PER_CALL):
             return "calls"
-        if self.ms is not None and ours.ms > max(self.ms, TIME_FACTOR * theirs.ms):
+        if self.ms is not None and ours.ms > max(self.ms, self.time_factor * theirs.ms):
             return "time"
         return None
 
@@ -57,5 +65,5 @@ def explained_kinds() -> list[tuple[str, Kind]]:
     known = []
     for kinds, measures in re.findall(r"^\| (`.*?) \| (.*?) \|", MANUAL.read_text().partition("## Known cliffs")[2], re.MULTILINE):
         for kind in re.findall(r"`(.*?)`", kinds):
-            known += [(measure, frozenset(kind.split())) for measure in re.findall("rows|calls|time|growth", measures)]
+            known += [(measure, frozenset(kind.split())) for measure in re.findall("rows|fetches|calls|time|growth", measures)]
     return known
