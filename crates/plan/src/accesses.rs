@@ -87,7 +87,10 @@ impl<'p> Accesses<'p> {
                 self.read(&join.table, join.index, true);
                 self.below([&join.input], &join.on);
             }
-            Operator::IndexJoin(join) => self.below([&join.input], &join.filter),
+            Operator::IndexJoin(join) => {
+                self.open.extend(join.intersection.iter().flat_map(|others| &others.scans));
+                self.below([&join.input], &join.filter);
+            }
             Operator::HashJoin(join) => self.below([&join.left, &join.right], &join.on),
             Operator::MergeJoin(join) => self.below([&join.left, &join.right], &join.on),
             Operator::NestedLoopJoin(join) => self.below([&join.left, &join.right], &join.on),

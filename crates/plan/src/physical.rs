@@ -22,9 +22,9 @@ mod table_function;
 mod window;
 
 pub use aggregate::{Aggregate, AggregateCall, Aggregation, Folding, Twins};
-pub use join::{Apply, HashJoin, JoinKind, LookupJoin, MergeJoin, NestedLoopJoin};
+pub use join::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, MergeJoin, NestedLoopJoin};
 pub use lock_rows::{LockRows, RowMark};
-pub use scan::{IndexJoin, InvertedScan, Scan, Sought, SpanBound, SpanKey, SpanRange, Spans};
+pub use scan::{IndexJoin, Intersection, InvertedScan, Scan, Sought, SpanBound, SpanKey, SpanRange, Spans};
 pub(crate) use table_function::{ACCESS_COLUMNS, column_type};
 pub use table_function::{ClusterFunction, SetFunction, TableFunction};
 pub use window::{FrameBound, FrameExclusion, FrameUnit, Window, WindowCall, WindowFrame, WindowFunction};
@@ -145,6 +145,8 @@ pub enum Operator {
         all: bool,
         /// The inputs are partitions of one table.
         appends: bool,
+        /// The right input of UNION ALL begins only when the left one has ended. A LIMIT may never need it.
+        is_lazy: bool,
         /// Left.
         left: Box<Plan>,
         /// Right.

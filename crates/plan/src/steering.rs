@@ -50,6 +50,12 @@ pub enum PlanMethod {
     FunctionInlining,
     /// The arms of an OR read by an index each.
     IndexUnion,
+    /// The entries of several indexes intersected before their rows are fetched.
+    IndexIntersection,
+    /// Rows fetched after a Top-N sort or DISTINCT ON of their index entries.
+    LateFetch,
+    /// Range partitions read in the order of their bounds, until a LIMIT is reached.
+    OrderedAppend,
     /// Sorting only the first rows of an index that has a part of the order.
     IncrementalSort,
     /// Bounds of scans from subqueries, patterns, row comparisons and times of another type.
@@ -86,7 +92,7 @@ pub enum PlanMethod {
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 37] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 40] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -108,6 +114,9 @@ impl PlanMethod {
         (PlanMethod::WindowFilter, "enable_window_filter"),
         (PlanMethod::FunctionInlining, "enable_function_inlining"),
         (PlanMethod::IndexUnion, "enable_bitmapscan"),
+        (PlanMethod::IndexIntersection, "enable_index_intersection"),
+        (PlanMethod::LateFetch, "enable_late_fetch"),
+        (PlanMethod::OrderedAppend, "enable_ordered_append"),
         (PlanMethod::IncrementalSort, "enable_incremental_sort"),
         (PlanMethod::DerivedBounds, "enable_derived_bounds"),
         (PlanMethod::EarlyPruning, "enable_early_pruning"),

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc, TableId};
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_introspection::CatalogFunction;
-use meridian_kv_api::{Locking, ReadLock, ScanRequest};
+use meridian_kv_api::{Locking, ReadLock, ScanRequest, SpansRequest};
 use meridian_plan::physical::{IndexJoin, LookupJoin, Spans};
 use meridian_plan::{Expr, Operator as Op, fixed_columns};
 use meridian_types::{Key, Span, limits};
 
-use super::filter::project;
+use super::filter::{keep, passing, project};
 use super::groups::{GroupTable, columns_of};
+use super::intersection::IntersectionOp;
 use super::inverted::InvertedScanOp;
 use super::locks::lock_found;
+use super::pace::Pace;
 use super::pairs::{Joined, PAIRS_MAX, Pairs, filter_found_pairs};
 use super::points::{POINTS_MAX, PointReader};
 use super::scan::{ScanOp, index_of, only};
@@ -26,20 +28,27 @@ use crate::large;
 use crate::node_memory::Holding;
 use crate::table::{Decoded, IndexReader, IndexWriter, Narrowing, in_region, narrow_by_parents};
 
+/// A semi or anti join with a condition first reads so many entries of each key.
+const FIRST_ENTRIES: usize = 4;
+
 /// The next rows of an input: a whole batch, unless the rows that they lead to may be wide.
 async fn next_piece(
     input: &mut BoxOperator<'_>,
     rest: &mut Pieces,
-    (pace, reader): (&PointReader, &IndexReader),
-    rows_max: usize,
+    (points, reader): (&PointReader, &IndexReader),
+    pace: &mut Pace,
 ) -> Result<Option<Batch>> {
-    let rows = if pace.at_once() == POINTS_MAX { usize::MAX } else { pace.at_once() };
-    let rows = rows.min(reader.page_rows()).min(rows_max);
-    if let Some(piece) = rest.take(rows) {
-        return Ok(Some(piece));
+    let rows = if points.at_once() == POINTS_MAX { usize::MAX } else { points.at_once() };
+    let rows = rows.min(reader.page_rows()).min(pace.rows().unwrap_or(usize::MAX));
+    let mut piece = rest.take(rows);
+    if piece.is_none() {
+        if let Some(rows) = pace.rows() {
+            input.limit(rows);
+        }
+        *rest = Pieces::of(input.next().await?.unwrap_or_default());
+        piece = rest.take(rows);
     }
-    *rest = Pieces::of(input.next().await?.unwrap_or_default());
-    Ok(rest.take(rows))
+    Ok(piece.inspect(|piece| pace.note_input(piece.len())))
 }
 
 /// Reads primary rows of entries.
@@ -53,13 +62,15 @@ pub(super) struct IndexJoinOp<'a> {
     left: Option<u64>,
     /// Entries whose rows are not read yet.
     entries: Pieces,
+    pace: Pace,
     points: PointReader,
     writer: IndexWriter,
     reader: IndexReader,
 }
 
 impl<'a> IndexJoinOp<'a> {
-    pub(super) fn new(ctx: Ctx<'a>, plan: &'a IndexJoin) -> Result<Self> {
+    /// `rows` are expected in all.
+    pub(super) fn new(ctx: Ctx<'a>, plan: &'a IndexJoin, rows: f64) -> Result<Self> {
         let catalog = &ctx.stmt.catalog;
         let locks = plan.for_update && plan.locking.lock != ReadLock::None;
         // A scan with a limit knows all that is asked of its rows, and has locked them.
@@ -77,6 +88,9 @@ impl<'a> IndexJoinOp<'a> {
                 RowsAlong::of(catalog, &plan.table, index_of(&plan.table, scan.index)?)?.map(Arc::new);
             points.along.iter().for_each(|along| input.bring_rows(along));
         }
+        if let Some(others) = &plan.intersection {
+            input = Box::new(IntersectionOp::new(ctx, plan, others, input));
+        }
         Ok(IndexJoinOp {
             ctx,
             plan,
@@ -84,6 +98,7 @@ impl<'a> IndexJoinOp<'a> {
             finds,
             left: None,
             entries: Pieces::default(),
+            pace: Pace::new(Some(rows / plan.input.rows.max(1.0))),
             points,
             writer: IndexWriter::new(catalog, &plan.table, &plan.table.primary)?,
             reader: IndexReader::new(catalog, &plan.table, &plan.table.primary, &plan.columns)?
@@ -93,16 +108,29 @@ impl<'a> IndexJoinOp<'a> {
 }
 
 impl IndexJoinOp<'_> {
-    /// The next rows that match, with their keys.
+    /// The next rows that match, with their keys if they were fetched.
     async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
         // The entries of one batch are not in order, so its last one may be the best.
         while !(self.left == Some(0) && self.entries.batch.len() == self.entries.next)
             && let Some(batch) =
-                next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader), usize::MAX)
+                next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader), &mut self.pace)
                     .await?
         {
             self.ctx.stmt.checkpoint().await?;
+            if let Some(places) = self.plan.intersection.as_ref().and_then(|others| others.covered.as_ref())
+                && batch.columns().len() > self.plan.input.types.len()
+            {
+                self.points.learn(batch.len(), 0);
+                let out = match &self.plan.filter {
+                    Some(filter) => keep(self.ctx, filter, batch.project(places)).await?,
+                    None => batch.project(places),
+                };
+                if out.is_empty() {
+                    continue;
+                }
+                return Ok(Some((out, Vec::new())));
+            }
             let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
             let keys = (0..batch.len()).map(|row| self.writer.key_of_row(&columns, row));
             let keys: Vec<Key> = keys.collect::<Result<_>>()?;
@@ -142,6 +170,7 @@ impl Operator for IndexJoinOp<'_> {
                 });
             }
             while let Some((batch, keys)) = self.find().await? {
+                self.pace.note_output(batch.len());
                 if !self.finds {
                     self.left = self.left.map(|left| left.saturating_sub(batch.len() as u64));
                     return Ok(Some(batch));
@@ -154,6 +183,10 @@ impl Operator for IndexJoinOp<'_> {
             }
             Ok(None)
         })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        self.pace.limit(rows);
     }
 }
 
@@ -239,6 +272,26 @@ impl Inner {
         Ok(ends)
     }
 
+    /// At most `limit` entries of each span, where those of each end, and the rest of each span.
+    async fn first_entries(
+        &self,
+        stmt: &Statement,
+        spans: &[Span],
+        limit: usize,
+        locking: Locking,
+    ) -> Result<(Batch, Vec<usize>, Vec<Option<Span>>)> {
+        let (mut entries, mut ends, mut rests) = (self.reader.batch(spans.len()), Vec::new(), Vec::new());
+        for spans in spans.chunks(POINTS_MAX) {
+            let request = SpansRequest { spans: spans.to_vec(), reverse: false, limit, locking };
+            for page in stmt.wait(stmt.rows().scan_spans(request)).await? {
+                self.reader.read_all(page.rows.iter(), &mut entries)?;
+                ends.push(entries.len());
+                rests.push(page.resume);
+            }
+        }
+        Ok((entries, ends, rests))
+    }
+
     /// Appends the entries of a regional index that begin with each list of values. Returns where those of each end.
     async fn search_regions(
         &mut self,
@@ -289,6 +342,18 @@ impl Inner {
         is_point: bool,
         locking: Locking,
     ) -> Result<(Batch, Vec<Range<u32>>)> {
+        let (entries, ends) = self.entries(stmt, (columns, wanted), is_point, locking).await?;
+        self.rows(stmt, entries, ends, locking).await
+    }
+
+    /// The first half of [`Inner::fetch`]: the index's entries, and where those of each key end.
+    async fn entries(
+        &mut self,
+        stmt: &Statement,
+        (columns, wanted): (&[&Column], &[usize]),
+        is_point: bool,
+        locking: Locking,
+    ) -> Result<(Batch, Vec<usize>)> {
         let mut entries = self.reader.batch(wanted.len());
         let mut ends = Vec::with_capacity(wanted.len());
         if self.keys.is_regional() {
@@ -309,6 +374,17 @@ impl Inner {
                 ends = self.scan(stmt, &keys, locking, &mut entries).await?;
             }
         }
+        Ok((entries, ends))
+    }
+
+    /// The second half: the rows of the entries.
+    async fn rows(
+        &mut self,
+        stmt: &Statement,
+        entries: Batch,
+        mut ends: Vec<usize>,
+        locking: Locking,
+    ) -> Result<(Batch, Vec<Range<u32>>)> {
         let Some((writer, reader)) = &self.primary else { return Ok((entries, ranges(&ends))) };
         let columns = columns_of(&entries);
         let keys = (0..entries.len()).map(|row| writer.key_of_row(&columns, row));
@@ -343,8 +419,7 @@ pub(super) struct LookupJoinOp<'a> {
     key: Cow<'a, [Expr]>,
     /// Left rows that are not looked up yet.
     rest: Pieces,
-    /// Under a LIMIT, the left rows of the next lookup. A key may have many rows, so lookups begin small.
-    rows_max: Option<usize>,
+    pace: Pace,
     found: Found,
     out: Joined,
     memory: Holding,
@@ -367,17 +442,23 @@ fn cannot_fail(value: &Expr) -> bool {
 struct Found {
     left: Batch,
     right: Batch,
-    /// The rows of `right` for each left row.
+    /// The rows of `right` for each left row. After a probe, `right` is empty, and `0..1` stands for a match.
     matches: Vec<Range<u32>>,
     /// The first left row that is not paired.
     next: usize,
 }
 
 impl<'a> LookupJoinOp<'a> {
-    pub(super) fn new(ctx: Ctx<'a>, plan: &'a LookupJoin) -> Result<Self> {
+    /// `rows` are expected in all.
+    pub(super) fn new(ctx: Ctx<'a>, plan: &'a LookupJoin, rows: f64) -> Result<Self> {
         let mut inner =
             Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?
                 .with_stand_ins();
+        if let Some(filter) = &plan.entry_filter {
+            assert!(inner.primary.is_some(), "only entries whose rows are fetched have a filter");
+            let index = index_of(&plan.table, plan.index)?;
+            inner.reader = IndexReader::new(&ctx.stmt.catalog, &plan.table, index, &filter.columns)?;
+        }
         let (mut key, width) = (Cow::Borrowed(&plan.key[..]), plan.input.types.len());
         if let Some(on) = plan.on.as_ref().filter(|_| inner.keys.is_regional()) {
             for (at, value) in fixed_columns(on, &|at| at >= width) {
@@ -395,7 +476,9 @@ impl<'a> LookupJoinOp<'a> {
             inner,
             key,
             rest: Pieces::default(),
-            rows_max: None,
+            pace: Pace::new(
+                (plan.is_point || plan.stops_at_match()).then_some(rows / plan.input.rows.max(1.0)),
+            ),
             found: Found::default(),
             out: Joined::default(),
             memory: ctx.stmt.memory.node().holding(),
@@ -417,19 +500,88 @@ impl<'a> LookupJoinOp<'a> {
                 keys.extend(has_key.then_some(row));
             }
         }
-        let (right, rows) = self
-            .inner
-            .fetch(self.ctx.stmt, (&columns[..], &keys[..]), self.plan.is_point, self.plan.locking)
-            .await?;
-        self.ctx.stmt.note_lookups(&self.plan.table, self.plan.index, rows.len(), right.len());
+        let of_row: Vec<Option<usize>> = of_row.iter().map(|number| distinct[*number as usize]).collect();
+        let (stmt, plan) = (self.ctx.stmt, self.plan);
+        stmt.note_lookups(&plan.table, plan.index, keys.len(), 0);
+        if plan.stops_at_match() {
+            let span = |row: &usize| Ok(Span::prefix(&self.inner.keys.key_of_row(&columns, *row)?));
+            let spans: Vec<Span> = keys.iter().map(span).collect::<Result<_>>()?;
+            let matched = Box::pin(self.probe(&left, &of_row, spans)).await?;
+            let matches = matched.into_iter().map(|is_matched| 0..u32::from(is_matched)).collect();
+            return Ok(Found { left, right: Batch::default(), matches, next: 0 });
+        }
+        let (entries, ends) =
+            self.inner.entries(stmt, (&columns[..], &keys[..]), plan.is_point, plan.locking).await?;
+        let (right, rows) = self.rows_of(entries, ends, left.len()).await?;
+        let matches = of_row.iter().map(|key| key.map_or(0..0, |key| rows[key].clone())).collect();
+        Ok(Found { left, right, matches, next: 0 })
+    }
+
+    /// The rows of the entries that pass the plan's filter for them. They were looked up for `left_rows` rows.
+    async fn rows_of(
+        &mut self,
+        mut entries: Batch,
+        mut ends: Vec<usize>,
+        left_rows: usize,
+    ) -> Result<(Batch, Vec<Range<u32>>)> {
+        let (stmt, plan) = (self.ctx.stmt, self.plan);
+        if let Some(filter) = &plan.entry_filter {
+            let kept = passing(self.ctx, Some(&filter.condition), &entries).await?;
+            for end in &mut ends {
+                *end = kept.partition_point(|row| (*row as usize) < *end);
+            }
+            let locator: Vec<usize> = (0..plan.table.locator_ordinals().len()).collect();
+            entries = entries.project(&locator).gather(&kept);
+        }
+        let (right, rows) = self.inner.rows(stmt, entries, ends, plan.locking).await?;
+        stmt.note_lookups(&plan.table, plan.index, 0, right.len());
         let bytes = right.heap_size();
         self.memory.resize(bytes)?;
-        self.inner.points.learn(left.len(), bytes);
-        let matches = of_row
-            .iter()
-            .map(|number| distinct[*number as usize].map_or(0..0, |key| rows[key].clone()))
-            .collect();
-        Ok(Found { left, right, matches, next: 0 })
+        self.inner.points.learn(left_rows, bytes);
+        Ok((right, rows))
+    }
+
+    /// Tells for each left row whether it has a match. `of_row` has the number of its key among `spans`. A key's entries
+    /// are read in growing pages, until all of its left rows have a match.
+    async fn probe(&mut self, left: &Batch, of_row: &[Option<usize>], spans: Vec<Span>) -> Result<Vec<bool>> {
+        let (stmt, plan, keys) = (self.ctx.stmt, self.plan, spans.len());
+        let mut open: (Vec<usize>, Vec<Span>) = ((0..keys).collect(), spans);
+        let mut limit = if plan.on.is_some() { FIRST_ENTRIES } else { 1 };
+        let mut matched = vec![false; left.len()];
+        while !open.0.is_empty() {
+            stmt.checkpoint().await?;
+            let (entries, ends, rests) = self.inner.first_entries(stmt, &open.1, limit, plan.locking).await?;
+            let (right, rows) = self.rows_of(entries, ends, left.len()).await?;
+            let mut of_key = vec![Range::<u32>::default(); keys];
+            for (key, rows) in open.0.iter().zip(rows) {
+                of_key[*key] = rows;
+            }
+            let mut next = 0;
+            while next < left.len() {
+                let mut pairs = Pairs::default();
+                while next < left.len() && pairs.left.len() < PAIRS_MAX {
+                    if let Some(key) = of_row[next].filter(|_| !matched[next]) {
+                        pairs.right.extend(of_key[key].clone());
+                        pairs.left.resize(pairs.right.len(), next as u32);
+                    }
+                    next += 1;
+                }
+                let (on, unread) = (plan.on.as_ref(), Some(plan.locking));
+                for row in filter_found_pairs(self.ctx, on, left, &right, pairs, unread).await?.left {
+                    matched[row as usize] = true;
+                }
+            }
+            let mut is_wanted = vec![false; keys];
+            for (key, is_matched) in of_row.iter().zip(&matched) {
+                if let (Some(key), false) = (*key, *is_matched) {
+                    is_wanted[key] = true;
+                }
+            }
+            let rests = open.0.into_iter().zip(rests).filter(|(key, _)| is_wanted[*key]);
+            open = rests.filter_map(|(key, rest)| Some((key, rest?))).unzip();
+            limit = limits::SCAN_PAGE_ROWS.min(8 * limit);
+        }
+        Ok(matched)
     }
 
     /// Pairs the next left rows.
@@ -441,7 +593,8 @@ impl<'a> LookupJoinOp<'a> {
             pairs.left.resize(pairs.right.len(), *next as u32);
             *next += 1;
         }
-        let (on, unread) = (self.plan.on.as_ref(), Some(self.plan.locking));
+        let on = self.plan.on.as_ref().filter(|_| !self.plan.stops_at_match());
+        let unread = Some(self.plan.locking);
         let pairs = filter_found_pairs(self.ctx, on, left, right, pairs, unread).await?;
         Ok(Joined::of(self.plan.kind, from..*next, pairs))
     }
@@ -453,6 +606,7 @@ impl Operator for LookupJoinOp<'_> {
             loop {
                 self.ctx.stmt.checkpoint().await?;
                 if let Some(piece) = self.out.next(&self.found.left, &self.found.right) {
+                    self.pace.note_output(piece.len());
                     return Ok(Some(piece));
                 }
                 if self.found.next == self.found.left.len() {
@@ -462,13 +616,12 @@ impl Operator for LookupJoinOp<'_> {
                         &mut self.input,
                         &mut self.rest,
                         (&self.inner.points, reader),
-                        self.rows_max.unwrap_or(usize::MAX),
+                        &mut self.pace,
                     )
                     .await?
                     else {
                         return Ok(None);
                     };
-                    self.rows_max = self.rows_max.map(|rows| rows.saturating_mul(8));
                     self.found = self.look_up(batch).await?;
                 }
                 self.out = self.join().await?;
@@ -477,9 +630,7 @@ impl Operator for LookupJoinOp<'_> {
     }
 
     fn limit(&mut self, rows: usize) {
-        if !self.plan.is_point {
-            self.rows_max.get_or_insert(rows.max(1));
-        }
+        self.pace.limit(rows);
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

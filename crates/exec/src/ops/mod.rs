@@ -21,6 +21,7 @@ mod hash_join;
 mod head;
 mod hot;
 mod index_progress;
+mod intersection;
 mod inverted;
 mod jobs;
 mod join;
@@ -32,6 +33,7 @@ mod lookup;
 mod measured;
 mod merge_join;
 mod once;
+mod pace;
 mod pairs;
 pub(crate) mod partial;
 mod partitions;
@@ -158,11 +160,11 @@ pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> 
         Op::Scan(scan) => Box::new(scan::ScanOp::new(ctx, scan)?),
         Op::InvertedScan(scan) => Box::new(inverted::InvertedScanOp::new(ctx, scan)?),
         Op::IndexJoin(join) => {
-            let op = lookup::IndexJoinOp::new(ctx, join)?;
+            let op = lookup::IndexJoinOp::new(ctx, join, plan.rows)?;
             Loaded::above(op, ctx.stmt, address(&**join), (&plan.types[..], 0), join.locking)
         }
         Op::LookupJoin(join) => {
-            let (op, own) = (lookup::LookupJoinOp::new(ctx, join)?, join.input.types.len());
+            let (op, own) = (lookup::LookupJoinOp::new(ctx, join, plan.rows)?, join.input.types.len());
             Loaded::above(op, ctx.stmt, address(&**join), (&plan.types[..], own), join.locking)
         }
         Op::HashJoin(join) => Box::new(hash_join::HashJoinOp::new(ctx, join)?),
@@ -197,6 +199,9 @@ pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> 
         Op::LockRows(lock) => Box::new(lock_rows::LockRowsOp::new(ctx, lock)?),
         Op::Limit { input, limit, offset } => {
             Box::new(filter::LimitOp::new(ctx, build(ctx, input)?, limit.as_ref(), offset.as_ref()))
+        }
+        Op::SetOp { is_lazy: true, left, right, .. } => {
+            Box::new(set_op::LazyUnionOp::new(ctx, build(ctx, left)?, right))
         }
         Op::SetOp { kind, all, left, right, .. } => {
             let (left, right) = (build(ctx, left)?, build(ctx, right)?);

@@ -1,11 +1,12 @@
 //! UNION, INTERSECT and EXCEPT.
 
 use meridian_datum::{Batch, DataType, Result};
+use meridian_plan::Plan;
 use meridian_plan::physical::SetOpKind;
 
 use super::distinct::Distinct;
 use super::groups::{GroupTable, columns_of, hash_row};
-use super::{Ahead, BoxOperator, Next, Operator};
+use super::{Ahead, BoxOperator, Next, Operator, build};
 use crate::context::Ctx;
 use crate::memory::Share;
 use crate::spill::{LEVELS, Part, Partitions, Spent};
@@ -77,6 +78,42 @@ impl Operator for UnionOp<'_> {
 
     fn spent(&self) -> Spent {
         self.distinct.as_ref().map(Distinct::spent).unwrap_or_default()
+    }
+}
+
+/// UNION ALL whose right input is built only when the left one has ended.
+pub(super) struct LazyUnionOp<'a> {
+    ctx: Ctx<'a>,
+    input: BoxOperator<'a>,
+    /// `None` once it has become `input`.
+    right: Option<&'a Plan>,
+    limit: Option<usize>,
+}
+
+impl<'a> LazyUnionOp<'a> {
+    pub(super) fn new(ctx: Ctx<'a>, left: BoxOperator<'a>, right: &'a Plan) -> Self {
+        LazyUnionOp { ctx, input: left, right: Some(right), limit: None }
+    }
+}
+
+impl Operator for LazyUnionOp<'_> {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(rows) = self.limit {
+                    self.input.limit(rows);
+                }
+                if let Some(batch) = self.input.next().await? {
+                    return Ok(Some(batch));
+                }
+                let Some(right) = self.right.take() else { return Ok(None) };
+                self.input = build(self.ctx, right)?;
+            }
+        })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        self.limit = Some(rows);
     }
 }
 

@@ -8,7 +8,7 @@ use meridian_datum::DataType;
 use super::document::{Fields, Value};
 use crate::modify::{InsertSource, ModifyAction};
 use crate::optimize::cost::{BUILD, COMPARE, EMIT, FETCH, GROUP, LOOKUP, PROBE, SEEK, SORT};
-use crate::physical::{Operator, Plan, Spans};
+use crate::physical::{Intersection, Operator, Plan, Spans};
 
 /// What the planner expects of an operator, with those below it.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +30,11 @@ impl Expected {
     pub(super) fn of(plan: &Plan) -> Self {
         let (startup, total) = costs(plan);
         Expected { startup, total, rows: plan.rows, width: plan.types.iter().map(width).sum() }
+    }
+
+    pub(super) fn of_intersection(first: &Plan, others: &Intersection) -> Self {
+        let (startup, total) = intersected(first, others);
+        Expected { startup, total, rows: others.rows, width: 0 }
     }
 
     pub(super) fn fields(&self) -> Fields {
@@ -62,6 +67,13 @@ fn width(ty: &DataType) -> u64 {
     }
 }
 
+/// [`costs`] of an intersection. The other scans are read before its first entry.
+fn intersected(first: &Plan, others: &Intersection) -> (f64, f64) {
+    let before: f64 = others.scans.iter().map(|scan| costs(scan).1 + scan.rows * PROBE).sum();
+    let (startup, total) = costs(first);
+    (before + startup, before + total)
+}
+
 /// Until the first row, and until the last.
 fn costs(plan: &Plan) -> (f64, f64) {
     let streamed = |input: &Plan, each: f64| {
@@ -78,7 +90,13 @@ fn costs(plan: &Plan) -> (f64, f64) {
         Operator::Scan(s) if matches!(s.spans, Spans::Points(_)) => (0.0, s.read * LOOKUP),
         Operator::Scan(s) => (0.0, s.read),
         Operator::InvertedScan(_) => (2.0 * SEEK, 2.0 * (SEEK + plan.rows)),
-        Operator::IndexJoin(j) => streamed(&j.input, FETCH),
+        Operator::IndexJoin(j) => match &j.intersection {
+            Some(others) => {
+                let (startup, total) = intersected(&j.input, others);
+                (startup, total + others.rows * if others.covered.is_some() { EMIT } else { FETCH })
+            }
+            None => streamed(&j.input, FETCH),
+        },
         Operator::LookupJoin(j) => {
             joined(streamed(&j.input, if j.is_point { LOOKUP } else { SEEK }), (0.0, plan.rows))
         }

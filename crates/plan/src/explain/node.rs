@@ -205,7 +205,11 @@ impl Node {
         let mut roles = ["Outer", "Inner"].into_iter();
         let mut inputs = Vec::with_capacity(self.inputs.len());
         for input in self.ordered_inputs(form) {
-            let role = if self.kind == "Append" || input.name.is_some() { None } else { roles.next() };
+            let role = if matches!(self.kind, "Append" | "BitmapAnd") || input.name.is_some() {
+                None
+            } else {
+                roles.next()
+            };
             inputs.push(input.fields(form, role.or(Some("Member"))));
         }
         if !inputs.is_empty() {

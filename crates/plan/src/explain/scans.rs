@@ -3,6 +3,7 @@
 use meridian_catalog::{IndexId, TableDesc, quote_ident};
 
 use super::Explainer;
+use super::cost::Expected;
 use super::document::{Fields, Value, field};
 use super::node::{Node, Property};
 use super::operators::join_title;
@@ -12,7 +13,8 @@ use crate::PlanMethod;
 use crate::expr::Expr;
 use crate::modify::{InsertSource, Modify, ModifyAction, PointSelect};
 use crate::physical::{
-    IndexJoin, InvertedScan, LookupJoin, Operator, Plan, Scan, Sought, SpanBound, SpanKey, Spans,
+    IndexJoin, Intersection, InvertedScan, LookupJoin, Operator, Plan, Scan, Sought, SpanBound, SpanKey,
+    Spans,
 };
 
 impl Explainer<'_> {
@@ -148,8 +150,11 @@ impl Explainer<'_> {
 
     /// In PostgreSQL's terms, the fetch of rows and the scan of their entries are one `Index Scan`.
     pub(super) fn index_join(&self, p: &Plan, j: &IndexJoin) -> Node {
-        let mut input = self.plan(&j.input);
-        let entries = if let Operator::Scan(scan) = &j.input.op { Some(scan) } else { None };
+        let (mut input, entries) = match (&j.intersection, &j.input.op) {
+            (Some(others), _) => (self.intersection(&j.input, others), None),
+            (None, Operator::Scan(scan)) => (self.plan(&j.input), Some(scan)),
+            (None, _) => (self.plan(&j.input), None),
+        };
         let alias = match &j.input.op {
             Operator::Scan(scan) => &*scan.alias,
             Operator::InvertedScan(scan) => &*scan.whole.alias,
@@ -188,6 +193,36 @@ impl Explainer<'_> {
         node
     }
 
+    /// The entries that all scans have.
+    fn intersection(&self, first: &Plan, others: &Intersection) -> Node {
+        let title = match (self.form.has_native_names(), &others.covered) {
+            (true, Some(_)) => "Index Only Intersection",
+            (true, None) => "Index Intersection",
+            (false, _) => "BitmapAnd",
+        };
+        let (mut node, relations) = (Node::new(title, "BitmapAnd"), self.relations.get());
+        if others.covered.is_some() {
+            self.tell_operator(&mut node, "Index Only Intersection");
+        }
+        node.expected = Some(Expected::of_intersection(first, others));
+        node.stats = self.run.and_then(|(stats, _)| stats.of_intersection(others));
+        for p in std::iter::once(first).chain(&others.scans) {
+            let mut member = self.plan(p);
+            if let Operator::Scan(scan) = &p.op
+                && !self.form.has_native_names()
+            {
+                let index = index_name(&scan.table, scan.index);
+                member.title = format!("Bitmap Index Scan on {}", quote_ident(&index));
+                (member.kind, member.subject) =
+                    ("Bitmap Index Scan", vec![field("Index Name", index.as_str())]);
+            }
+            node.inputs.push(member);
+        }
+        // All members read one relation.
+        self.relations.set(relations + 1);
+        node
+    }
+
     /// The lookups are part of the join's own time, so the inner table has no node.
     pub(super) fn lookup_join(&self, p: &Plan, j: &LookupJoin) -> Node {
         self.relations.set(self.relations.get() + 1);
@@ -207,6 +242,10 @@ impl Explainer<'_> {
             if self.form.has_native_names() { "Lookup Cond" } else { "Index Cond" },
             &parts.join(" AND "),
         );
+        if let Some(filter) = &j.entry_filter {
+            let names = Self::column_names(&j.table, None, &filter.columns);
+            node.note("Index Filter", &show(self, &filter.condition, &names));
+        }
         node.output = Self::column_names(&j.table, self.qualifies.then_some(alias), &j.columns);
         let width = input.output.len();
         node.inputs.push(input);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Form;
 use super::document::{Fields, Value, field, milliseconds};
 use super::node::Property;
-use crate::physical::{Operator, Plan, Scan};
+use crate::physical::{Intersection, Operator, Plan, Scan};
 
 /// The statistics of one operator over all its runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -174,7 +174,20 @@ pub(super) struct TriggerStats {
 impl PlanStats {
     /// Adds one run of an operator.
     pub fn add(&mut self, plan: &Plan, more: OperatorStats) {
-        let stats = self.operators.entry(std::ptr::from_ref(plan) as usize).or_default();
+        self.add_at(std::ptr::from_ref(plan) as usize, more);
+    }
+
+    /// The same for the intersection below an index join. Its list of scans has an address that no plan has.
+    pub fn add_intersection(&mut self, intersection: &Intersection, more: OperatorStats) {
+        self.add_at(std::ptr::from_ref(&intersection.scans) as usize, more);
+    }
+
+    pub(super) fn of_intersection(&self, intersection: &Intersection) -> Option<OperatorStats> {
+        self.operators.get(&(std::ptr::from_ref(&intersection.scans) as usize)).copied()
+    }
+
+    fn add_at(&mut self, address: usize, more: OperatorStats) {
+        let stats = self.operators.entry(address).or_default();
         stats.loops += more.loops;
         stats.rows += more.rows;
         stats.first += more.first;

@@ -1,7 +1,7 @@
 //! Chooses the access path of a table: the index, the spans to scan, and whether rows must also be fetched from the
 //! primary index.
 
-use meridian_catalog::{Direction, IndexDesc, IndexState};
+use meridian_catalog::{Direction, IndexDesc, IndexState, TableDesc};
 use meridian_datum::{DataType, Result};
 
 use super::collated;
@@ -18,17 +18,22 @@ use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans
 pub(super) struct Path<'t> {
     pub(super) index: &'t IndexDesc,
     /// The spans to scan. Conditions that a partial index's predicate implies count as consumed.
-    spans: IndexSpans,
+    pub(super) spans: IndexSpans,
     /// The search terms, for an inverted index.
-    search: Option<Search>,
+    pub(super) search: Option<Search>,
     /// The conditions, with the index's expressions as columns; `None` if it has no expressions.
-    conds: Option<Vec<Expr>>,
-    covering: bool,
+    pub(super) conds: Option<Vec<Expr>>,
+    pub(super) covering: bool,
     /// `Some(reverse)` if the scan produces the demanded order.
-    order: Option<bool>,
+    pub(super) order: Option<bool>,
     pub(super) rows: f64,
     /// The estimated rows read before the limit is reached.
-    read: f64,
+    pub(super) read: f64,
+    /// The estimated entries whose rows are fetched, and the part of `cost` for that.
+    pub(super) fetched: f64,
+    pub(super) fetch_cost: f64,
+    /// The paths that it is intersected with.
+    pub(super) others: Vec<Path<'t>>,
     pub(super) cost: f64,
     /// The part of `cost` for asking other regions.
     pub(super) abroad: f64,
@@ -38,6 +43,11 @@ impl Path<'_> {
     /// The positions of the conditions that narrow the search.
     pub(super) fn used(&self) -> &[usize] {
         self.search.as_ref().map_or(&self.spans.used, |search| &search.used)
+    }
+
+    /// `true` if a condition narrows the search, or follows from the predicate of a partial index.
+    pub(super) fn is_narrowed_by(&self, cond: usize) -> bool {
+        self.used().contains(&cond) || self.spans.consumed.contains(&cond)
     }
 }
 
@@ -110,7 +120,7 @@ impl Lowerer<'_> {
         {
             return Ok(lowered);
         }
-        self.read(get, conds, demand, best)
+        self.read_intersection(get, conds, demand, best)
     }
 
     /// The cost of the cheapest path or union of paths, and the conditions that narrow it.
@@ -123,13 +133,12 @@ impl Lowerer<'_> {
         let best = self.cheapest(get, conds, demand)?;
         Ok(match self.index_union(get, conds, demand, &best)? {
             Some(union) => (union.cost, union.used),
-            None => (best.cost, best.used().to_vec()),
+            None => (best.cost, best.others.iter().chain([&best]).flat_map(Path::used).copied().collect()),
         })
     }
 
     pub(super) fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
-        let best = self.paths(get, conds, demand)?.into_iter().min_by(|a, b| a.cost.total_cmp(&b.cost));
-        Ok(best.expect("a table has a primary index"))
+        Ok(self.cheapest_among(get, conds, demand, self.paths(get, conds, demand)?))
     }
 
     /// `true` if an index with this predicate has all rows that meet the conditions.
@@ -205,7 +214,7 @@ impl Lowerer<'_> {
             spans.spans = Spans::Empty;
         }
         let primary = index.id == get.table.primary.id;
-        let stored = stored_columns(get, index);
+        let stored = stored_columns(&get.table, index);
         let covering = primary || read_ordinals(get, &read).iter().all(|o| stored.contains(o));
         // FOR UPDATE locks the row itself.
         let covering = covering && (primary || !get.for_update);
@@ -218,7 +227,7 @@ impl Lowerer<'_> {
         };
         let settled = [spans.used.as_slice(), &by_predicate].concat();
         let read_rows = self.read_rows(get, (written, &settled), demand, order.is_some(), rows);
-        let mut cost = read_rows;
+        let (mut fetched, mut fetch_cost) = (0.0, 0.0);
         if !covering {
             // Entries that a filter or an OFFSET drops are not fetched.
             let is_on_entry = |at: &usize| {
@@ -226,12 +235,12 @@ impl Lowerer<'_> {
                     && !conds[*at].has_subquery()
             };
             let rest = (0..conds.len()).filter(|at| !settled.contains(at));
-            let mut fetched =
+            fetched =
                 read_rows * self.est.keeps_of(rest.clone().filter(is_on_entry).map(|at| &written[at]), get);
             if order.is_some() && rest.clone().all(|at| is_on_entry(&at)) {
                 fetched = (fetched - demand.skipped).max(fetched.min(1.0));
             }
-            cost += fetched * cost::FETCH;
+            fetch_cost = fetched * cost::FETCH;
             let is_known_range =
                 matches!(&spans.spans, Spans::Ranges(ranges) if ranges.iter().all(|r| r.equal.is_empty()));
             if is_known_range
@@ -239,9 +248,10 @@ impl Lowerer<'_> {
                 && !get.for_update
                 && !self.has_unknown_bound(&spans.spans)
             {
-                cost += self.est.scattered(get, stored[0], fetched);
+                fetch_cost += self.est.scattered(get, stored[0], fetched);
             }
         }
+        let mut cost = read_rows + fetch_cost;
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
         }
@@ -262,6 +272,9 @@ impl Lowerer<'_> {
             order,
             rows,
             read: read_rows,
+            fetched,
+            fetch_cost,
+            others: Vec::new(),
             cost,
             abroad: 0.0,
         }
@@ -341,6 +354,9 @@ impl Lowerer<'_> {
             order,
             rows,
             read: read_rows,
+            fetched: read_rows,
+            fetch_cost: read_rows * cost::FETCH,
+            others: Vec::new(),
             cost,
             abroad: 0.0,
         })
@@ -357,7 +373,13 @@ impl Lowerer<'_> {
         super::arrange(self.read(get, &[], &demand, Path { covering: true, ..path })?, &key)
     }
 
-    fn read(&mut self, get: &Get, conds: &[Expr], demand: &Demand, path: Path<'_>) -> Result<Lowered> {
+    pub(super) fn read(
+        &mut self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+        path: Path<'_>,
+    ) -> Result<Lowered> {
         if let Some(search) = path.search {
             let ordered = path.order.is_some();
             let input = self.inverted_scan(get, path.index, search, conds, ordered, path.rows)?;
@@ -414,7 +436,7 @@ impl Lowerer<'_> {
         }
         assert!(!is_primary, "the primary index has every column");
         // Filter index entries first where possible, to fetch fewer rows.
-        let stored = stored_columns(get, path.index);
+        let stored = stored_columns(&get.table, path.index);
         let stored_set = ColSet::from_cols(stored.iter().map(|o| get.col(*o)));
         let own = ColSet::from_cols(get.cols.iter().chain(&get.virtuals).copied());
         let on_entry = |c: &Expr| c.cols().iter().all(|k| !own.contains(k) || stored_set.contains(k));
@@ -475,13 +497,14 @@ impl Lowerer<'_> {
             locking: get.locking,
             for_update: get.for_update,
             enough: None,
+            intersection: None,
         };
         let plan = plan(Operator::IndexJoin(Box::new(join)), types_of(get, &wanted), rows);
         Ok(Lowered { plan, cols, ordered })
     }
 
     /// Lowers the values of spans. They can reference outer rows, but not the scanned row.
-    fn spans(&mut self, spans: Spans) -> Result<Spans> {
+    pub(super) fn spans(&mut self, spans: Spans) -> Result<Spans> {
         Ok(match spans {
             Spans::All => Spans::All,
             Spans::Empty => Spans::Empty,
@@ -538,10 +561,10 @@ fn read_ordinals(get: &Get, read: &ColSet) -> Vec<usize> {
 }
 
 /// The ordinals of the columns stored in a secondary index entry.
-fn stored_columns(get: &Get, index: &IndexDesc) -> Vec<usize> {
-    let mut out = get.table.index_ordinals(index);
-    out.extend(get.table.locator_ordinals());
-    out.extend(index.storing.iter().map(|c| get.table.ordinal(*c)));
+pub(super) fn stored_columns(table: &TableDesc, index: &IndexDesc) -> Vec<usize> {
+    let mut out = table.index_ordinals(index);
+    out.extend(table.locator_ordinals());
+    out.extend(index.storing.iter().map(|c| table.ordinal(*c)));
     out
 }
 

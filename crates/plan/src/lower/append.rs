@@ -15,18 +15,26 @@ impl Lowerer<'_> {
     /// What is asked of the rows is asked of each partition: only the columns that are needed, and as many rows as are wanted.
     pub(super) fn append(&mut self, s: &LogicalSetOp, demand: &Demand) -> Result<Lowered> {
         let kept: Vec<usize> = (0..s.cols.len()).filter(|at| demand.needed.contains(s.cols[*at])).collect();
+        let cols: Vec<ColId> = kept.iter().map(|at| s.cols[*at]).collect();
+        if let Some(lowered) = self.ordered_append(s, &cols, demand)? {
+            return Ok(lowered);
+        }
         let left = self.appended(&s.left, &s.left_cols, (s, &kept), demand)?;
         let right = self.appended(&s.right, &s.right_cols, (s, &kept), demand)?;
+        Ok(Lowered { plan: self.both([left, right], s.appends, false), cols, ordered: false })
+    }
+
+    /// UNION ALL, behind the checks of parameters that all of its partitions have.
+    pub(super) fn both(&self, [left, right]: [Plan; 2], appends: bool, is_lazy: bool) -> Plan {
         let (types, rows) = (left.types.to_vec(), left.rows + right.rows);
         let (left, right) = (Box::new(left), Box::new(right));
-        let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends: s.appends, left, right };
-        let cols = kept.iter().map(|at| s.cols[*at]).collect();
+        let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends, is_lazy, left, right };
         let mut plan = plan(op, types, rows);
         let (checks, inputs) = common_checks(&plan);
         if inputs >= FAN_OUT && !checks.is_empty() && self.is_enabled(crate::PlanMethod::OneTimeFilter) {
             plan = filtered(plan, crate::bind::conjunction(checks));
         }
-        Ok(Lowered { plan, cols, ordered: false })
+        plan
     }
 
     fn appended(
@@ -58,7 +66,10 @@ impl Lowerer<'_> {
 /// With them, finding one partition among many takes a logarithmic number of comparisons.
 fn common_checks(plan: &Plan) -> (Vec<Expr>, usize) {
     match &plan.op {
-        Operator::Project { input, .. } | Operator::Limit { input, .. } => common_checks(input),
+        Operator::Project { input, .. }
+        | Operator::Limit { input, .. }
+        | Operator::Sort { input, .. }
+        | Operator::TopN { input, .. } => common_checks(input),
         Operator::Filter { condition, .. } if condition.is_row_independent() => {
             (condition.conjuncts().to_vec(), 1)
         }

@@ -3,14 +3,14 @@
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 
-use super::access::types_of;
+use super::access::{stored_columns, types_of};
 use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order, Rel};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
-use crate::physical::{Apply, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
+use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
 use crate::steering::PlanMethod;
 
@@ -19,6 +19,10 @@ pub(super) type Pair = (Expr, Expr);
 
 /// A left join keeps its left side in memory where the right one has more rows than this, and several times as many.
 const TURNED_ROWS: f64 = 10_000.0;
+
+/// A lookup for EXISTS is taken to read entries until so many should have passed its conditions. Keys without a match
+/// read all of theirs.
+const PROBED_MATCHES: f64 = 16.0;
 
 /// What is asked of a join by key.
 #[derive(Clone)]
@@ -232,7 +236,7 @@ impl Lowerer<'_> {
             let asked = Lookups { needed, rows: wanted, of_left, is_forced: false };
             if self.est.guide.enabled_for(left, right).has(PlanMethod::NestLoop)
                 && self
-                    .best_index(get, &pairs, conds)?
+                    .best_index(get, &pairs, conds, needed)?
                     .is_some_and(|(index, key)| index.unique && key.len() == index.columns.len())
                 && let Some(lowered) = self.lookup(JoinKind::Left, &first, right, &pairs, &others, asked)?
             {
@@ -385,21 +389,28 @@ impl Lowerer<'_> {
         // The join's condition may imply the predicate of a partial index.
         let mut known = conds.to_vec();
         known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
-        let Some((index, key)) = self.best_index(get, pairs, &known)? else { return Ok(None) };
+        let Some((index, key)) = self.best_index(get, pairs, &known, needed)? else { return Ok(None) };
         let left_rows = self.est.rows(left);
         let is_point = index.unique && key.len() == index.columns.len();
         let ordinals = get.table.index_ordinals(index);
-        let covers = index.id == get.table.primary.id;
-        let looked_up =
-            self.est.lookups(get, &ordinals[..key.len()], of_left.likely.unwrap_or(left_rows), covers);
+        let (keys, covers) = (of_left.likely.unwrap_or(left_rows), holds(get, index, needed, conds));
+        let is_probe = !kind.emits_right() && rest.is_empty() && pairs.len() == 1;
+        let stops = is_probe && !is_point && !get.for_update && get.table.row_region.is_none();
+        let looked_up = if stops {
+            let most = if conds.is_empty() { 1.0 } else { PROBED_MATCHES / self.est.keeps_of(conds, get) };
+            self.est.probes(get, &ordinals[..key.len()], keys, (most, covers))
+        } else {
+            self.est.lookups(get, &ordinals[..key.len()], keys, index.id == get.table.primary.id)
+        };
         let mut hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
         if let Some(likely) = of_left.likely.filter(|_| !rest.is_empty() && !kind.emits_right()) {
             // A hash join also compares the pairs of the rows that a LIMIT does not need.
             hashed += self.est.pairs_compared(get, &ordinals[..key.len()], (left_rows - likely).max(0.0));
         }
-        // A lookup reads all matches, where a run for each row stops at the first.
-        let is_probe = !kind.emits_right() && conds.is_empty() && rest.is_empty() && pairs.len() == 1;
+        // A lookup in regions reads all matches, where a run for each row stops at the first.
         if is_probe
+            && !stops
+            && conds.is_empty()
             && index.predicate.is_none()
             && index.expressions.is_empty()
             && self.is_enabled(PlanMethod::ParameterizedJoin)
@@ -409,6 +420,7 @@ impl Lowerer<'_> {
         if looked_up >= hashed && !is_forced && !get.for_update {
             return Ok(None);
         }
+        let entry_filter = if covers { None } else { self.entry_filter(get, (index, key.len()), conds)? };
         let (index_id, key_exprs): (_, Vec<Expr>) = (index.id, key.iter().map(|(e, _)| e.clone()).collect());
         let mut left_needed = needed.clone();
         for e in &key_exprs {
@@ -446,6 +458,7 @@ impl Lowerer<'_> {
             is_point,
             columns: ordinals,
             on,
+            entry_filter,
             locking: get.locking,
             for_update: get.for_update,
         };
@@ -453,17 +466,42 @@ impl Lowerer<'_> {
         Ok(Some(Lowered { plan, cols, ordered: has_order && l.ordered }))
     }
 
-    /// The index whose first columns are most fixed by equalities with the left side or with constants. The key's
-    /// expressions come with the pair that each stands for.
+    /// The table's conditions that the entries of an index decide, beyond the `fixed` columns of a lookup.
+    fn entry_filter(
+        &mut self,
+        get: &Get,
+        (index, fixed): (&IndexDesc, usize),
+        conds: &[Expr],
+    ) -> Result<Option<EntryFilter>> {
+        let (stored, mut columns) = (stored_columns(&get.table, index), get.table.locator_ordinals());
+        let mut chosen = Vec::new();
+        for cond in conds.iter().filter(|cond| !(get.for_update || cond.has_subquery() || cond.is_volatile()))
+        {
+            let mut read: Vec<usize> = cond.cols().iter().filter_map(|col| get.ordinal(col)).collect();
+            if read.iter().all(|at| stored.contains(at))
+                && read.iter().any(|at| !stored[..fixed].contains(at))
+            {
+                read.retain(|at| !columns.contains(at));
+                columns.extend(read);
+                chosen.push(cond.clone());
+            }
+        }
+        let cols: Vec<ColId> = columns.iter().map(|at| get.col(*at)).collect();
+        Ok(self.conjunction(&chosen, &cols)?.map(|condition| EntryFilter { columns, condition }))
+    }
+
+    /// The index whose first columns are most fixed by equalities with the left side or with constants, and of those one
+    /// that holds the `needed` columns. The key's expressions come with the pair that each stands for.
     fn best_index<'g>(
         &self,
         get: &'g Get,
         pairs: &[Pair],
         conds: &[Expr],
+        needed: &ColSet,
     ) -> Result<Option<(&'g IndexDesc, Vec<(Expr, Option<usize>)>)>> {
         let own = ColSet::from_cols(get.cols.iter().copied());
         let virtuals = partial::virtuals(self.snapshot, get)?;
-        let mut best: Option<(&IndexDesc, Vec<(Expr, Option<usize>)>, bool)> = None;
+        let mut best: Option<(&IndexDesc, Vec<(Expr, Option<usize>)>, (bool, usize, bool))> = None;
         let indexes = get
             .table
             .all_indexes()
@@ -512,9 +550,9 @@ impl Lowerer<'_> {
                 continue;
             }
             let whole = index.unique && key.len() == index.columns.len();
-            let better = best.as_ref().is_none_or(|(_, k, w)| (whole, key.len()) > (*w, k.len()));
-            if better {
-                best = Some((index, key, whole));
+            let merit = (whole, key.len(), holds(get, index, needed, conds));
+            if best.as_ref().is_none_or(|(_, _, known)| merit > *known) {
+                best = Some((index, key, merit));
             }
         }
         Ok(best.map(|(i, k, _)| (i, k)))
@@ -531,6 +569,16 @@ impl Lowerer<'_> {
         }
         Ok(self.implies(get, &known, &partial::predicate(self.snapshot, Row::of(get), index)?))
     }
+}
+
+/// `true` if an index has the table's columns that are `needed`, and those that its conditions read.
+fn holds(get: &Get, index: &IndexDesc, needed: &ColSet, conds: &[Expr]) -> bool {
+    if index.id == get.table.primary.id {
+        return true;
+    }
+    let (stored, mut read) = (stored_columns(&get.table, index), needed.clone());
+    conds.iter().for_each(|cond| cond.collect_cols(&mut read));
+    (0..get.cols.len()).all(|at| !read.contains(get.cols[at]) || stored.contains(&at))
 }
 
 /// Whether rows are those of tables, or of joins of such, and are read without locks.

@@ -228,6 +228,7 @@ pub(super) fn is_indexed(rel: &Rel, col: ColId) -> bool {
         }),
         Rel::Filter { input, .. } | Rel::Guard { input } => is_indexed(input, col),
         Rel::Join { left, right, .. } => is_indexed(left, col) || is_indexed(right, col),
+        Rel::SetOp(s) => s.appends && super::ordered_append::is_range_key(rel, col),
         Rel::Project { input, exprs } => {
             exprs.iter().find(|(own, _)| *own == col).is_some_and(|(_, e)| match e.as_column() {
                 Some(col) => is_indexed(input, col),

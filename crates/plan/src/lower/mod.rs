@@ -12,14 +12,17 @@ mod ends;
 mod expr;
 mod facts;
 mod hoist;
+mod intersection;
 mod inverted;
 mod join;
+mod late_fetch;
 mod limit;
 mod lock_rows;
 mod merge;
 mod modify;
 mod near;
 mod once;
+mod ordered_append;
 mod parameterized;
 pub(crate) mod partial;
 mod point;
@@ -208,7 +211,7 @@ fn plan(op: Operator, types: Vec<DataType>, rows: f64) -> Plan {
 fn union(left: Plan, right: Plan, all: bool) -> Plan {
     let (types, rows) = (left.types.clone(), left.rows + right.rows);
     let (kind, left, right) = (crate::physical::SetOpKind::Union, Box::new(left), Box::new(right));
-    Plan { op: Operator::SetOp { kind, all, appends: false, left, right }, types, rows }
+    Plan { op: Operator::SetOp { kind, all, appends: false, is_lazy: false, left, right }, types, rows }
 }
 
 fn filtered(input: Plan, condition: Expr) -> Plan {

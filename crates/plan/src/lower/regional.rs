@@ -19,6 +19,17 @@ fn fixed_in(get: &Get, cond: &Expr) -> Vec<ColumnId> {
     fixed.into_iter().filter_map(|(col, _)| Some(get.table.part_id(get.ordinal(col)?))).collect()
 }
 
+/// `true` if a condition sets the region's column equal to a value, which [`Lowerer::region_filter`] then has.
+pub(super) fn names_region(get: &Get, conds: &[Expr]) -> bool {
+    let locator = get.table.locator_ordinals();
+    get.table.row_region.as_ref().is_some_and(|region| {
+        conds.iter().any(|cond| {
+            fixed_in(get, cond).contains(&region.column)
+                && cond.cols().iter().filter_map(|col| get.ordinal(col)).all(|at| locator.contains(&at))
+        })
+    })
+}
+
 impl Lowerer<'_> {
     /// The cost that a path has for leaving its region. Unique keys and foreign keys are looked for at home first.
     pub(super) fn cost_abroad(

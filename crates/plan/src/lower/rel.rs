@@ -74,9 +74,15 @@ impl Lowerer<'_> {
             }
             Rel::Lock { input, is_limited } => self.lock_rows(input, *is_limited, demand),
             Rel::Guard { input } => self.rel(input, demand),
-            Rel::DistinctOn { input, keys, order } => self.distinct_on(input, keys, order, demand),
+            Rel::DistinctOn { input, keys, order } => {
+                let lowered = self.distinct_on(input, keys, order, demand.clone())?;
+                self.or_late_fetch(rel, demand, lowered)
+            }
             Rel::Sort { input, keys } => self.sort(input, keys, demand),
-            Rel::Limit { input, limit, offset } => self.limit(input, limit.as_ref(), offset.as_ref(), demand),
+            Rel::Limit { input, limit, offset } => {
+                let lowered = self.limit(input, limit.as_ref(), offset.as_ref(), demand.clone())?;
+                self.or_late_fetch(rel, demand, lowered)
+            }
             Rel::SetOp(s) if s.kind == SetOpKind::Union && s.all => self.append(s, &demand),
             Rel::SetOp(s) => self.set_op(s),
             Rel::Modify(m) => self.modify(m),
@@ -440,8 +446,8 @@ impl Lowerer<'_> {
             SetOpKind::Intersect => left.rows.min(right.rows),
             SetOpKind::Except => left.rows,
         };
-        let (kind, all, appends) = (s.kind, s.all, false);
-        let op = Operator::SetOp { kind, all, appends, left: Box::new(left), right: Box::new(right) };
+        let (left, right) = (Box::new(left), Box::new(right));
+        let op = Operator::SetOp { kind: s.kind, all: s.all, appends: false, is_lazy: false, left, right };
         Ok(Lowered { plan: plan(op, types, rows), cols: s.cols.clone(), ordered: false })
     }
 }

@@ -23,7 +23,7 @@ const CACHED_ROWS_MAX: f64 = 1e7;
 /// Sorting a row, times the logarithm of their number.
 pub(crate) const SORT: f64 = 0.25;
 /// Asking other nodes and waiting for the answer, once.
-const ROUND_TRIP: f64 = 100.0;
+pub(crate) const ROUND_TRIP: f64 = 100.0;
 /// Rows that come together, and are looked up together.
 const BATCH: f64 = 2_048.0;
 /// Putting a row into a hash table.
@@ -217,6 +217,13 @@ impl Estimator<'_> {
     pub(crate) fn lookups(&self, get: &Get, key: &[usize], rows: f64, covers: bool) -> f64 {
         let distinct = self.distinct_together(get, key);
         let matches = (self.table_rows(&get.table) / distinct).max(1.0);
+        lookups(rows, distinct, (matches, super::selectivity::is_unique(get, key), covers))
+    }
+
+    /// The same where a lookup stops after `most` entries of a key.
+    pub(crate) fn probes(&self, get: &Get, key: &[usize], rows: f64, (most, covers): (f64, bool)) -> f64 {
+        let distinct = self.distinct_together(get, key);
+        let matches = (self.table_rows(&get.table) / distinct).min(most).max(1.0);
         lookups(rows, distinct, (matches, super::selectivity::is_unique(get, key), covers))
     }
 

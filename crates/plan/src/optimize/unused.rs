@@ -6,7 +6,7 @@ use super::strip_relabel;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
 use crate::lower::partial::comparable;
-use crate::physical::JoinKind;
+use crate::physical::{AggregateCall, Aggregation, JoinKind};
 
 /// `false` for the many statements that have neither an outer or lateral join nor a subquery in a select list.
 pub(super) fn may_apply(rel: &Rel) -> bool {
@@ -21,6 +21,11 @@ pub(super) fn may_apply(rel: &Rel) -> bool {
 
 /// Trims a tree of which only the columns in `needed` are read.
 pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
+    if ignores_duplicates(rel) {
+        let mut read = if let Rel::Distinct { input } = &*rel { input.col_set() } else { ColSet::new() };
+        rel.for_each_own_expr(&mut |e| e.collect_cols(&mut read));
+        rel.for_each_input_mut(&mut |input| drop_left_joins(input, read.clone()));
+    }
     match rel {
         Rel::Project { input, exprs } if adds_unread_witness(exprs, &needed) => {
             *rel = std::mem::replace(&mut **input, Rel::single_row());
@@ -66,6 +71,48 @@ pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
     }
     rel.for_each_own_expr(&mut |e| e.collect_cols(&mut needed));
     rel.for_each_input_mut(&mut |input| trim(input, needed.clone()));
+}
+
+/// `true` if an operator has the same result however often each of its input rows is repeated.
+fn ignores_duplicates(rel: &Rel) -> bool {
+    let ignores = |call: &AggregateCall| {
+        matches!(call.function, Aggregation::BuiltIn(_))
+            && (call.distinct || matches!(&*call.name, "min" | "max" | "bool_and" | "bool_or"))
+    };
+    match rel {
+        Rel::Distinct { .. } => true,
+        Rel::Aggregate(a) => a.aggs.iter().all(|(_, call)| ignores(call)) && !has_own_effects(rel),
+        _ => false,
+    }
+}
+
+/// Drops the left joins without a `needed` column from rows whose number does not count. They only repeat rows.
+fn drop_left_joins(rel: &mut Rel, mut needed: ColSet) {
+    if has_own_effects(rel) {
+        return;
+    }
+    match rel {
+        Rel::Project { .. } => needed = ColSet::new(),
+        Rel::Filter { .. } => {}
+        Rel::Join { kind: kind @ (JoinKind::Inner | JoinKind::Left), left, right, .. }
+            if !rows_have_effects(right) =>
+        {
+            if *kind == JoinKind::Left && !needed.intersects(&right.col_set()) {
+                *rel = std::mem::replace(&mut **left, Rel::single_row());
+                return drop_left_joins(rel, needed);
+            }
+            needed.union(&right.free_cols());
+        }
+        _ => return,
+    }
+    rel.for_each_own_expr(&mut |e| e.collect_cols(&mut needed));
+    rel.for_each_input_mut(&mut |input| drop_left_joins(input, needed.clone()));
+}
+
+fn has_own_effects(rel: &Rel) -> bool {
+    let mut found = false;
+    rel.for_each_own_expr(&mut |e| found = found || has_effects(e));
+    found
 }
 
 /// `true` for a projection that only adds the constant by which an outer join's missing rows are told, if it is not read.

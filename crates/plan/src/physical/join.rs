@@ -56,10 +56,28 @@ pub struct LookupJoin {
     pub columns: Vec<usize>,
     /// Further condition over input row and inner columns.
     pub on: Option<Expr>,
+    /// Parts of `on` that spare reading the primary rows of some entries.
+    pub entry_filter: Option<EntryFilter>,
     /// How inner rows are locked.
     pub locking: Locking,
     /// See [`Scan::for_update`].
     pub for_update: bool,
+}
+
+impl LookupJoin {
+    /// `true` if a key's entries are read only until its left rows have a match.
+    pub fn stops_at_match(&self) -> bool {
+        !(self.kind.emits_right() || self.is_point || self.for_update || self.table.row_region.is_some())
+    }
+}
+
+/// A condition on the entries of a secondary index.
+#[derive(Clone, Debug)]
+pub struct EntryFilter {
+    /// The ordinals that are read from an entry. They begin with those that locate its row.
+    pub columns: Vec<usize>,
+    /// Over these columns, without subqueries and volatile functions.
+    pub condition: Expr,
 }
 
 /// Equi-join; the hash table is over the right input.

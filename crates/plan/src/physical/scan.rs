@@ -152,4 +152,25 @@ pub struct IndexJoin {
     pub for_update: bool,
     /// No more input is read once so many rows were put out.
     pub enough: Option<Expr>,
+    /// Further indexes that rule out entries before their rows are read.
+    pub intersection: Option<Intersection>,
+}
+
+/// Scans whose keys an entry of an [`IndexJoin`] must be among (docs/decisions/0158).
+///
+/// They only save work: the join's filter has their conditions too, so the executor may leave any of them out.
+#[derive(Clone, Debug)]
+pub struct Intersection {
+    /// Each yields at least the rows that pass the join's filter. Its columns begin with the key, as those of the
+    /// join's input do.
+    pub scans: Vec<Plan>,
+    /// If the entries hold all output columns: their positions in the input's row, followed by the rows of `scans`.
+    pub covered: Option<Vec<usize>>,
+    /// How many entries the planner expects to be left.
+    pub rows: f64,
+}
+
+impl Intersection {
+    /// A scan pays if it has at most so many entries for each row that would be fetched without it.
+    pub const ENTRIES_PER_ROW: f64 = 10.0;
 }

@@ -174,6 +174,7 @@ impl Decoder<'_> {
                 locking,
                 for_update,
                 enough: limit,
+                intersection: None,
             })),
             Kind::LookupJoin => Op::LookupJoin(Box::new(LookupJoin {
                 alias: "".into(),
@@ -183,6 +184,7 @@ impl Decoder<'_> {
                 index,
                 key: self.exprs(&node.exprs, &row)?,
                 is_point: node.flag,
+                entry_filter: None,
                 columns,
                 on,
                 locking,
@@ -216,7 +218,7 @@ impl Decoder<'_> {
             Kind::Limit => Op::Limit { input: Box::new(left?), limit, offset },
             Kind::Append => {
                 let (left, right) = (Box::new(left?), Box::new(right?));
-                Op::SetOp { kind: SetOpKind::Union, all: true, appends: false, left, right }
+                Op::SetOp { kind: SetOpKind::Union, all: true, appends: false, is_lazy: false, left, right }
             }
         })
     }
