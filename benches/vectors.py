@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Recall and latency of searches for near vectors, for docs/performance.md.
+"""Recall and latency of searches for near vectors.
 
 usage: vectors.py CONNECTION...    Meridian, or PostgreSQL with pgvector. The table `near_item` is made and dropped.
 """

@@ -63,8 +63,8 @@ def figure(pattern: str, report: str) -> float:
     return float(found[1])
 
 
-def load_pgbench(url: str) -> None:
-    run("pgbench", "-i", "-s", "5", url)
+def load_pgbench(url: str, scale: int = 5) -> None:
+    run("pgbench", "-i", "-s", str(scale), url)
 
 
 def pgbench(urls: list[str], clients: int, seconds: int, *flags: str) -> float:

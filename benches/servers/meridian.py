@@ -54,9 +54,9 @@ class Meridian(Group):
                    "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
                    "--time-masters", ",".join(self.masters()), env=os.environ | self.variables.get(node, {}) | variables)
 
-    def start_world(self, nodes: int) -> None:
+    def start_world(self, nodes: int, *flags: str) -> None:
         self.spawn("demo", self.binary, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
-                   "--pg-port", str(self.port + SQL), "--http-port", str(self.port + HTTP))
+                   "--pg-port", str(self.port + SQL), "--http-port", str(self.port + HTTP), *flags)
         self.await_nodes(nodes)
 
     def demo(self, *command: str) -> None:

@@ -1,4 +1,4 @@
-//! Latencies of commits and reads, as a client sees them, in the tables of `docs/performance.md`.
+//! Latencies of commits and reads, as a client sees them.
 //!
 //! ```text
 //! latency commits URL [ROUNDS]     commits over 1 to 50 shards, as in the Spanner paper's table 4

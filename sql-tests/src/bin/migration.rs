@@ -1,4 +1,4 @@
-//! What changes of the schema take, for `docs/performance.md`. It runs on PostgreSQL, too.
+//! What changes of the schema take. It runs on PostgreSQL, too.
 //!
 //! ```text
 //! migration URL [TABLES]    a migration of 1,000 statements, one by one and in one block; then single changes of a table with 50

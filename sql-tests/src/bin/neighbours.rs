@@ -1,5 +1,4 @@
-//! What writers notice of others in their table, and what clients see of conflicts; for Meridian and PostgreSQL alike, in the tables of
-//! `docs/performance.md`.
+//! What writers notice of others in their table, and what clients see of conflicts; for Meridian and PostgreSQL alike.
 //!
 //! ```text
 //! neighbours URL [SECONDS]     so long for each line

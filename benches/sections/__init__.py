@@ -1,0 +1,1 @@
+"""The sections of benches/figures.py. Each starts its own servers, and returns plain numbers."""
