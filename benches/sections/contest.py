@@ -82,8 +82,8 @@ def contest(port: int, *postgres_settings: str) -> Iterator[Contest]:
 
 
 def settle(group: Group) -> None:
-    """Waits up to five seconds for compactions and replays, which would slow the other server's turn."""
-    for _ in range(20):
+    """Waits up to three seconds for compactions and replays, which would slow the other server's turn."""
+    for _ in range(12):
         before = group.processor_seconds()
         time.sleep(0.25)
         if group.processor_seconds() - before < 0.05:

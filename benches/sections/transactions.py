@@ -16,7 +16,6 @@ LOADS = {
     "tpcb-like, 1 client": ("tpcb-like", 1),
     "tpcb-like, 8 clients": ("tpcb-like", 8),
     "tpcb-like, 32 clients": ("tpcb-like", 32),
-    "simple-update, 8 clients": ("simple-update", 8),
 }
 
 
