@@ -139,8 +139,8 @@ def pause_after_kill(cluster: Meridian) -> float:
     cluster.lead_at_first_node()
     with psycopg.connect(cluster.urls[1], autocommit=True) as db:
         write = partial(db.execute, "UPDATE beat SET n = n + 1 WHERE id = 1")
-        # The kill falls at any point of the lease.
-        kill_at = time.monotonic() + 5 + random.random()
+        # A leader counts as busy after 2 s. The kill falls at any point of its lease.
+        kill_at = time.monotonic() + 4 + random.random()
         while time.monotonic() < kill_at:
             write()
         cluster.end("node0")
