@@ -19,7 +19,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use meridian_types::{HeldBytes, Key, ReadMostly, Span, SpanSet, Timestamp, limits};
+use meridian_types::{HeldBytes, Key, ReadMostly, Span, SpanSet, limits};
 use parking_lot::Mutex;
 
 use crate::KeptPage;
@@ -360,7 +360,7 @@ impl Drop for Filling<'_> {
 
 #[cfg(test)]
 mod tests {
-    use meridian_types::KeyValues;
+    use meridian_types::{KeyValues, Timestamp};
 
     use super::*;
 
