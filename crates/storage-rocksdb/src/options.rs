@@ -51,6 +51,12 @@ const SORTED_BLOCK_BYTES: usize = 32 << 10;
 /// Bytes of a partition of a filter or an index.
 const METADATA_BLOCK_BYTES: usize = 4 << 10;
 
+/// LZ4's acceleration above the last level, where blocks are soon rewritten. It passes quickly over bytes that do not
+/// compress, such as UUIDs and digests.
+const UPPER_ACCELERATION: i32 = 8;
+/// RocksDB's default, which LZ4 ignores.
+const WINDOW_BITS: i32 = -14;
+
 /// Files that hold garbage and are never part of a compaction are rewritten at this age.
 const REWRITE_SECONDS: u64 = 3 * 86_400;
 
@@ -285,6 +291,9 @@ impl Options {
         options.set_max_bytes_for_level_base(16 * MIB as u64);
         options.set_target_file_size_base(4 * MIB as u64);
         options.set_target_file_size_multiplier(2);
+        options.set_compression_options(WINDOW_BITS, -UPPER_ACCELERATION, 0, 0);
+        options.set_bottommost_compression_type(DBCompressionType::Lz4);
+        options.set_bottommost_compression_options(WINDOW_BITS, -1, 0, 0, true);
         // Sorted files that are taken in come many at a time, small, and side by side: they are no sign that compactions
         // lag, and a read looks into few of them.
         options.set_level_zero_slowdown_writes_trigger(64);
