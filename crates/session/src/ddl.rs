@@ -441,12 +441,23 @@ impl Session {
             |table: &&TableRef| shared.table(table.id).is_some_and(|t| t.version >= table.version);
         let all: Vec<&TableRef> =
             if named.is_empty() { own.tables().collect() } else { named.iter().collect() };
-        for table in all.into_iter().filter(|table| self.has_private_catalog() || !is_committed(table)) {
-            self.shared.written.ask(table.id);
+        let mut complete = Vec::new();
+        for table in all {
+            if self.has_private_catalog() || !is_committed(&table) {
+                self.shared.written.ask(table.id);
+            } else if columns.iter().all(|(id, _)| *id != table.id) {
+                complete.push(table.id);
+            }
         }
         let now: Vec<TableRef> = named.iter().filter(is_committed).cloned().collect();
         if named.is_empty() || !now.is_empty() {
             self.ddl_services().analyze(&self.database, &now, columns).await?;
+            let after = self.shared.catalog.latest();
+            for id in complete {
+                let [before, after] =
+                    [&shared, &after].map(|at| at.statistics(id).map_or(0, |known| known.rows as u64));
+                self.shared.written.deduct(id, before.abs_diff(after));
+            }
             self.shared.note_upkeep_of(&self.database, &now, meridian_kv_api::Upkeep::Analyze);
             let analyzed: Vec<&TableRef> =
                 if named.is_empty() { own.tables().collect() } else { now.iter().collect() };

@@ -67,6 +67,14 @@ impl Written {
         self.note(table, FEW + 1);
     }
 
+    /// Takes off the rows by which ANALYZE has found a table changed. Rows that it could not see yet stay counted.
+    pub(crate) fn deduct(&self, table: TableId, rows: u64) {
+        if let Some(count) = self.0.read().get(&table) {
+            let less = |counted: u64| Some(counted.saturating_sub(rows));
+            count.rows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).ok();
+        }
+    }
+
     /// Drops the small counts of tables that do not exist. A large one may be of a table that is still being created.
     fn forget_dropped(&self, exists: impl Fn(TableId) -> bool) {
         self.0.write().retain(|table, count| exists(*table) || count.rows.load(Ordering::Relaxed) > FEW);
@@ -152,6 +160,17 @@ mod tests {
             [1, 2, 3].map(|table| written.0.read().contains_key(&TableId(table))),
             [true, false, true]
         );
+    }
+
+    #[test]
+    fn rows_that_are_analyzed_already_count_no_more() {
+        let written = Written::default();
+        written.note(TableId(1), 100);
+        written.note(TableId(2), 100);
+        written.deduct(TableId(1), 120);
+        written.deduct(TableId(2), 30);
+        assert_eq!(written.take(|_| 10), []);
+        assert_eq!(written.take(|_| 10), [(TableId(2), 70)]);
     }
 
     #[test]

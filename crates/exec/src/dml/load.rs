@@ -167,18 +167,14 @@ impl<T> Loader<T> {
     /// Waits for the lot that is on its way; gives it back if it was not written.
     async fn settle(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
         let Some(Sent { lot, counts, loading }) = self.sent.take() else { return Ok(Vec::new()) };
-        let (stmt, table) = (target.ctx.stmt, &target.plan.table);
+        let stmt = target.ctx.stmt;
         if !stmt.wait(loading).await? {
             self.tries = Some(false);
             return Ok(lot);
         }
-        let rows: usize = lot.iter().map(|(batch, _)| batch.len()).sum();
         if target.writer.log.is_none() {
-            for (own, rows) in &counts {
-                stmt.count_rows(own, meridian_kv_api::Use::Inserted, *rows);
-                if own.id != table.id {
-                    stmt.session.note_written(own.id, *rows as u64);
-                }
+            for (table, rows) in &counts {
+                stmt.count_rows(table, meridian_kv_api::Use::Inserted, *rows);
             }
         } else {
             for (batch, _) in &lot {
@@ -187,8 +183,10 @@ impl<T> Loader<T> {
                 target.note_rows(Written::Inserted(&rows)).await?;
             }
         }
-        stmt.session.note_written(table.id, rows as u64);
-        self.written += rows as u64;
+        for (table, rows) in counts {
+            stmt.session.note_written(table.id, rows as u64);
+            self.written += rows as u64;
+        }
         Ok(Vec::new())
     }
 }
