@@ -75,3 +75,40 @@ async fn a_block_that_has_loaded_one_table_changes_another_online() {
     client.batch_execute("ROLLBACK TO s; COMMIT; SELECT meridian.check_table('before')").await.unwrap();
     assert_eq!(number(&client, "SELECT count(*) FROM t").await, 80_000);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_are_loaded_in_lots_from_functions_that_leave_them_alone() {
+    let cluster = Cluster::start(ClusterKind::Demo, "load-partitions").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    let tables = "CREATE FUNCTION scattered(n int) RETURNS uuid LANGUAGE sql IMMUTABLE AS 'SELECT md5(n::text)::uuid';
+                  CREATE TABLE owner (id uuid PRIMARY KEY); INSERT INTO owner SELECT scattered(generate_series(0, 4999));
+                  CREATE TABLE item (id uuid, day int, owner uuid REFERENCES owner, note text, PRIMARY KEY (id, day))
+                      PARTITION BY LIST (day);
+                  CREATE TABLE item_0 PARTITION OF item FOR VALUES IN (0);
+                  CREATE TABLE item_1 (note text, owner uuid, day int NOT NULL, id uuid NOT NULL);
+                  ALTER TABLE item ATTACH PARTITION item_1 FOR VALUES IN (1, 2)";
+    client.batch_execute(tables).await.unwrap();
+    // Wide rows fill a lot by about row 12,000. `odd` changes one row of it.
+    let insert = |odd: [i32; 3]| {
+        let [id, day, owner] = odd.map(|by| format!("(n = 9000)::int * {by}"));
+        format!(
+            "INSERT INTO item SELECT scattered(n + {id}), n % 3 + {day}, scattered(n % 5000 + {owner}), repeat('x', 1000)
+             FROM generate_series(1, 14000) n"
+        )
+    };
+    for (odd, state) in [
+        ([-8_997, 0, 0], SqlState::UNIQUE_VIOLATION),
+        ([0, 3, 0], SqlState::CHECK_VIOLATION),
+        ([0, 0, 5_000], SqlState::FOREIGN_KEY_VIOLATION),
+    ] {
+        assert_eq!(client.batch_execute(&insert(odd)).await.unwrap_err().code(), Some(&state));
+    }
+    let plan = client.query(&format!("EXPLAIN (ANALYZE, WAL) {}", insert([0; 3])), &[]).await.unwrap();
+    let records = |line: &str| line.split("records=").nth(1)?.split(' ').next()?.parse::<u32>().ok();
+    let buffered = plan.iter().find_map(|line| records(line.get(0))).unwrap();
+    assert!(buffered < 14_000, "{buffered} of 28,000 keys have passed through the buffer");
+    client.batch_execute("SELECT meridian.check_table('item')").await.unwrap();
+    assert_eq!(number(&client, "SELECT count(*) FROM item_0 WHERE day = 0").await, 4_666);
+    let whole = "SELECT count(*) FROM item_1 i JOIN owner o ON o.id = i.owner WHERE length(note) = 1000";
+    assert_eq!(number(&client, whole).await, 9_334);
+}
