@@ -1,5 +1,6 @@
 """What a client in Europe waits for, with all tables in America and with localities."""
 
+import re
 import statistics
 from functools import partial
 
@@ -45,6 +46,13 @@ def create_shop(america: str, europe: str, schema: str) -> None:
         until(insert, partial(sql, url, insert, "SELECT true"))
 
 
+def time_and_trips(url: str, text: str, size: Size) -> list[float]:
+    """The median milliseconds, and the round trips to other regions in one more run."""
+    times, answers = execute(url, [text] * runs(size) + [f"EXPLAIN ANALYZE {text}"])
+    trips = re.search(r"Round Trips: (\d+)", str(answers[-1]))
+    return [statistics.median(times[:-1]), int(trips[1]) if trips else 0]
+
+
 def measure(size: Size, port: int) -> Rows:
     with Meridian(port) as cluster:
         cluster.start_world(9, "--regions", ",".join(REGIONS))
@@ -56,7 +64,7 @@ def measure(size: Size, port: int) -> Rows:
             create_shop(america, europe, schema)
         until("each region has the products", partial(sql, america, GLOBAL_REGIONS))
         return {
-            name: [statistics.median(execute(europe, [text.format(schema)] * runs(size))[0]) for schema in SCHEMAS]
+            name: [value for schema in SCHEMAS for value in time_and_trips(europe, text.format(schema), size)]
             for name, text in STATEMENTS.items()
         }
 
@@ -66,12 +74,12 @@ def runs(size: Size) -> int:
 
 
 def show(size: Size, rows: Rows) -> Text:
-    far, near = rows[UPDATE]
-    lines = ([name, *(f"{value:.1f}" for value in values)] for name, values in rows.items())
+    far, _, near, _ = rows[UPDATE]
+    lines = ([name, *(f"{value:.0f}" for value in values)] for name, values in rows.items())
     return Text(
         [
-            paragraph(f"Times are the medians of {runs(size)} runs."),
-            table(["statement", "tables in America, ms", "with localities"], lines),
+            paragraph(f"Times are the medians of {runs(size)} runs. Trips are round trips to other regions."),
+            table(["statement", "tables in America, ms", "trips", "with localities, ms", "trips"], lines),
         ],
         [Headline("an update in Europe, 86 ms from America", f"{near:.0f} ms with localities, {far:.0f} ms without")],
     )
