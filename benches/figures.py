@@ -10,6 +10,7 @@ import argparse
 import contextlib
 import dataclasses
 import datetime
+import faulthandler
 import json
 import multiprocessing
 import os
@@ -83,6 +84,8 @@ def measure_apart(section: Section, size: Size, port: int) -> Rows | None:
 
         def measure() -> None:
             os.environ["TMPDIR"] = tempfile.tempdir = folder
+            # A section that is about to be stopped shows where it stands.
+            faulthandler.dump_traceback_later(size.limit - 1)
             output.write_text(json.dumps(section.measure(size, port)))
 
         child = multiprocessing.get_context("fork").Process(target=measure)
