@@ -67,7 +67,8 @@ fn each_part(value: &Datum, f: impl Fn(&Datum) -> Datum) -> Datum {
 }
 
 fn key_under(value: &Datum, collator: Collator) -> Datum {
-    let key = |bytes, kind: &str, text: &str| collated::value(bytes, &[kind, text].concat());
+    let key =
+        |mut bytes: Vec<u8>, kind: &str, text: &str| collated::value(&mut bytes, &[kind, text].concat());
     if let Some((lower, written)) = citext::cases(value) {
         // Two such values are equal only if their lower cases are, whatever the collation.
         return key(collator.key_bytes(lower, true), CITEXT, written);
