@@ -127,7 +127,9 @@ impl Replicas {
         if let Some(read) = self.admit_through_window(cell, &mut request, from) {
             return self.read(host, cell, read, waiter);
         }
-        host.upkeep().look_after_writes(host);
+        if !matches!(request, Request::Read { .. }) {
+            host.upkeep().look_after_writes(host);
+        }
         if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
