@@ -138,7 +138,13 @@ impl Lowerer<'_> {
     }
 
     pub(super) fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
-        Ok(self.cheapest_among(get, conds, demand, self.paths(get, conds, demand)?))
+        let mut paths = self.paths(get, conds, demand)?;
+        if !demand.order.is_empty()
+            && self.snapshot.statistics(get.table.id).is_some_and(|known| known.has_columns())
+        {
+            prefer_partial(&mut paths);
+        }
+        Ok(self.cheapest_among(get, conds, demand, paths))
     }
 
     /// `true` if an index with this predicate has all rows that meet the conditions.
@@ -558,6 +564,23 @@ fn needed_after(demand: &Demand, residual: &[Expr]) -> ColSet {
 
 fn read_ordinals(get: &Get, read: &ColSet) -> Vec<usize> {
     (0..get.cols.len() + get.virtuals.len()).filter(|o| read.contains(get.col(*o))).collect()
+}
+
+/// Drops the ordered scans that hope for an early match, if a partial index has the same order and only the matches.
+/// The finished jobs of a queue are its first rows, and no statistics tell that.
+fn prefer_partial(paths: &mut Vec<Path<'_>>) {
+    let is_sure = |path: &&Path<'_>| {
+        path.index.predicate.is_some()
+            && path.order.is_some()
+            && path.read <= FEW_ROWS
+            && path.cost < cost::SHUNNED
+    };
+    let Some(sure) = paths.iter().filter(is_sure).min_by(|a, b| a.cost.total_cmp(&b.cost)) else { return };
+    let (narrowing, abroad) = ([sure.used(), sure.spans.consumed.as_slice()].concat(), sure.abroad);
+    paths.retain(|path| {
+        let hopes = path.index.predicate.is_none() && path.order.is_some() && path.read < path.rows;
+        !(hopes && path.abroad >= abroad && path.used().iter().all(|cond| narrowing.contains(cond)))
+    });
 }
 
 /// The ordinals of the columns stored in a secondary index entry.

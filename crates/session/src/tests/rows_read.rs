@@ -12,6 +12,9 @@ const SETUP: &[&str] = &[
     "create index on item (x) where state = 'new'",
     "create table note (item int, n int, primary key (item, n))",
     "insert into note select g / 2, g % 2 from generate_series(1, 3000) g",
+    "create table job (id int primary key, done bool, x int)",
+    "insert into job select g, g <= 3000, g from generate_series(1, 4000) g",
+    "create index on job (id) where not done",
     "analyze",
     "prepare optional (int) as select sum(x) from item where $1 is null or owner = $1",
     "prepare by_state (text) as select sum(x) from item where state = $1",
@@ -36,6 +39,8 @@ const CASES: &[(&str, &str)] = &[
     ("limit_pushdown", "select distinct on (owner) id from item order by owner, at desc limit 5"),
     ("limit_pushdown", "select rank() over (order by at) from item order by at limit 5"),
     ("limit_pushdown", "select owner from item order by owner fetch first 5 rows with ties"),
+    ("implied_conditions", "select x from job where not done order by id limit 1"),
+    ("implied_conditions", "select min(id) from job where not done and x > 0"),
     ("one_time_filter", "select sum(x) from item where current_user = 'nobody' or owner = 7"),
     (
         "parameterized_join",
