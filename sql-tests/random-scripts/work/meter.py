@@ -144,8 +144,8 @@ class Meridian(Meter):
     """The cluster has one node and no other client, because calls are counted by node."""
 
     ROWS = "SELECT coalesce(sum(seq_tup_read + coalesce(idx_tup_fetch, 0)), 0) FROM pg_stat_user_tables"
-    # The input of an Index Join is the next operator of the plan.
-    FETCHES = re.compile(r"Index Join on .*?->.*?actual rows=(\d+) loops=(\d+)", re.DOTALL)
+    # The input of an Index Join is the next operator of the plan. An Index Only Intersection leaves nothing to fetch.
+    FETCHES = re.compile(r"Index Join on .*\n(?:(?! *->).*\n)* *->  (?!Index Only Inter).*rows=(\d+) loops=(\d+)")
     CALLS = re.compile(rb"^meridian_local_calls_total (\d+)", re.MULTILINE)
 
     def __init__(self, port: int, database: str, http_port: int) -> None:

@@ -11,14 +11,15 @@ use super::tree::{Tree, all, list, maybe, text};
 use super::types::pick;
 
 pub(super) const TABLE: &str = "t9";
-const ROWS: u32 = 3000;
+const ROWS: u32 = 5000;
 
-/// The type of `id`, its value for row `i`, and the primary key.
-const KEYS: [(&str, &str, &str); 5] = [
+/// The type of `id`, its value for row `i`, and the primary key. A table with `d` in its key is partitioned by it.
+const KEYS: [(&str, &str, &str); 6] = [
     ("uuid", "md5(i::text)::uuid", "id"),
     ("uuid", "md5(i::text)::uuid", "c, id"),
     ("int8", "i * 7919 % 10007 - 5000", "id"),
     ("int4", "i", "id"),
+    ("int4", "i", "id, d"),
     ("text COLLATE \"en-x-icu\"", "translate(i::text, '123', 'aAä')", "id"),
 ];
 const COLLATIONS: [&str; 5] = ["\"en-x-icu\"", "\"sv-x-icu\"", "\"de-x-icu\"", "\"cs-x-icu\"", "\"C\""];
@@ -34,6 +35,16 @@ const INDEXES: [&[&str]; 4] = [
 /// The statements that make the table. `a` is skewed, `b` has NULLs, `d` grows with the row, and names repeat.
 pub(super) fn create(rng: &mut SmallRng) -> String {
     let (key_type, id, key) = KEYS[rng.random_range(0..KEYS.len())];
+    let layout = if key.ends_with(", d") {
+        format!(
+            " PARTITION BY RANGE (d);
+CREATE TABLE {TABLE}_late PARTITION OF {TABLE} FOR VALUES FROM ('2024-01-20') TO (MAXVALUE);
+CREATE TABLE {TABLE}_early PARTITION OF {TABLE} FOR VALUES FROM (MINVALUE) TO ('2024-01-03');
+CREATE TABLE {TABLE}_middle PARTITION OF {TABLE} FOR VALUES FROM ('2024-01-03') TO ('2024-01-20')"
+        )
+    } else {
+        String::new()
+    };
     let collation = pick(rng, &COLLATIONS);
     let prefix = pick(rng, &["", "", "a long common beginning "]);
     let salt = rng.random_range(0..1000);
@@ -42,8 +53,8 @@ pub(super) fn create(rng: &mut SmallRng) -> String {
     format!(
         "DROP TABLE IF EXISTS {TABLE};
 CREATE TABLE {TABLE} (id {key_type}, a int4 NOT NULL, b int8, c int2 NOT NULL, d date NOT NULL,
-  name text COLLATE {collation}, body text NOT NULL, PRIMARY KEY ({key}));
-INSERT INTO {TABLE} SELECT {id}, ((i + {salt}) * 37 % 101) ^ 2 / 400, nullif(i % 23, 0), i % 7, date '2024-01-01' + i / 10,
+  name text COLLATE {collation}, body text NOT NULL, PRIMARY KEY ({key})){layout};
+INSERT INTO {TABLE} SELECT {id}, ((i + {salt}) * 37 % 101) ^ 2 / 400, nullif(i % 23, 0), i % 7, date '2024-01-01' + i / 17,
   CASE WHEN i % 41 > 0
     THEN '{prefix}' || translate(left(md5((i + {salt})::text), i % 5), '0123456789', 'AäÅ -éhCz9') END,
   repeat(md5(i::text), 8)
@@ -55,7 +66,7 @@ FROM generate_series(1, {ROWS}) AS i;
 pub(super) fn random(rng: &mut SmallRng) -> Tree {
     let filter = filter(rng);
     let columns = pick(rng, &["x.*", "x.id, x.body", "x.id, x.name", "x.id", "x.a, x.b"]);
-    match rng.random_range(0..12) {
+    match rng.random_range(0..16) {
         0..2 => all![format!("SELECT {columns} FROM {TABLE} AS x"), filter],
         2 => all![format!("SELECT count(*), min(x.name), max(x.body) FROM {TABLE} AS x"), filter],
         3..6 => {
@@ -75,6 +86,32 @@ pub(super) fn random(rng: &mut SmallRng) -> Tree {
             let page = page(rng);
             let inner = format!("SELECT x.body FROM {TABLE} AS x WHERE x.a = v AND x.b = v + 1");
             all![format!("SELECT v, ARRAY({inner}"), page, ") FROM generate_series(0, 9) AS v"]
+        }
+        10 => {
+            // The entries of an index on `a` or `b` have the keys of this sort.
+            let (key, way) = (pick(rng, &["x.a", "x.b"]), pick(rng, &["", " DESC"]));
+            let (among, order) = (condition(rng, &key[2..]), format!(" ORDER BY {key}, x.id{way}"));
+            if rng.random() {
+                all![format!("SELECT DISTINCT ON ({key}) {columns} FROM {TABLE} AS x WHERE "), among, order]
+            } else {
+                let order = format!(" ORDER BY x.id{way} LIMIT 5");
+                all![format!("SELECT {columns} FROM {TABLE} AS x WHERE "), among, order]
+            }
+        }
+        11 => {
+            let not = pick(rng, &["", "NOT "]);
+            let more = maybe(text(pick(rng, &[" AND y.c > x.c", " AND y.id < x.id", " AND y.body < '01'"])));
+            let exists = format!(" AND {not}EXISTS (SELECT FROM {TABLE} AS y WHERE y.a = x.b + 5");
+            all![format!("SELECT x.id FROM {TABLE} AS x"), filter, exists, more, ")"]
+        }
+        12 => {
+            let from = format!("{TABLE} AS x LEFT JOIN {TABLE} AS y ON y.d = x.d AND y.a = x.b");
+            all![format!("SELECT DISTINCT {}, x.c FROM {from}", pick(rng, &["x.a", "y.c"])), filter]
+        }
+        13 => {
+            let (way, filter) = (pick(rng, &["", " DESC"]), if rng.random() { filter } else { text("") });
+            let order = format!(" ORDER BY x.d{way}, x.id LIMIT {}", pick(rng, &["1", "50", "400"]));
+            all![format!("SELECT {columns} FROM {TABLE} AS x"), filter, order]
         }
         _ => {
             let write = match rng.random_range(0..3) {
