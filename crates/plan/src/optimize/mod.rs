@@ -26,6 +26,7 @@ mod search;
 mod selectivity;
 pub(crate) mod simplify;
 mod system;
+mod time_range;
 mod unnest;
 mod unused;
 

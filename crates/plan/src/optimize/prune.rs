@@ -4,7 +4,8 @@
 //! its condition mentions no column, and is looked at once, before the first row.
 //!
 //! Datums of two types have no common order, and their operator may depend on the session's time zone. So a constant
-//! whose type is not [like](is_like) the key's is treated as a parameter.
+//! whose type is not [like](is_like) the key's is treated as a parameter. A time also has a
+//! [range](super::time_range) that is known at once.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use meridian_catalog::{Bound, Edge, PartitionMap, Strategy, ValueBound};
 use meridian_datum::calendar::US_PER_DAY;
 use meridian_datum::{DataType, Datum, lookup_function, lookup_operator};
 
+use super::time_range::time_range;
 use super::{Estimator, strip_relabel};
 use crate::collated;
 use crate::expr::Expr;
@@ -325,9 +327,14 @@ impl Place {
                     _ => false,
                 }
             }
-            _ => self
-                .compared(get, cond)
-                .is_some_and(|c| c.constant().is_some_and(|value| !self.may_have(c.part, c.operator, value))),
+            _ => self.compared(get, cond).is_some_and(|c| match c.constant() {
+                Some(value) => !self.may_have(c.part, c.operator, value),
+                None => time_range(c.value, &c.key_type).is_some_and(|(low, high)| match c.operator {
+                    "=" => !self.may_have(c.part, ">=", &low) || !self.may_have(c.part, "<=", &high),
+                    "<" | "<=" => !self.may_have(c.part, c.operator, &high),
+                    _ => !self.may_have(c.part, c.operator, &low),
+                }),
+            }),
         }
     }
 
