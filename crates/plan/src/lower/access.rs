@@ -257,7 +257,7 @@ impl Lowerer<'_> {
                 fetch_cost += self.est.scattered(get, stored[0], fetched);
             }
         }
-        let mut cost = read_rows + fetch_cost;
+        let mut cost = read_rows + fetch_cost + read_rows * self.collating_cost(get, written, &settled);
         if demand.must_sort && order.is_none() {
             cost += sort_cost(rows);
         }
@@ -284,6 +284,16 @@ impl Lowerer<'_> {
             cost,
             abroad: 0.0,
         }
+    }
+
+    /// The cost of a row for those conditions that compare in a collation, and that are not `settled` by the spans.
+    fn collating_cost(&self, get: &Get, conds: &[Expr], settled: &[usize]) -> f64 {
+        let collates = |cond: &&Expr| cond.any(&mut |e| crate::collated::as_key(e).is_some());
+        let rest = || conds.iter().enumerate().filter(|(at, _)| !settled.contains(at)).map(|(_, cond)| cond);
+        if !rest().any(|cond| collates(&cond)) {
+            return 0.0;
+        }
+        cost::COLLATE * self.est.keeps_of(rest().filter(|cond| !collates(cond)), get)
     }
 
     /// The part of an index's entries that lie within its spans.

@@ -34,6 +34,8 @@ pub(crate) const PROBE: f64 = 0.7;
 pub(crate) const EMIT: f64 = 0.3;
 /// Comparing two rows.
 pub(crate) const COMPARE: f64 = 0.1;
+/// Comparing a text with a value in a collation.
+pub(crate) const COLLATE: f64 = 8.0;
 /// Running a subquery, of which nothing is planned yet.
 const SUBQUERY: f64 = 200.0;
 /// What each run of a subquery costs besides its rows: its operators are made anew, and it waits for entries and then for rows,
