@@ -93,8 +93,7 @@ pub(crate) fn rows_like(batch: &Batch) -> usize {
     (BATCH_BYTES / (batch.heap_size() / batch.len().max(1)).max(1)).max(1)
 }
 
-/// An operator's next rows. Not by `async_trait`: its bounds make the compiler prove anew for each operator that all of a plan
-/// is `Sync`, which takes minutes.
+/// An operator's next rows.
 pub(crate) type Next<'a> = futures::future::BoxFuture<'a, Result<Option<Batch>>>;
 
 /// A running operator.
