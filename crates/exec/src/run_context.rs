@@ -304,7 +304,7 @@ impl RunContext {
             random_serials: profile.random_serials,
             checks_bodies: profile.checks_bodies,
             body_rules: profile.body_rules,
-            steering: Steering { enabled: profile.plan_methods, values: &[] },
+            steering: Steering { enabled: profile.plan_methods, values: &[], settings: &[] },
         })
     }
 }

@@ -81,7 +81,7 @@ pub use planner::{
 };
 pub use regional::{fixed_columns, listed_values};
 pub use same::{same_expr, same_value};
-pub use steering::{EnabledMethods, PlanMethod, Steering};
+pub use steering::{CustomSetting, EnabledMethods, PlanMethod, Steering};
 pub use template::{Literal, Template};
 pub use wire_types::WireTypes;
 

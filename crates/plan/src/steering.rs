@@ -1,7 +1,9 @@
-//! Inputs of the planner besides statistics: the `enable_*` settings, and the values of parameters.
+//! Inputs of the planner besides statistics: the `enable_*` settings, and the values of parameters and custom settings.
 //!
-//! Neither changes a result. A disabled method is still used if there is no alternative, and a plan made for some
+//! None changes a result. A disabled method is still used if there is no alternative, and a plan made for some
 //! parameter values runs with any.
+
+use std::sync::Arc;
 
 use meridian_datum::Datum;
 
@@ -162,4 +164,9 @@ pub struct Steering<'a> {
     pub enabled: EnabledMethods,
     /// The values that the parameters are expected to have; none for a generic plan.
     pub values: &'a [Datum],
+    /// The values that `current_setting` is expected to give, such as the tenant in a policy.
+    pub settings: &'a [CustomSetting],
 }
+
+/// The name of a setting in lower case, and its value.
+pub type CustomSetting = (String, Arc<str>);

@@ -62,6 +62,8 @@ pub(crate) struct CachedPlan {
     pub(crate) read: PlanInputs,
     /// Custom plans for particular parameter values.
     pub(crate) custom: Mutex<crate::custom::CustomPlans>,
+    /// The magnitudes of the probes under the settings that it was planned for, if a probe reads a setting.
+    pub(crate) magnitudes: Option<Vec<Option<u8>>>,
     catalog_version: u64,
     /// The last catalog version that invalidated plans.
     plans_version: u64,
@@ -116,6 +118,7 @@ impl CachedPlan {
             profile: None,
             read: PlanInputs::BASIC,
             custom: Mutex::default(),
+            magnitudes: None,
             point,
             catalog_version: catalog.version(),
             plans_version: catalog.plans_version(),

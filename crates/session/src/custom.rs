@@ -1,12 +1,13 @@
-//! Custom plans: plans of a prepared statement for particular parameter values.
+//! Custom plans: plans of a prepared statement for particular values of parameters, or of custom settings.
 //!
 //! A statement keeps one plan for each order of magnitude of rows that its [conditions](meridian_plan::Probe) select.
 //! Most statements have no such condition, and use only their generic plan.
 
 use std::sync::Arc;
 
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Datum, SqlError};
-use meridian_plan::StatementPlan;
+use meridian_plan::{CustomSetting, StatementPlan};
 
 use crate::cache::CachedPlan;
 use crate::session::Session;
@@ -35,6 +36,16 @@ impl Choice {
 /// Plans by the magnitudes of their probes.
 pub(crate) type CustomPlans = Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>;
 
+/// The magnitude of each probe of a plan.
+pub(crate) fn magnitudes(
+    plan: &CachedPlan,
+    snapshot: &CatalogSnapshot,
+    values: &[Datum],
+    settings: &[CustomSetting],
+) -> Vec<Option<u8>> {
+    plan.planned.probes.iter().map(|probe| probe.magnitude(snapshot, values, settings)).collect()
+}
+
 impl Session {
     /// Chooses the plan for these values. `generic` must be current.
     pub(crate) fn plan_for(
@@ -43,7 +54,8 @@ impl Session {
         values: &[Datum],
     ) -> Result<Arc<CachedPlan>, SqlError> {
         let is_query = matches!(generic.planned.plan, StatementPlan::Query(_) | StatementPlan::Explain(_));
-        let Some((parsed, types)) = generic.source.as_ref().filter(|_| is_query && !values.is_empty()) else {
+        let varies = is_query && (!values.is_empty() || generic.magnitudes.is_some());
+        let Some((parsed, types)) = generic.source.as_ref().filter(|_| varies) else {
             return Ok(generic);
         };
         let choice = self.settings.lock().effective().plan_choice;
@@ -53,10 +65,10 @@ impl Session {
         if choice == Choice::Custom {
             return self.plan_with(parsed, types, values).map(Arc::new);
         }
-        let snapshot = self.snapshot();
-        let magnitudes: Vec<_> =
-            generic.planned.probes.iter().map(|probe| probe.magnitude(&snapshot, values)).collect();
-        if magnitudes.iter().all(Option::is_none) {
+        let settings =
+            if generic.magnitudes.is_some() { self.settings.lock().for_estimates() } else { Vec::new() };
+        let magnitudes = magnitudes(&generic, &self.snapshot(), values, &settings);
+        if magnitudes.iter().all(Option::is_none) || generic.magnitudes.as_ref() == Some(&magnitudes) {
             return Ok(generic);
         }
         let profile = self.settings.lock().effective().profile.clone();

@@ -398,8 +398,9 @@ impl Session {
         let begun = Instant::now();
         let snapshot = self.snapshot();
         let context = self.context();
+        let settings = self.settings.lock().for_estimates();
         let (planned, defer, read, has_read_clock) = context.plan(&snapshot, &self.database, |ctx| {
-            let steering = meridian_plan::Steering { values, ..ctx.steering };
+            let steering = meridian_plan::Steering { values, settings: &settings, ..ctx.steering };
             let planned =
                 meridian_exec::plan_statement(&PlanContext { param_types: types, steering, ..ctx }, parsed);
             let mut planned = planned.map_err(|e| self.past.annotate(e))?;
@@ -416,6 +417,9 @@ impl Session {
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
         plan.profile = Some(context.profile.clone());
         (plan.read, plan.has_read_clock) = (read, has_read_clock);
+        if plan.planned.probes.iter().any(meridian_plan::Probe::reads_setting) {
+            plan.magnitudes = Some(crate::custom::magnitudes(&plan, &snapshot, values, &settings));
+        }
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
                 SessionStatement::Fetch { name, is_move: false, .. } => plan.rows = self.cursor_rows(name),

@@ -127,6 +127,9 @@ impl Session {
         self.load_past_catalog(&statement.parsed).await?;
         let is_current = statement.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
         if is_current && self.past.has_moments_of(&statement.plan) || self.is_failed() {
+            if statement.plan.magnitudes.is_some() {
+                statement.plan = self.plan_for(statement.plan.clone(), &statement.params)?;
+            }
             return Ok(());
         }
         if let Some(text) = statement.text.take() {

@@ -332,7 +332,7 @@ impl<'b> Run<'_, 'b> {
         let Some((statement, variables, types)) = &query.source else { return Ok(None) };
         let catalog = &self.host.statement().catalog;
         let magnitudes: Vec<_> =
-            query.planned.probes.iter().map(|probe| probe.magnitude(catalog, values)).collect();
+            query.planned.probes.iter().map(|probe| probe.magnitude(catalog, values, &[])).collect();
         if magnitudes.iter().all(Option::is_none) {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use super::hints::Hints;
 use super::probe::Probe;
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
-use crate::steering::{EnabledMethods, PlanMethod, Steering};
+use crate::steering::{CustomSetting, EnabledMethods, PlanMethod, Steering};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
@@ -19,6 +19,7 @@ pub(crate) struct Guide {
     /// The tables of which partitioned DML scans one window at a time.
     pub(crate) walked: Vec<meridian_catalog::TableId>,
     pub(super) values: Vec<Datum>,
+    pub(super) settings: Vec<CustomSetting>,
     /// The time and the time zone, for estimates only.
     pub(super) eval: Arc<EvalContext>,
     /// `None` where the guide serves more than one statement.
@@ -59,6 +60,7 @@ impl Guide {
             hints,
             walked: Vec::new(),
             values: steering.values.to_vec(),
+            settings: steering.settings.to_vec(),
             eval: Arc::new(EvalContext::new(
                 eval.time_zone.for_estimates().clone(),
                 eval.transaction_timestamp,

@@ -1,4 +1,4 @@
-//! Estimates that depend on the values of parameters.
+//! Estimates that depend on the values of parameters, or of custom settings.
 //!
 //! `status = $1` keeps nearly all rows or hardly any. A plan remembers such conditions, so that a prepared statement can tell in a
 //! microsecond whether some values need another plan than those before: they do where they keep ten times more or fewer rows.
@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ColumnStatistics, TableRef};
-use meridian_datum::{Datum, EvalContext};
+use meridian_datum::{DataType, Datum, EvalContext};
+use meridian_introspection::CatalogFunction;
 
 use super::guide::Guide;
 use super::sample::{kept_by, others, settled};
@@ -14,6 +15,7 @@ use crate::bounds::Pattern;
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::same::same_expr;
+use crate::steering::CustomSetting;
 
 /// With fewer rows one plan is as good as another.
 const ROWS_MIN: f64 = 1_000.0;
@@ -50,7 +52,12 @@ struct Column {
 impl Probe {
     /// The power of ten of the rows that are expected with these values; `None` where that can't be told. A pattern
     /// with a prefix can use other indexes, and adds 100.
-    pub fn magnitude(&self, snapshot: &CatalogSnapshot, values: &[Datum]) -> Option<u8> {
+    pub fn magnitude(
+        &self,
+        snapshot: &CatalogSnapshot,
+        values: &[Datum],
+        settings: &[CustomSetting],
+    ) -> Option<u8> {
         let column = match &self.subject {
             Subject::Column(column) => column,
             Subject::Value(e) => {
@@ -63,13 +70,52 @@ impl Probe {
         };
         let statistics = snapshot.statistics(column.table.id)?;
         let known = statistics.column(&column.table.columns[column.ordinal])?;
-        let conds: Vec<Expr> = column.conds.iter().map(|cond| settled(cond, values, &self.eval)).collect();
+        let conds: Vec<Expr> =
+            column.conds.iter().map(|cond| expected(cond, (values, settings), &self.eval)).collect();
         let part = kept_by(known, statistics.rows, column.col, &conds, &self.eval)?;
         let mut patterns = conds.iter().filter_map(Pattern::of);
         let has_prefix = patterns
             .any(|(kind, _, pattern)| pattern.as_const().is_some_and(|text| !kind.prefix(text).is_empty()));
         Some((part * statistics.rows).max(1.0).log10() as u8 + 100 * u8::from(has_prefix))
     }
+
+    /// `true` if the magnitude may depend on a setting.
+    pub fn reads_setting(&self) -> bool {
+        let Subject::Column(column) = &self.subject else { return false };
+        column.conds.iter().any(|cond| cond.any(&mut |e| setting_name(e).is_some()))
+    }
+}
+
+/// The name in `current_setting('name')`.
+pub(super) fn setting_name(e: &Expr) -> Option<&str> {
+    match e {
+        Expr::Session { function: CatalogFunction::CurrentSetting, args } => {
+            args.first()?.as_const()?.as_str()
+        }
+        _ => None,
+    }
+}
+
+/// A condition that is [`settled`] with the expected values of parameters and settings.
+pub(super) fn expected(
+    cond: &Expr,
+    (values, settings): (&[Datum], &[CustomSetting]),
+    eval: &EvalContext,
+) -> Expr {
+    fn fill(e: &mut Expr, settings: &[CustomSetting]) {
+        let known =
+            setting_name(e).and_then(|name| settings.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)));
+        match known {
+            Some((_, value)) => *e = Expr::Const(Datum::Text(value.clone()), DataType::Text),
+            None => e.for_each_child_mut(&mut |child| fill(child, settings)),
+        }
+    }
+    if settings.is_empty() {
+        return settled(cond, values, eval);
+    }
+    let mut filled = cond.clone();
+    fill(&mut filled, settings);
+    settled(&filled, values, eval)
 }
 
 fn is_equality(cond: &Expr) -> bool {

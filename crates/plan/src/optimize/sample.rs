@@ -321,6 +321,8 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
             let values = values.iter().filter_map(Datum::as_int);
             Datum::Int(if *greatest { values.max()? } else { values.min()? })
         }
+        Expr::NullIf { equal, .. } if sub(equal)?.as_bool() == Some(true) => Datum::Null,
+        Expr::NullIf { value, .. } => sub(value)?,
         Expr::And(parts) => all(parts, false)?,
         Expr::Or(parts) => all(parts, true)?,
         Expr::Not(inner) => sub(inner)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),

@@ -9,7 +9,8 @@ use meridian_catalog::{ColumnStatistics, TableDesc};
 use meridian_datum::Datum;
 
 use super::estimate::{Estimator, strip_relabel};
-use super::sample::{Comparison, kept_by, settled};
+use super::probe::{expected, setting_name};
+use super::sample::{Comparison, kept_by};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::physical::JoinKind;
@@ -240,11 +241,12 @@ impl Estimator<'_> {
         {
             return *part;
         }
-        if conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::Param { .. }))) {
+        if conds.iter().any(|c| c.any(&mut |e| matches!(e, Expr::Param { .. }) || setting_name(e).is_some()))
+        {
             self.guide.probe((&get.table, ordinal, rows), known, (col, conds));
         }
-        let constant: Vec<Expr> =
-            conds.iter().map(|c| settled(c, &self.guide.values, &self.guide.eval)).collect();
+        let given = (self.guide.values.as_slice(), self.guide.settings.as_slice());
+        let constant: Vec<Expr> = conds.iter().map(|c| expected(c, given, &self.guide.eval)).collect();
         let part = kept_by(known, rows, col, &constant, &self.guide.eval);
         if let Some(mut notes) = self.guide.notes().filter(|notes| notes.tried.len() < TRIED_MAX) {
             notes.tried.push((key, conds.iter().copied().cloned().collect(), part));

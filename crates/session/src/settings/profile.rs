@@ -7,7 +7,7 @@ use meridian_exec::RunProfile;
 use meridian_plan::role::SelfGrant;
 use meridian_plan::routine::syntax::Level;
 use meridian_plan::routine::{BodyRules, Conflict};
-use meridian_plan::{EnabledMethods, PlanMethod};
+use meridian_plan::{CustomSetting, EnabledMethods, PlanMethod};
 use meridian_text::Config;
 
 use super::{Settings, list, table, value};
@@ -89,6 +89,18 @@ impl Settings {
             OF_JOBS.contains(&name.as_str()) || table::find(name).is_none() && super::is_custom(name)
         });
         stored.map(|(name, value)| (name.clone(), value.to_string())).collect()
+    }
+
+    /// The custom settings that estimates may depend on; none if plans must be generic. A local value comes first.
+    pub(crate) fn for_estimates(&self) -> Vec<CustomSetting> {
+        if self.effective.plan_choice == Choice::Generic {
+            return Vec::new();
+        }
+        let given = self.local.iter().chain(&*self.session).chain(&*self.defaults);
+        given
+            .filter(|(name, _)| name.contains('.'))
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
     }
 
     /// The zone of the setting; only a change of it has it looked up again.
