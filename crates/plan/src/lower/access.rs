@@ -11,7 +11,7 @@ use super::spans::{self, IndexSpans};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
-use crate::optimize::{Estimator, cost};
+use crate::optimize::{Estimator, cost, said_by_all_arms};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
 /// A candidate access path with its estimates.
@@ -410,6 +410,8 @@ impl Lowerer<'_> {
             .filter(is_residual)
             .map(|i| (path.conds.as_deref().unwrap_or(conds)[i].clone(), conds[i].clone()))
             .collect();
+        let unused: Vec<bool> =
+            (0..conds.len()).filter(is_residual).map(|i| !path.spans.used.contains(&i)).collect();
         let residual: Vec<Expr> = left.iter().map(|(c, _)| c.clone()).collect();
         let ordered = path.order.is_some();
         let limit = match &demand.limit {
@@ -457,7 +459,11 @@ impl Lowerer<'_> {
         let own = ColSet::from_cols(get.cols.iter().chain(&get.virtuals).copied());
         let on_entry = |c: &Expr| c.cols().iter().all(|k| !own.contains(k) || stored_set.contains(k));
         let (mut entry_conds, mut row_conds) = (Vec::new(), Vec::new());
-        for (c, written) in left {
+        for ((c, written), is_unused) in left.into_iter().zip(unused) {
+            // Each arm of an OR may have a part that the entry decides.
+            if is_unused && !(on_entry(&c) || c.has_subquery() || c.is_volatile()) {
+                entry_conds.extend(said_by_all_arms(&c, &stored_set));
+            }
             if on_entry(&c) && !c.has_subquery() { entry_conds.push(c) } else { row_conds.push(written) }
         }
         let mut entry = get.table.locator_ordinals();
