@@ -16,12 +16,25 @@ use crate::scan::{ScanOptions, Scanner};
 /// A scan replaces a changed page if it wants one part in so many of its rows. A shorter one leaves it to other reads.
 const REPLACING_PART: usize = 4;
 
+/// The timestamp of a read, and the versions that are hidden from it.
+#[derive(Clone, Copy)]
+struct View<'a> {
+    at: Timestamp,
+    marks: Option<&'a Marks>,
+}
+
+impl View<'_> {
+    fn sees(self, page: &KeptPage) -> bool {
+        self.at >= if self.marks.is_some() { page.since.shown } else { page.since.written }
+    }
+}
+
 /// A reader of cached pages at one timestamp.
 pub struct KeptRows<'a> {
     reader: &'a dyn Reader,
     scanner: Scanner<'a, dyn Reader + 'a>,
     pages: &'a PageCache,
-    at: Timestamp,
+    view: View<'a>,
     /// The page used last. The keys of one request are usually close together.
     last: Option<Arc<KeptPage>>,
     row: Vec<u8>,
@@ -29,10 +42,22 @@ pub struct KeptRows<'a> {
 
 impl<'a> KeptRows<'a> {
     /// `None` where the reader keeps no pages. Scans inside `hull` share a cursor.
-    pub fn new(reader: &'a dyn Reader, at: Timestamp, hull: Option<&Span>) -> Option<Self> {
+    pub fn new(
+        reader: &'a dyn Reader,
+        at: Timestamp,
+        marks: Option<&'a Marks>,
+        hull: Option<&Span>,
+    ) -> Option<Self> {
         assert!(at < Timestamp::MAX, "a read under locks asks for kept pages");
         let scanner = Scanner::new(reader, hull);
-        Some(KeptRows { reader, scanner, pages: reader.pages()?, at, last: None, row: Vec::new() })
+        Some(KeptRows {
+            reader,
+            scanner,
+            pages: reader.pages()?,
+            view: View { at, marks },
+            last: None,
+            row: Vec::new(),
+        })
     }
 
     /// The page that speaks for a key, to reads at some timestamps.
@@ -58,15 +83,15 @@ impl<'a> KeptRows<'a> {
 
     /// `None` if no cached page knows the key; `Some(None)` if the row does not exist.
     pub fn get(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        let at = self.at;
-        let value = self.page_of(key).filter(|page| page.since <= at)?.get(key)?;
+        let view = self.view;
+        let value = self.page_of(key).filter(|page| view.sees(page))?.get(key)?;
         // Copy the value, so that the caller does not keep the whole page alive.
         Some(value.map(Bytes::copy_from_slice))
     }
 
     /// Like [`Scanner::scan`], but the page may be shorter. Returns the rows and the rest of the span.
     pub fn scan(&mut self, options: &ScanOptions<'_>) -> Result<(KeyValues, Option<Span>), StorageError> {
-        assert!(options.at == self.at, "kept rows are read at one timestamp");
+        assert!(options.at == self.view.at, "kept rows are read at one timestamp");
         let span = options.span;
         if span.is_empty() || options.limit_rows == 0 {
             return self.scanner.scan(options).map(|page| (page.rows, page.resume));
@@ -74,26 +99,27 @@ impl<'a> KeptRows<'a> {
         if options.reverse {
             return self.scan_backward(options);
         }
-        let (at, pages) = (self.at, self.pages);
-        let mut fills = pages.counts(options.limit_rows);
-        match self.page_of(span.start.as_bytes()) {
-            Some(page) if page.since <= at => {
-                let (part, end) = first_part(page, options);
-                if page.is_current(&part) {
-                    pages.note_read(part.len());
-                    return Ok((page.rows.slice(part), rest_from(end, span)));
-                }
-                fills &= part.len() * REPLACING_PART >= page.rows.len();
-                if fills {
-                    pages.discard(page);
-                    self.last = None;
-                }
+        let (view, pages) = (self.view, self.pages);
+        let (mut fills, mut is_older) = (pages.counts(options.limit_rows), false);
+        if let Some(page) = self.page_of(span.start.as_bytes()) {
+            let (part, end) = first_part(page, options);
+            is_older = !view.sees(page);
+            if !is_older && page.is_current(&part) {
+                pages.note_read(part.len());
+                return Ok((page.rows.slice(part), rest_from(end, span)));
             }
-            Some(_) => fills = false,
-            None => fills = fills && pages.was_scanned(&version::versions_in(span).start),
+            fills &= part.len() * REPLACING_PART >= page.rows.len();
+            if fills && !is_older {
+                pages.discard(page);
+                self.last = None;
+            }
+        } else {
+            fills = fills && pages.was_scanned(&version::versions_in(span).start);
         }
         let filling = fills.then(|| pages.begin(&version::versions_in(span))).flatten();
-        let read = self.read(options, filling, |rows| pages.counts(rows))?;
+        // An older read replaces a page only by one that serves the present too.
+        let read =
+            self.read(options, filling, |rows, newer| pages.counts(rows) && !(is_older && newer > 0))?;
         pages.note_read(read.rows.len());
         Ok((read.rows, rest_from(read.end, span)))
     }
@@ -104,7 +130,7 @@ impl<'a> KeptRows<'a> {
     ) -> Result<(KeyValues, Option<Span>), StorageError> {
         let span = options.span;
         let page = span.end.as_ref().and_then(|end| self.find(end.as_bytes(), PageCache::find_before));
-        if let Some(page) = page.filter(|page| page.since <= options.at) {
+        if let Some(page) = page.filter(|page| self.view.sees(page)) {
             let (part, start) = last_part(&page, options);
             if page.is_current(&part) {
                 let rest = Span::new(span.start.clone(), Some(start));
@@ -116,14 +142,15 @@ impl<'a> KeptRows<'a> {
     }
 
     /// Brings the first page of a span into the cache, unless it is there.
-    pub fn warm(&mut self, span: &Span, marks: Option<&Marks>) -> Result<Warmed, StorageError> {
+    pub fn warm(&mut self, span: &Span) -> Result<Warmed, StorageError> {
         if let Some(page) = self.find(span.start.as_bytes(), PageCache::find) {
             return Ok(Warmed::Passed(rest_from(page.span.end.clone(), span)));
         }
         let Some(filling) = self.pages.begin(&version::versions_in(span)) else { return Ok(Warmed::Refused) };
         let (limit_rows, limit_bytes) = (limits::SCAN_PAGE_ROWS, limits::SCAN_PAGE_BYTES);
-        let options = ScanOptions { span, at: self.at, reverse: false, limit_rows, limit_bytes, marks };
-        let read = self.read(&options, Some(filling), |rows| rows > 0)?;
+        let View { at, marks } = self.view;
+        let options = ScanOptions { span, at, reverse: false, limit_rows, limit_bytes, marks };
+        let read = self.read(&options, Some(filling), |rows, _| rows > 0)?;
         let rest = rest_from(read.end, span);
         Ok(match (read.is_kept, read.rows.is_empty()) {
             (true, _) => Warmed::Kept(rest),
@@ -132,12 +159,13 @@ impl<'a> KeptRows<'a> {
         })
     }
 
-    /// Reads a page from the engine. With a filling it is kept, if its number of rows `counts` and there is room.
+    /// Reads a page from the engine. With a filling it is kept, if it `counts` and there is room. That is asked with
+    /// the number of its rows, and of those that have newer versions.
     fn read(
         &mut self,
         options: &ScanOptions<'_>,
         filling: Option<Filling<'_>>,
-        counts: impl FnOnce(usize) -> bool,
+        counts: impl FnOnce(usize, usize) -> bool,
     ) -> Result<Read, StorageError> {
         let mut span = options.span.clone();
         if let Some(next) = filling.as_ref().and_then(|filling| filling.next.as_ref())
@@ -151,8 +179,9 @@ impl<'a> KeptRows<'a> {
             Some(_) => Scanner::new(self.reader, None).collect(&options, versions)?,
             None => self.scanner.collect(&options, versions)?,
         };
-        let counts = counts(page.len());
-        let lasting = filling.zip(page.take_lasting()).filter(|_| counts);
+        let lasting = page.take_lasting();
+        let counts = counts(page.len(), lasting.as_ref().map_or(usize::MAX, |(_, newer)| newer.len()));
+        let lasting = filling.zip(lasting).filter(|_| counts);
         let held = lasting.as_ref().and_then(|(filling, _)| filling.room(page.bytes()));
         let lasting = lasting.filter(|_| held.is_some());
         let page = page.finish(held);

@@ -1,7 +1,7 @@
 //! Scans of a span at one timestamp, in pages.
 
 use meridian_keys::version;
-use meridian_storage::{Cursor, Entry, Family, Narrowed, Reader, StorageError};
+use meridian_storage::{Cursor, Entry, Family, Narrowed, Reader, Since, StorageError};
 use meridian_types::{HeldBytes, Key, KeyValues, Span, Timestamp, limits};
 
 use crate::dead_rows::{Runs, stretches};
@@ -369,12 +369,13 @@ impl<'a> PageBuilder<'a> {
         self.keys.len() + self.values.len()
     }
 
-    /// The timestamp from which all reads see this page until the next write, and the rows that have newer versions
+    /// The times from which reads see this page until the next write, and the rows that have newer versions
     /// already. `None` if those are too many.
-    pub(crate) fn take_lasting(&mut self) -> Option<(Timestamp, Vec<Key>)> {
+    pub(crate) fn take_lasting(&mut self) -> Option<(Since, Vec<Key>)> {
         // A read without marks knows only that marked versions are visible at its own timestamp.
         let is_unknown = self.has_marks && self.options.marks.is_none();
-        Some((if is_unknown { self.options.at } else { self.newest }, self.newer.take()?))
+        let shown = if is_unknown { self.options.at } else { self.newest };
+        Some((Since { written: self.newest, shown }, self.newer.take()?))
     }
 
     /// Builds the page. `held` accounts for its memory if it goes into the page cache.

@@ -401,8 +401,8 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
         let mut rows = None;
         let hull = hull_of_scans(&serve.ops);
         let mut scanner = Scanner::new(reader, hull.as_ref());
-        let mut kept =
-            serve.registration.is_none().then(|| KeptRows::new(reader, serve.at, hull.as_ref())).flatten();
+        let kept = || KeptRows::new(reader, serve.at, serve.marks.as_deref(), hull.as_ref());
+        let mut kept = serve.registration.is_none().then(kept).flatten();
         for (at, op) in serve.ops.iter().enumerate() {
             if let Some(kept) = &mut kept
                 && let Some(result) = serve_kept(kept, serve, op)?

@@ -8,6 +8,15 @@ use meridian_types::{KeyValues, Span, Timestamp};
 /// A page is worn out when one part in so many of its rows has changed.
 const WORN_PART: usize = 8;
 
+/// The times from which reads see just the rows of a page.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Since {
+    /// For a read from which no version is hidden.
+    pub written: Timestamp,
+    /// For any read. A large transaction's versions are shown later than they are written.
+    pub shown: Timestamp,
+}
+
 /// The rows of a span as the present saw them.
 ///
 /// The page has a *slot* for each row, and one for the keys before each row and after the last. A write marks the slot
@@ -20,8 +29,7 @@ pub struct KeptPage {
     pub span: Span,
     /// By their own keys.
     pub rows: KeyValues,
-    /// Reads at or above this see just these rows.
-    pub since: Timestamp,
+    pub since: Since,
     /// One bit for each slot.
     marked: Box<[AtomicU64]>,
     marked_count: AtomicUsize,
@@ -29,7 +37,7 @@ pub struct KeptPage {
 
 impl KeptPage {
     /// A page in which nothing has changed yet.
-    pub fn new(versions: Span, span: Span, rows: KeyValues, since: Timestamp) -> Self {
+    pub fn new(versions: Span, span: Span, rows: KeyValues, since: Since) -> Self {
         let marked = (0..=2 * rows.len() / 64).map(|_| AtomicU64::new(0)).collect();
         KeptPage { versions, span, rows, since, marked, marked_count: AtomicUsize::new(0) }
     }
@@ -47,8 +55,10 @@ impl KeptPage {
         }
         let slot = self.slot_of(key);
         let bit = 1 << (slot % 64);
-        if self.marked[slot / 64].fetch_or(bit, Ordering::SeqCst) & bit == 0 {
+        // The count comes first, so that a second writer of the slot never returns while it is zero.
+        if self.marked[slot / 64].load(Ordering::SeqCst) & bit == 0 {
             self.marked_count.fetch_add(1, Ordering::SeqCst);
+            self.marked[slot / 64].fetch_or(bit, Ordering::SeqCst);
         }
     }
 
@@ -64,7 +74,9 @@ impl KeptPage {
             let to = if word == last / 64 { u64::MAX >> (63 - last % 64) } else { u64::MAX };
             self.marked[word].load(Ordering::SeqCst) & from & to == 0
         };
-        !self.is_worn() && (first / 64..=last / 64).all(is_clear)
+        // Most pages have no mark, and the bits are one more miss of the processor's cache.
+        self.marked_count.load(Ordering::SeqCst) == 0
+            || (!self.is_worn() && (first / 64..=last / 64).all(is_clear))
     }
 
     /// The value of a key in its span: `Some(None)` if there is no such row, and `None` if the page does not know.
@@ -86,7 +98,7 @@ mod tests {
     #[test]
     fn a_write_hides_only_its_own_slot_until_the_page_is_worn_out() {
         let rows: KeyValues = (0..100_u8).map(|n| ([2 * n], [n])).collect();
-        let page = KeptPage::new(Span::ALL, Span::ALL, rows, Timestamp::ZERO);
+        let page = KeptPage::new(Span::ALL, Span::ALL, rows, Since::default());
         page.mark(&[62]);
         page.mark(&[127]);
         let unknown: Vec<u8> = (0..=255).filter(|key| page.get(&[*key]).is_none()).collect();

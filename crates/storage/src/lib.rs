@@ -40,7 +40,7 @@ pub use batch::{Mutation, WriteBatch};
 pub use cached::Cached;
 pub use gaps::{DeadRun, Gaps, Survey};
 pub use holes::{Hole, Holes, MarkHole, Scope, Verified};
-pub use kept_page::KeptPage;
+pub use kept_page::{KeptPage, Since};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
 pub use narrowed::Narrowed;
 pub use pages::{Filling, PageCache};

@@ -360,11 +360,10 @@ impl Drop for Filling<'_> {
 
 #[cfg(test)]
 mod tests {
-    use meridian_types::{KeyValues, Timestamp};
+    use meridian_types::KeyValues;
 
     use super::*;
-
-    const NOW: Timestamp = Timestamp::from_nanos(10);
+    use crate::Since;
 
     fn span(page: u8) -> Span {
         Span::new(Key::new(vec![page]), Some(Key::new(vec![page + 1])))
@@ -386,7 +385,7 @@ mod tests {
                 && let Some(held) = filling.room(1_000)
             {
                 let rows = KeyValues::kept((vec![page], vec![0; 975]), vec![(1, 975)], held);
-                filling.keep(KeptPage::new(span(page), span(page), rows, NOW));
+                filling.keep(KeptPage::new(span(page), span(page), rows, Since::default()));
             }
         }
         found

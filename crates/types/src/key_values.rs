@@ -36,6 +36,24 @@ struct Kept {
     common: usize,
     /// The next eight of each. A search among these meets a few lines of the processor's cache, one among keys two at each step.
     numbers: Vec<u64>,
+    /// The last number of each full block of them.
+    lasts: Vec<u64>,
+}
+
+/// Numbers in a block.
+const BLOCK: usize = 64;
+
+impl Kept {
+    /// How many numbers are less than this one. Counting fetches all cache lines of a block at once, where a binary
+    /// search waits for one after the other.
+    fn count_below(&self, number: u64) -> usize {
+        let below = |numbers: &[u64]| {
+            let eighths = numbers.chunks_exact(8).filter(|eight| eight[7] < number).count();
+            8 * eighths + numbers[8 * eighths..].iter().take_while(|other| **other < number).count()
+        };
+        let start = BLOCK * below(&self.lasts);
+        start + below(&self.numbers[start..self.numbers.len().min(start + BLOCK)])
+    }
 }
 
 impl Packed {
@@ -52,15 +70,17 @@ impl Packed {
 
     /// The pairs among which a key has its place: all before them are less, all behind them greater.
     fn around(&self, key: &[u8]) -> Range<usize> {
-        let Some(Kept { common, numbers, .. }) =
+        let Some(kept @ Kept { common, numbers, .. }) =
             self.kept.as_ref().filter(|kept| key.starts_with(&self.keys[..kept.common]))
         else {
             return 0..self.ends.len();
         };
         let number = number_at(key, *common);
-        let first = numbers.partition_point(|other| *other < number);
+        let first = kept.count_below(number);
         match numbers.get(first + 1) {
-            Some(next) if *next == number => first..numbers.partition_point(|other| *other <= number),
+            Some(next) if *next == number => {
+                first..number.checked_add(1).map_or(numbers.len(), |above| kept.count_below(above))
+            }
             _ => first..first + usize::from(numbers.get(first) == Some(&number)),
         }
     }
@@ -91,11 +111,13 @@ impl KeyValues {
         let (first, last) = (packed.key(0), packed.key(packed.ends.len() - 1));
         let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let numbers: Vec<u64> = (0..packed.ends.len()).map(|at| number_at(packed.key(at), common)).collect();
+        let lasts: Vec<u64> = numbers.chunks_exact(BLOCK).map(|block| block[BLOCK - 1]).collect();
         let bytes = packed.keys.len()
             + packed.values.len()
             + size_of_val(&packed.ends[..])
-            + size_of_val(&numbers[..]);
-        packed.kept = Some(Kept { derived: Derived::new(bytes, held), common, numbers });
+            + size_of_val(&numbers[..])
+            + size_of_val(&lasts[..]);
+        packed.kept = Some(Kept { derived: Derived::new(bytes, held), common, numbers, lasts });
         Self::of(packed)
     }
 
@@ -453,6 +475,21 @@ mod tests {
             let sorted = SortedKeyValues::new(keys.iter().map(pack).collect());
             let found: Vec<_> = (0..sorted.len()).map(|at| sorted.get(at)).collect();
             prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn long_kept_pages_are_searched_across_their_blocks() {
+        // Runs of keys share their eight bytes, and the last run has the greatest number.
+        let key =
+            |n: usize| [&[255 - u8::try_from((1_500 - n) / 7).unwrap(); 8][..], &n.to_be_bytes()].concat();
+        for len in [63, 64, 65, 512, 513, 750] {
+            let keys: Vec<Vec<u8>> = (750 - len..750).map(|n| key(2 * n + 1)).collect();
+            let ends = (1..=len).map(|n| (16 * n, 0)).collect();
+            let kept = KeyValues::kept((keys.concat(), Vec::new()), ends, HeldBytes::default());
+            for sought in (0..=1_500).map(key) {
+                assert_eq!(kept.count_before(&sought), keys.partition_point(|key| *key < sought), "{len}");
+            }
         }
     }
 

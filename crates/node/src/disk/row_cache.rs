@@ -503,6 +503,20 @@ mod tests {
         assert!(matches!(cache.recall(&row(b"hot")), Recall::Newest { .. }));
     }
 
+    /// A strong read of one shard is at its last commit, and so below an earlier read of several shards.
+    #[test]
+    fn a_page_of_loaded_rows_serves_reads_below_the_one_that_kept_it() {
+        let engine = Arc::new(MemoryEngine::default());
+        let cache = RowCache::new(engine, 0, PageCache::new(1 << 20, 1), Gaps::new(0, 1));
+        let mut batch = WriteBatch::new();
+        meridian_mvcc::hide_version(&mut batch, b"a", ts(10), ts(10), Some(b"x"));
+        cache.write(batch, Durability::Buffered).unwrap();
+        KeptRows::new(&cache, ts(90), None, None).unwrap().warm(&Span::ALL).unwrap();
+        let get = |at, marks| KeptRows::new(&cache, ts(at), marks, None).unwrap().get(b"a");
+        let marks = Marks { shown: [(ts(10), Some(ts(20)))].into(), ..Marks::default() };
+        assert_eq!([get(20, None), get(15, Some(&marks))], [Some(Some(Bytes::from("x"))), None]);
+    }
+
     /// Whatever is written, hidden and shown, pages answer as the engine does, at any timestamp.
     #[test]
     fn pages_read_as_the_engine_behind_them() {
@@ -547,9 +561,9 @@ mod tests {
                             ScanOptions { span: &span, at, reverse, limit_rows: 99, limit_bytes: 999, marks };
                         let wanted = meridian_mvcc::scan(&*engine, &all).unwrap().rows;
                         let mut kept =
-                            KeptRows::new(&cache, at, (now % 2 == 0).then_some(&Span::ALL)).unwrap();
+                            KeptRows::new(&cache, at, marks, (now % 2 == 0).then_some(&Span::ALL)).unwrap();
                         if rng.random_bool(0.1) {
-                            kept.warm(&span, marks).unwrap();
+                            kept.warm(&span).unwrap();
                         }
                         if let Some(value) = kept.get(key(n).as_bytes()) {
                             let wanted =

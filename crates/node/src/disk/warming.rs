@@ -158,7 +158,7 @@ impl State {
 /// Returns the keys after the page. An error ends the pass: a read that needs those rows meets it again, and reports it.
 fn warm_page(disk: &Disk, pass: &Pass, span: &Span) -> Option<Span> {
     let reader = TimedReader(disk);
-    match KeptRows::new(&reader, pass.at, None)?.warm(span, pass.marks.as_deref()).ok()? {
+    match KeptRows::new(&reader, pass.at, pass.marks.as_deref(), None)?.warm(span).ok()? {
         Warmed::Kept(rest) => {
             disk.counters.pages_warmed.add(1);
             rest
