@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use meridian_shard::{Fetch, Input, Response, Serve, ShardError, UnfitReason};
+use meridian_shard::{Fetch, Input, Response, Serve, ShardError, Sifted, UnfitReason};
 use meridian_storage::StorageError;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
@@ -50,6 +50,8 @@ struct ColdRead {
     read: Admitted,
     waiter: Waiter,
     answers: Vec<Option<Response>>,
+    /// The answers from memory, if `read` is only the rest of the request.
+    sifted: Option<Sifted>,
 }
 
 #[derive(Default)]
@@ -105,10 +107,24 @@ impl Readers {
     }
 
     /// Has a read that missed made by the readers, which answer `waiter`.
-    pub(crate) fn queue(&self, host: &dyn Host, cell: &Arc<Cell>, read: Admitted, waiter: Waiter) {
+    pub(crate) fn queue(&self, host: &dyn Host, cell: &Arc<Cell>, mut read: Admitted, waiter: Waiter) {
         if self.queued.load(Ordering::Relaxed) >= QUEUED_MAX {
             self.counters.cold_reads_refused.add(1);
             return host.deliver(waiter, Err(ShardError::Overloaded));
+        }
+        let (sifted, rest) = read.serve.sift(&self.disk.cached()).unzip();
+        if let Some(rest) = rest {
+            read.serve = rest;
+        }
+        if read.serve.ops.is_empty()
+            && let Some(sifted) = sifted
+        {
+            let nothing = Response::Read {
+                results: Vec::new(),
+                read_ts: read.serve.newest,
+                registration: read.serve.registration,
+            };
+            return host.deliver(waiter, self.check(host, cell, &read, sifted.complete(nothing)));
         }
         self.counters.cold_reads.add(1);
         let parts = read.serve.divide(PARTS_MAX);
@@ -120,7 +136,7 @@ impl Readers {
             }
             cold.last_number += 1;
             let (number, answers) = (cold.last_number, vec![None; parts.len()]);
-            cold.by_number.insert(number, ColdRead { cell: cell.clone(), read, waiter, answers });
+            cold.by_number.insert(number, ColdRead { cell: cell.clone(), read, waiter, answers, sifted });
             number
         };
         self.queued.fetch_add(parts.len(), Ordering::Relaxed);
@@ -151,9 +167,15 @@ impl Readers {
             };
             (cold.by_number.remove(&number).expect("it was just found"), failure)
         };
-        let ColdRead { cell, read, waiter, answers } = ended;
+        let ColdRead { cell, read, waiter, answers, sifted } = ended;
         let answer = match failure {
-            None => self.check(host, &cell, &read, read.serve.join(answers.into_iter().flatten())),
+            None => {
+                let mut answer = read.serve.join(answers.into_iter().flatten());
+                if let Some(sifted) = sifted {
+                    answer = sifted.complete(answer);
+                }
+                self.check(host, &cell, &read, answer)
+            }
             // Running out of file descriptors is temporary, so the disk is not marked as failed.
             Some(error @ StorageError::NoFiles { .. }) => {
                 tracing::warn!(%error, "a read found no file to spare");
