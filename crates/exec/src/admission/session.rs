@@ -1,5 +1,6 @@
 //! One session's way through admission, and its counts.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,8 +33,13 @@ const WRITTEN_BYTE_NANOS: u64 = 50;
 /// A request that has computed so long no longer counts as busy. Otherwise a few long queries would close the queue.
 const BUSY_MAX: Duration = Duration::from_secs(1);
 
-/// One in so many statements measures how late its loop is.
-const PROBE_EVERY: u64 = 16;
+/// A thread counts as prompt for so long after the start of its last measured round.
+const PROMPT_FOR: Duration = Duration::from_millis(5);
+
+thread_local! {
+    /// Later statements measure a round before they begin. So a burst can't pass before its effect is known.
+    static PROMPT_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
+}
 
 /// A superuser with at most so many sessions on the node is taken for an operator.
 const OPERATOR_SESSIONS: usize = 8;
@@ -144,7 +150,7 @@ impl SessionAccount {
 
     /// Counts a statement. Returns `false` if nothing can hold it up, so that it need not [enter](Self::enter).
     pub fn begin_statement(&self) -> bool {
-        let number = self.statements.fetch_add(1, Relaxed);
+        self.statements.fetch_add(1, Relaxed);
         self.run_nanos_before.store(self.run_nanos.load(Relaxed), Relaxed);
         if self.is_inner.load(Relaxed) {
             return false;
@@ -152,7 +158,8 @@ impl SessionAccount {
         self.is_low()
             || self.role.statements.limit().is_some()
             || (self.admission.is_watching()
-                && (number.is_multiple_of(PROBE_EVERY) || self.admission.is_pressed(self.role.priority())))
+                && (self.admission.is_pressed(self.role.priority())
+                    || PROMPT_UNTIL.get().is_none_or(|until| until <= Instant::now())))
     }
 
     /// Waits until a statement may begin. It fails with 53000 if it is refused, and with 57014 if it is cancelled.
@@ -203,24 +210,30 @@ impl SessionAccount {
     /// Takes a new transaction through the queue of its priority.
     async fn queue(&self, cancel: &CancelHandle) -> Result<()> {
         let (admission, priority) = (&self.admission, self.role.priority());
-        let mut start = None;
-        if admission.is_pressed(priority) {
-            let admitted = self.wait(Awaited::Admission, cancel, admission.queue(priority)).await;
-            start = admitted.inspect_err(|_| admission.forget_cancelled(priority))?;
-            if start.is_none() {
-                self.refused.fetch_add(1, Relaxed);
-                admission.overload_refusals.fetch_add(1, Relaxed);
-                return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
-                    .with_detail("The statement has not begun.")
-                    .with_hint("Try the transaction again after a pause, or at another node."));
-            }
+        if !admission.is_pressed(priority) {
+            self.measure_round().await;
         }
-        // The place is held for a round of the loop. Meanwhile the requests in the sockets reach the queue.
+        if !admission.is_pressed(priority) {
+            return Ok(());
+        }
+        let admitted = self.wait(Awaited::Admission, cancel, admission.queue(priority)).await;
+        let Some(_start) = admitted.inspect_err(|_| admission.forget_cancelled(priority))? else {
+            self.refused.fetch_add(1, Relaxed);
+            admission.overload_refusals.fetch_add(1, Relaxed);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "the node is overloaded")
+                .with_detail("The statement has not begun.")
+                .with_hint("Try the transaction again after a pause, or at another node."));
+        };
+        self.measure_round().await;
+        Ok(())
+    }
+
+    /// Lets the loop's other tasks run once. Meanwhile the requests in the sockets reach the queue.
+    async fn measure_round(&self) {
         let begun = Instant::now();
         tokio::task::yield_now().await;
-        admission.note_round(priority, begun.elapsed());
-        drop(start);
-        Ok(())
+        PROMPT_UNTIL.set(Some(begun + PROMPT_FOR));
+        self.admission.note_round(self.role.priority(), begun.elapsed());
     }
 
     /// Runs a wait of admission, which other sessions see, and which ends if the statement is cancelled.
