@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::limits;
+use meridian_types::{KeyValues, limits};
 use prost::Message;
 use tokio::time::Instant;
 
@@ -13,8 +13,8 @@ use super::{Fragment, encoded, malformed, wire};
 use crate::admission::{Admission, SessionAccount};
 use crate::eval::Scope;
 use crate::kv_error::sql_error;
-use crate::ops::JoinFilter;
 use crate::ops::partial::Groups;
+use crate::ops::{JoinFilter, passing_kept};
 use crate::run::AbortOnDrop;
 use crate::{CancelHandle, NodeMemory, Supervisor};
 
@@ -73,11 +73,9 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest, cancel: &CancelHandle) -> 
         let request =
             ScanRequest { span, reverse, limit: fragment.reader.page_rows(), locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
-        let batch = JoinFilter::thin(&fragment.joins, fragment.reader.read_page(&page.rows)?);
-        let kept = Scope::of_row_in(&fragment.eval).filter(&fragment.filter, &batch)?;
-        let batch = if kept.len() == batch.len() { batch } else { batch.gather(&kept) };
+        let batch = passing(&fragment, &page.rows)?;
         (rows_read, passed, resume) =
-            (rows_read + page.rows.len() as u64, passed + kept.len() as u64, page.resume);
+            (rows_read + page.rows.len() as u64, passed + batch.len() as u64, page.resume);
         let held = if let Some(groups) = &mut groups {
             groups.feed(Scope::of_row_in(&fragment.eval), &batch)?;
             groups.heap_size()
@@ -92,6 +90,18 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest, cancel: &CancelHandle) -> 
     }
     let rows = groups.map_or(Ok(rows), Groups::finish)?;
     Ok(FragmentPage { output: output(&rows, passed).encode_to_vec().into(), rows_read, resume })
+}
+
+/// The rows of a page that pass the fragment's filters.
+fn passing(fragment: &Fragment, page: &KeyValues) -> Result<Batch> {
+    let Fragment { eval, reader, filter, joins, .. } = fragment;
+    let scope = Scope::of_row_in(eval);
+    if let Some(batch) = passing_kept(scope, (reader, page), joins, Some(filter))? {
+        return Ok(batch);
+    }
+    let batch = JoinFilter::thin(joins, reader.read_page(page)?);
+    let kept = scope.filter(filter, &batch)?;
+    Ok(if kept.len() == batch.len() { batch } else { batch.gather(&kept) })
 }
 
 fn output(rows: &Batch, passed: u64) -> wire::Output {

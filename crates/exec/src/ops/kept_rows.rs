@@ -11,7 +11,7 @@ use crate::table::IndexReader;
 
 /// The rows of a page that pass the filters. `None` if the page must be decoded, or the filter needs more than its row.
 /// The rows have no stand-ins, because columns with large values are not kept.
-pub(super) fn passing_kept(
+pub(crate) fn passing_kept(
     scope: Scope<'_>,
     (reader, page): (&IndexReader, &KeyValues),
     joins: &[JoinFilter],

@@ -76,6 +76,7 @@ pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, passing, project};
 pub(crate) use groups::hash_rows;
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
+pub(crate) use kept_rows::passing_kept;
 pub(crate) use recursive::SharedRecursions;
 pub(crate) use scan::index_of;
 pub(crate) use source::cte_rows;
