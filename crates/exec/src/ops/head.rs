@@ -2,7 +2,9 @@
 
 use meridian_datum::Batch;
 use meridian_plan::Expr;
+use meridian_plan::physical::SortKey;
 
+use super::cutoff::Cutoff;
 use super::filter::limit_value;
 use super::{BoxOperator, Next, Operator};
 use crate::context::Ctx;
@@ -48,6 +50,11 @@ impl Operator for HeadOp<'_> {
         Box::pin(async move {
             if self.count.is_some() {
                 self.left = limit_value(self.ctx, self.count.take()).await?.unwrap_or(u64::MAX);
+                // A cutoff without a row drops none, but sort keys are then made for few rows at a time.
+                let key = |column: &usize| SortKey { column: *column, descending: false, nulls_first: false };
+                let step = usize::try_from(self.left).unwrap_or(usize::MAX).saturating_add(1);
+                let cutoff = Cutoff { keys: self.keys.iter().map(key).collect(), last: None, step };
+                self.input.iter_mut().for_each(|input| input.cut_off(&cutoff));
             }
             let Some(input) = &mut self.input else { return Ok(None) };
             let Some(mut batch) = input.next().await? else { return Ok(None) };

@@ -396,12 +396,16 @@ impl Lowerer<'_> {
         let (keys, covers) = (of_left.likely.unwrap_or(left_rows), holds(get, index, needed, conds));
         let is_probe = !kind.emits_right() && rest.is_empty() && pairs.len() == 1;
         let stops = is_probe && !is_point && !get.for_update && get.table.row_region.is_none();
-        let looked_up = if stops {
+        let mut looked_up = if stops {
             let most = if conds.is_empty() { 1.0 } else { PROBED_MATCHES / self.est.keeps_of(conds, get) };
             self.est.probes(get, &ordinals[..key.len()], keys, (most, covers))
         } else {
             self.est.lookups(get, &ordinals[..key.len()], keys, index.id == get.table.primary.id)
         };
+        // A semi join or an anti join would have to hash the whole table, and a hash join loses the order.
+        if !covers && kind.emits_right() && of_left.likely.is_none() && of_left.order.is_empty() {
+            looked_up += self.est.scattered_matches(get, &ordinals[..key.len()], keys);
+        }
         let mut hashed = self.est.access(get, conds) + cost::hash(left_rows, self.est.rows(right));
         if let Some(likely) = of_left.likely.filter(|_| !rest.is_empty() && !kind.emits_right()) {
             // A hash join also compares the pairs of the rows that a LIMIT does not need.

@@ -18,6 +18,8 @@ pub(crate) const SEEK: f64 = 40.0;
 pub(crate) const FETCH: f64 = 16.0;
 /// The extra cost of such a row if it is far from the last one, compared with a scan of cached columns.
 const SCATTERED: f64 = 100.0;
+/// A join fetches so many rows in about the time that an estimate may waste on a needless scan of a large table.
+const FEW_FETCHES: f64 = 16_384.0;
 /// A larger table is not expected in the page cache.
 const CACHED_ROWS_MAX: f64 = 1e7;
 /// Sorting a row, times the logarithm of their number.
@@ -194,7 +196,9 @@ impl Estimator<'_> {
             if !key.iter().any(|o| joined.contains(o)) {
                 continue;
             }
-            let cost = self.lookups(get, key, rows, index.id == get.table.primary.id);
+            let covers = index.id == get.table.primary.id;
+            let fetches = if covers { 0.0 } else { self.scattered_matches(get, key, rows) };
+            let cost = self.lookups(get, key, rows, covers) + fetches;
             best = Some(best.map_or(cost, |best| best.min(cost)));
         }
         best
@@ -241,6 +245,14 @@ impl Estimator<'_> {
         let correlation =
             statistics.and_then(|known| known.column(get.table.columns.get(ordinal)?)?.correlation);
         (rows - BATCH).max(0.0) * SCATTERED * (1.0 - correlation.unwrap_or(1.0).powi(2))
+    }
+
+    /// The same for the matches of `rows` rows that a join finds by a secondary index. A hash join scans the table instead,
+    /// and its filter drops the other rows at almost no cost.
+    pub(crate) fn scattered_matches(&self, get: &Get, key: &[usize], rows: f64) -> f64 {
+        let distinct = self.distinct_together(get, key);
+        let fetched = rows.min(distinct) * self.table_rows(&get.table) / distinct;
+        key.first().map_or(0.0, |first| self.scattered(get, *first, fetched + BATCH - FEW_FETCHES))
     }
 
     /// Conditions on a table's rows.
