@@ -214,8 +214,7 @@ impl<'h, 'b> Run<'h, 'b> {
     /// Runs a block as the body of a routine: its rows.
     pub(super) async fn function(&mut self, block: &'b Block) -> Result<Vec<Vec<Datum>>> {
         self.heed_conflicts(block);
-        self.frame.enter("");
-        self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
+        self.frame.enter_body();
         let routine = self.routine;
         let flow = self.block(block).await?;
         // Cursors outlive the call.
@@ -263,7 +262,7 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     pub(super) fn set_found(&mut self, found: bool) -> Result<()> {
-        let slot = self.frame.find("found").ok_or_else(|| SqlError::internal("FOUND is not declared"))?;
+        let slot = self.frame.found_slot().ok_or_else(|| SqlError::internal("FOUND is not declared"))?;
         self.frame.set(Place { slot, field: None }, Datum::Bool(found))
     }
 

@@ -171,8 +171,7 @@ impl<'b> Run<'_, 'b> {
                 self.frame.declare(Slot::value(name, ty.clone(), value.clone()));
             }
         }
-        self.frame.enter("");
-        self.frame.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
+        self.frame.enter_body();
         let Flow::Return(values) = self.block(block).await? else {
             let message = "control reached end of trigger procedure without RETURN";
             return Err(SqlError::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)

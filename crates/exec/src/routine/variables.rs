@@ -69,6 +69,8 @@ pub(super) struct Frame<'b> {
     levels: Vec<Level<'b>>,
     /// The collation of the call's arguments, for the variables that name none.
     collation: Option<u32>,
+    /// The slot of the built-in FOUND, which a variable of that name may hide.
+    found: Option<usize>,
     /// How statements see them, until that changes.
     layout: Option<Arc<Layout>>,
 }
@@ -243,6 +245,17 @@ impl<'b> Frame<'b> {
     pub(super) fn declare(&mut self, slot: Slot<'b>) {
         self.slots.push(slot);
         self.layout = None;
+    }
+
+    /// Begins the level around a routine's body, which has FOUND.
+    pub(super) fn enter_body(&mut self) {
+        self.enter("");
+        self.found = Some(self.slots.len());
+        self.declare(Slot::value("found", DataType::Bool, Datum::Bool(false)));
+    }
+
+    pub(super) fn found_slot(&self) -> Option<usize> {
+        self.found
     }
 
     pub(super) fn slot(&self, at: usize) -> &Slot<'b> {
