@@ -87,3 +87,27 @@ async fn indexes_spare_the_table() {
         }
     }
 }
+
+#[tokio::test]
+async fn large_and_small_tenants_of_a_setting_get_their_own_plans() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    for sql in [
+        "create table doc (id int primary key, tenant int, note text)",
+        "insert into doc select g, case when g % 100 > 0 then 1 else g end, 'n' from generate_series(1, 2000) g",
+        "create index on doc (tenant)",
+        "analyze doc",
+        "prepare notes as select max(note) from doc where tenant = current_setting('app.tenant')::int",
+    ] {
+        assert!(!run_block(&mut session, sql).await.contains("ERROR"), "{sql}");
+    }
+    let query =
+        "explain select max(note) from doc where tenant = nullif(current_setting('app.tenant'), '')::int";
+    for (tenant, scan) in [(1, "Seq Scan"), (100, "Index Only Scan"), (1, "Seq Scan")] {
+        run_block(&mut session, &format!("set app.tenant = {tenant}")).await;
+        for sql in [query, "explain execute notes"] {
+            let plan = run_block(&mut session, sql).await;
+            assert!(plan.contains(scan), "tenant {tenant}, {sql}: {plan}");
+        }
+    }
+}
