@@ -3,13 +3,14 @@
 use std::cmp::Ordering;
 
 use crate::calendar::{US_PER_DAY, is_infinite};
-use crate::column::kernels::{Comparison, Kernel};
+use crate::column::kernels::{self, Comparison, Kernel};
+use crate::column::{Column, IntKind};
 use crate::compare::compare_f64;
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::access::float;
-use crate::func::registry::{FunctionDef, ScalarFn, Ty, def};
+use crate::func::registry::{FunctionDef, Operand, ScalarFn, Ty, def};
 
 type Order = fn(&EvalContext, &Datum, &Datum) -> Ordering;
 
@@ -24,23 +25,55 @@ fn mixed_floats(_: &EvalContext, a: &Datum, b: &Datum) -> Ordering {
 /// Dates, timestamps and instants against each other: the coarser side is widened, beyond every limit of the type.
 fn mixed_times(ctx: &EvalContext, a: &Datum, b: &Datum) -> Ordering {
     let zoned = matches!(a, Datum::TimestampTz(_)) || matches!(b, Datum::TimestampTz(_));
-    let widen = |d: &Datum| -> i128 {
-        match d {
-            Datum::Date(i32::MIN) => i128::from(i64::MIN),
-            Datum::Date(i32::MAX) => i128::from(i64::MAX),
-            Datum::Date(days) => {
-                let local = i128::from(*days) * i128::from(US_PER_DAY);
-                match i64::try_from(local) {
-                    Ok(l) if zoned => i128::from(ctx.time_zone.to_utc(l)),
-                    _ => local.min(i128::from(i64::MAX) - 1),
-                }
+    widened(ctx, a, zoned).cmp(&widened(ctx, b, zoned))
+}
+
+/// The microseconds of a date or timestamp, in UTC if it is compared with an instant.
+fn widened(ctx: &EvalContext, time: &Datum, zoned: bool) -> i128 {
+    match time {
+        Datum::Date(i32::MIN) => i128::from(i64::MIN),
+        Datum::Date(i32::MAX) => i128::from(i64::MAX),
+        Datum::Date(days) => {
+            let local = i128::from(*days) * i128::from(US_PER_DAY);
+            match i64::try_from(local) {
+                Ok(l) if zoned => i128::from(ctx.time_zone.to_utc(l)),
+                _ => local.min(i128::from(i64::MAX) - 1),
             }
-            Datum::Timestamp(us) if zoned && !is_infinite(*us) => i128::from(ctx.time_zone.to_utc(*us)),
-            Datum::Timestamp(us) | Datum::TimestampTz(us) => i128::from(*us),
-            other => panic!("a date or timestamp was expected, found {other:?}"),
         }
+        Datum::Timestamp(us) if zoned && !is_infinite(*us) => i128::from(ctx.time_zone.to_utc(*us)),
+        Datum::Timestamp(us) | Datum::TimestampTz(us) => i128::from(*us),
+        other => panic!("a date or timestamp was expected, found {other:?}"),
+    }
+}
+
+/// Compares a column of timestamps with a constant of a coarser type, which is widened once. `None` for other calls.
+pub(super) fn with_coarser_time(
+    ctx: &EvalContext,
+    kernel: Kernel,
+    args: &[Operand<'_>],
+) -> Option<Result<Column>> {
+    let (
+        Kernel::Compare(_),
+        &[Operand::Column(column), Operand::Constant(time)]
+        | &[Operand::Constant(time), Operand::Column(column)],
+    ) = (kernel, args)
+    else {
+        return None;
     };
-    widen(a).cmp(&widen(b))
+    let time = match (column, time) {
+        (Column::Int(IntKind::TimestampTz, _), Datum::Date(_) | Datum::Timestamp(_)) => {
+            Datum::TimestampTz(i64::try_from(widened(ctx, time, true)).ok()?)
+        }
+        (Column::Int(IntKind::Timestamp, _), Datum::Date(_)) => {
+            Datum::Timestamp(i64::try_from(widened(ctx, time, false)).ok()?)
+        }
+        _ => return None,
+    };
+    let mut alike = [Operand::Column(column), Operand::Constant(&time)];
+    if matches!(args[0], Operand::Constant(_)) {
+        alike.reverse();
+    }
+    kernels::run(kernel, &alike, column.len())
 }
 
 macro_rules! evaluator {

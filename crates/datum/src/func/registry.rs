@@ -266,6 +266,7 @@ impl ResolvedFunction {
     pub fn call_columns(&self, ctx: &EvalContext, args: &[Operand<'_>], rows: usize) -> Result<Column> {
         if let Some(kernel) = self.def.kernel
             && let Some(done) = kernels::run(kernel, args, rows)
+                .or_else(|| super::compare::with_coarser_time(ctx, kernel, args))
         {
             return done;
         }
