@@ -36,6 +36,9 @@ const BUSY_MAX: Duration = Duration::from_secs(1);
 /// A thread counts as prompt for so long after the start of its last measured round.
 const PROMPT_FOR: Duration = Duration::from_millis(5);
 
+/// A yield ends after 61 polls, however many tasks are in the runtime's shared queue. About so many come from there.
+const POLLS_PER_YIELD: usize = 32;
+
 thread_local! {
     /// Later statements measure a round before they begin. So a burst can't pass before its effect is known.
     static PROMPT_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -232,6 +235,14 @@ impl SessionAccount {
     async fn measure_round(&self) {
         let begun = Instant::now();
         tokio::task::yield_now().await;
+        // Tasks that other threads have woken, as shards do, are in the shared queue. One yield passes them by.
+        let backlog = || Handle::try_current().map_or(0, |runtime| runtime.metrics().global_queue_depth());
+        for _ in 0..backlog() / POLLS_PER_YIELD {
+            if backlog() == 0 || begun.elapsed() >= self.admission.tuning.target() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
         PROMPT_UNTIL.set(Some(begun + PROMPT_FOR));
         self.admission.note_round(self.role.priority(), begun.elapsed());
     }
