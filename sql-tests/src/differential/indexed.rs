@@ -33,8 +33,10 @@ const INDEXES: [&[&str]; 4] = [
 ];
 
 /// The statements that make the table. `a` is skewed, `b` has NULLs, `d` grows with the row, and names repeat.
-pub(super) fn create(rng: &mut SmallRng) -> String {
-    let (key_type, id, key) = KEYS[rng.random_range(0..KEYS.len())];
+/// ANALYZE follows the commit, because a table gets no statistics in the block that creates it.
+pub(super) fn create(rng: &mut SmallRng, seed: u64) -> String {
+    // Each key serves two seeds in turn: one with all switches on, and one without some.
+    let (key_type, id, key) = KEYS[(seed / 2) as usize % KEYS.len()];
     let layout = if key.ends_with(", d") {
         format!(
             " PARTITION BY RANGE (d);
@@ -51,7 +53,8 @@ CREATE TABLE {TABLE}_middle PARTITION OF {TABLE} FOR VALUES FROM ('2024-01-03') 
     let indexes =
         INDEXES.map(|choices| format!("CREATE INDEX ON {TABLE} {};\n", pick(rng, choices))).concat();
     format!(
-        "DROP TABLE IF EXISTS {TABLE};
+        "BEGIN;
+DROP TABLE IF EXISTS {TABLE};
 CREATE TABLE {TABLE} (id {key_type}, a int4 NOT NULL, b int8, c int2 NOT NULL, d date NOT NULL,
   name text COLLATE {collation}, body text NOT NULL, PRIMARY KEY ({key})){layout};
 INSERT INTO {TABLE} SELECT {id}, ((i + {salt}) * 37 % 101) ^ 2 / 400, nullif(i % 23, 0), i % 7, date '2024-01-01' + i / 17,
@@ -59,7 +62,8 @@ INSERT INTO {TABLE} SELECT {id}, ((i + {salt}) * 37 % 101) ^ 2 / 400, nullif(i %
     THEN '{prefix}' || translate(left(md5((i + {salt})::text), i % 5), '0123456789', 'AäÅ -éhCz9') END,
   repeat(md5(i::text), 8)
 FROM generate_series(1, {ROWS}) AS i;
-{indexes}ANALYZE {TABLE};\n"
+{indexes}COMMIT;
+ANALYZE {TABLE};\n"
     )
 }
 
@@ -94,7 +98,7 @@ pub(super) fn random(rng: &mut SmallRng) -> Tree {
             if rng.random() {
                 all![format!("SELECT DISTINCT ON ({key}) {columns} FROM {TABLE} AS x WHERE "), among, order]
             } else {
-                let order = format!(" ORDER BY x.id{way} LIMIT 5");
+                let order = format!(" ORDER BY x.id::text{way}, {key} LIMIT 5");
                 all![format!("SELECT {columns} FROM {TABLE} AS x WHERE "), among, order]
             }
         }

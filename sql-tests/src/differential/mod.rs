@@ -142,7 +142,7 @@ impl Pair {
                 break;
             }
             if number == STATEMENTS {
-                indexed_table = indexed::create(&mut rng);
+                indexed_table = indexed::create(&mut rng, seed);
                 for client in [&self.oracle, &self.subject] {
                     client.batch_execute(&indexed_table).await.expect("the indexed table is made");
                 }
