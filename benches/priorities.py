@@ -7,6 +7,7 @@
 Takes about 90 s, and `--only overload --seconds 10` about 25 s.
 A build without priorities runs the same clients without them.
 Needs pgbench, and Debian's python3-psycopg and python3-psutil.
+Needs pgbench, and Debian's python3-psycopg and python3-psutil.
 """
 
 import argparse
