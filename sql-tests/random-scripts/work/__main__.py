@@ -39,7 +39,8 @@ def main() -> int:
     if options.rows < 100_000:
         parser.error("the statements need at least 100,000 rows")
     print(f"{options.statements} statements from seed {options.seed}", flush=True)
-    small, large = (Pair(ports, rows, options.timeout) for rows in (options.rows // 10, options.rows))
+    sizes = options.rows // 10, options.rows
+    small, large = (Pair(ports, rows, options.timeout, is_timed=not options.counts) for rows in sizes)
     if options.processor_time:
         small.use_processor_time(options.pid)
         large.use_processor_time(options.pid)

@@ -3,6 +3,7 @@
 import hashlib
 import re
 import struct
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -60,10 +61,10 @@ def request(sql: str, bind: bool) -> Request:
 
 
 class Pair:
-    def __init__(self, ports: Ports, rows: int, timeout: float) -> None:
+    def __init__(self, ports: Ports, rows: int, timeout: float, is_timed: bool) -> None:
         self.rows, database = rows, f"work_{rows}"
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda port: load(port, database, rows, port == ports.postgres), ports[:2]))
+        self.is_timed, self.pool = is_timed, ThreadPoolExecutor(2)
+        list(self.pool.map(lambda port: load(port, database, rows, port == ports.postgres), ports[:2]))
         self.postgres = Postgres(ports.postgres, database)
         self.meridian = Meridian(ports.meridian, database, ports.http)
         self.meters: tuple[Meter, Meter] = (self.postgres, self.meridian)
@@ -76,6 +77,13 @@ class Pair:
     def vacuum(self) -> None:
         """Undone writes leave dead entries in PostgreSQL's indexes, which would count as its work."""
         self.janitors[self.postgres].require("VACUUM (INDEX_CLEANUP ON)")
+        self.exclude_janitor(self.postgres)
+
+    def exclude_janitor(self, meter: Meter) -> None:
+        """Keeps the janitor's work out of the next measurement. PostgreSQL would publish its counts later."""
+        if meter is self.postgres:
+            self.janitors[meter].require("SELECT pg_stat_force_next_flush()")
+        meter.latest = None
 
     def use_processor_time(self, meridian_pid: int) -> None:
         self.postgres.clock = processor_clock(int(self.postgres.column("SELECT pg_backend_pid()")[0]))
@@ -91,11 +99,16 @@ class Pair:
         if preparation := text.rpartition("MEASURE")[0]:
             for step in self.requests(preparation):
                 self.janitors[meter].require(step.sql)
+            self.exclude_janitor(meter)
         return self.requests(text)
 
-    def measure(self, text: str) -> tuple[Work, Work]:
-        theirs, ours = (meter.measure(self.prepare(meter, text)) for meter in self.meters)
+    def on_both(self, work: Callable[[Meter], Work]) -> tuple[Work, Work]:
+        """The servers take turns only if their times are judged."""
+        theirs, ours = map(work, self.meters) if self.is_timed else self.pool.map(work, self.meters)
         return theirs, ours
+
+    def measure(self, text: str) -> tuple[Work, Work]:
+        return self.on_both(lambda meter: meter.measure(self.prepare(meter, text)))
 
     def retime(self, text: str, works: tuple[Work, Work]) -> None:
         """Keeps the shorter time, since other processes and cold caches only add to it."""

@@ -74,11 +74,14 @@ class Meter:
         self.session = Session(port, database, "root")
         self.session.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.clock: Callable[[], float] = time.perf_counter
+        # The counters after the last request, if they were read. Reading them costs more than most statements.
+        self.latest: Counts | None = None
 
     def counters(self) -> Counts:
         raise NotImplementedError
 
     def send(self, request: Request) -> Answer:
+        self.latest = None
         self.session.socket.sendall(request.encode())
         return self.session.answer()
 
@@ -98,12 +101,12 @@ class Meter:
         return whole, seconds * 1000
 
     def measure(self, requests: list[Request], undo: bool = True) -> Work:
-        before = self.counters()
+        before = self.latest or self.counters()
         answer, ms = self.run(requests, undo)
         # A failed block answers no query.
         is_failed = answer.state != SUCCESS and self.session.in_block
-        after = before if is_failed else self.counters()
-        return Work(answer, ms, *(b - a for a, b in zip(before, after)))
+        self.latest = None if is_failed else self.counters()
+        return Work(answer, ms, *(b - a for a, b in zip(before, self.latest or before)))
 
     def column(self, sql: str) -> list[str]:
         return column(self.session, sql)

@@ -4,6 +4,7 @@ import random
 import re
 import textwrap
 from collections import Counter
+from itertools import islice
 from typing import NamedTuple
 
 from client import SUCCESS
@@ -62,6 +63,8 @@ class Search:
         if measure := self.limits.excess(*large):
             return Finding(measure, *large)
         if suspects := self.limits.suspects(*large):
+            # Calls are counted by node, so each size's counters miss the other's.
+            self.small.meridian.latest = meridian.latest = None
             small = self.small.measure(text)
             if "ms" in suspects:
                 self.small.retime(text, small)
@@ -76,7 +79,7 @@ class Search:
         (timeout,) = ours.column("SHOW statement_timeout")
         settings = "".join(f"SET {name} = off; " for name in off)
         ours.session.require(f"{settings}SET statement_timeout = {SWITCHED_TIMEOUT_MS}")
-        a, b = (Work(*meter.run(self.small.prepare(meter, text))) for meter in self.small.meters)
+        a, b = self.small.on_both(lambda meter: Work(*meter.run(self.small.prepare(meter, text))))
         while ours.session.run(f"SET statement_timeout = '{timeout}'; {settings.replace('= off', '= on')}").state == TIMED_OUT:
             pass
         self.totals["runs timed out"] += b.answer.state == TIMED_OUT
@@ -96,15 +99,15 @@ class Search:
             else:
                 return tree, finding
 
-    def examine(self, seed: int, tree: Tree) -> None:
-        features, chance = tree.features(), random.Random(f"switches {seed}")
+    def examine(self, seed: int, tree: Tree, off: list[str]) -> None:
+        """Compares the answers without the switches in `off`, or else the work."""
+        features = tree.features()
         if reported := next((key for key in self.found if key[1] and key[1] <= features), None):
             self.found[reported] += 1
             self.totals["skipped as of a reported kind"] += 1
             return
-        self.totals["statements run"] += 1
-        off = [name for name, share in self.chance_off.items() if chance.random() < share]
-        finding = (self.switched(str(tree), off) if off else None) or self.work(str(tree))
+        self.totals["statements run with switches" if off else "statements run"] += 1
+        finding = self.switched(str(tree), off) if off else self.work(str(tree))
         if not finding:
             return
         if known := next((key for key in self.known if key[0] == finding.measure and key[1] <= features), None):
@@ -131,11 +134,18 @@ class Search:
     def run(self, seeds: range, only: Kind) -> bool:
         """Whether every finding has a reason."""
         trees = ((seed, statement(seed)) for seed in seeds)
-        for count, (seed, tree) in enumerate(((s, t) for s, t in trees if not only or only & t.features()), 1):
-            self.examine(seed, tree)
-            if count % VACUUM_EVERY == 0:
-                self.small.vacuum()
-                self.large.vacuum()
+        chosen = ((seed, tree) for seed, tree in trees if not only or only & tree.features())
+        while turn := list(islice(chosen, VACUUM_EVERY)):
+            for seed, tree in turn:
+                chance = random.Random(f"switches {seed}")
+                if off := [name for name, share in self.chance_off.items() if chance.random() < share]:
+                    self.examine(seed, tree, off)
+            self.small.vacuum()
+            # The runs at the large size follow each other, so one's last counters are the next one's first.
+            self.large.meridian.latest = None
+            for seed, tree in turn:
+                self.examine(seed, tree, [])
+            self.large.vacuum()
         for heading, kinds in (("with a reason", self.explained), ("without a reason", self.found)):
             print(f"{len(kinds)} kinds {heading}")
             for key, count in kinds.most_common():
