@@ -7,7 +7,6 @@
 Takes about 90 s, and `--only overload --seconds 10` about 30 s.
 A build without priorities runs the same clients without them.
 Needs pgbench, and Debian's python3-psycopg and python3-psutil.
-Needs pgbench, and Debian's python3-psycopg and python3-psutil.
 """
 
 import argparse
