@@ -44,11 +44,12 @@ fn a_late_follower_costs_one_pulse_once() {
 }
 
 #[test]
-fn a_slow_disk_of_the_leader_costs_two_pulses() {
+fn an_entry_that_is_not_chosen_for_a_pulse_goes_to_the_second_follower() {
     let mut world = busy();
     run(&mut world, "advance 10ms");
-    assert!(!run(&mut world, "disk n1 slow; propose n1 a; advance 5ms").contains("n1 chosen"));
-    assert!(run(&mut world, "advance 5ms").contains("n1 chosen"));
+    assert_eq!(accepts(&run(&mut world, "disk n1 slow; propose n1 a; advance 5ms")), [1, 0]);
+    assert_eq!(accepts(&run(&mut world, "advance 5ms")), [0, 1]);
+    assert!(run(&mut world, "advance 10ms").contains("n3 chosen 82 = a"), "the followers are a quorum");
 }
 
 #[test]
