@@ -52,7 +52,7 @@ def show_large(size: Size, rows: Rows) -> Text:
     rates = {name: values for name, values in rows.items() if name not in times}
     return Text(
         [paragraph(setup), comparison("8 clients", "tps", rates), comparison("1 client", "s", times)],
-        [Headline("a scan of rows that are not cached", f"{ratio(rows[SCAN]):.2f} of PostgreSQL's time")],
+        [Headline("a scan of rows that are not cached", f"{ratio(rows[SCAN]):.2f} times PostgreSQL's time")],
     )
 
 

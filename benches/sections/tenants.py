@@ -26,7 +26,7 @@ def measure(size: Size, port: int) -> Rows:
 
 def show(size: Size, rows: Rows) -> Text:
     mean, worst = statistics.geometric_mean(map(ratio, rows.values())), max(map(ratio, rows.values()))
-    result = f"{mean:.2f} of PostgreSQL's time in the geometric mean, {worst:.1f} at worst"
+    result = f"{mean:.2f} times PostgreSQL's time in the geometric mean, {worst:.1f} at worst"
     return Text(
         [paragraph(f"There are {size.invoices:,} invoices. Meridian takes {result}."), comparison("work", "ms", rows)],
         [Headline("an application with UUID keys and tenants", result)],
