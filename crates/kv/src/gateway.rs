@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use meridian_kv_api::{
     ChangesPage, ChangesRequest, CopyHost, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, Runs,
     SiteRole, SiteStatus,
@@ -204,6 +205,15 @@ impl Core {
     /// Spawns a task that is never joined. The task must bound its own retries.
     pub(crate) fn background(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime().spawn(task);
+    }
+
+    /// Like [`Core::background`], but runs the task here until it first waits. The requests that it has sent by then
+    /// leave before the caller's next ones, which a spawned task does not promise.
+    pub(crate) fn start_in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut task = Box::pin(meridian_kv_api::trips::unmetered(meridian_trace::scope(None, task)));
+        if task.as_mut().now_or_never().is_none() {
+            self.background(task);
+        }
     }
 
     /// Runs a task to its end even when the caller stops waiting for it.

@@ -69,7 +69,7 @@ impl TwoPhase {
         };
         match ended {
             Ok(commit_ts) => {
-                core.background(self.settle(commit_ts));
+                core.start_in_background(self.settle(commit_ts));
                 if let Ok(now) = core.now() {
                     wait_limits.note_commit_wait(commit_ts.since(now.earliest()));
                 }
@@ -79,7 +79,7 @@ impl TwoPhase {
             Err(failure) => {
                 let error = KvError::from(failure);
                 if error != KvError::Ambiguous {
-                    core.background(self.abort());
+                    core.start_in_background(self.abort());
                 }
                 Err(error)
             }

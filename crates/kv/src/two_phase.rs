@@ -171,10 +171,11 @@ impl TwoPhase {
         Ok(commit_ts)
     }
 
-    /// Sends the outcome to all participants in the background.
+    /// Sends the outcome to all participants before the client hears it, so that its next NOWAIT finds the rows free.
+    /// Their answers are awaited in the background.
     fn tell(self, outcome: Outcome) {
         let core = Arc::clone(&self.core);
-        core.background(self.tell_all(outcome));
+        core.start_in_background(self.tell_all(outcome));
     }
 
     pub(crate) async fn tell_all(self, outcome: Outcome) {

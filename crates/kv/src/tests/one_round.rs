@@ -47,6 +47,25 @@ async fn the_coordinator_has_the_outcome_on_record_before_others_are_told() {
     assert_eq!(fake.value("b"), Some(v("1")));
 }
 
+/// The client is a task, because a worker runs the task that it woke last before those that were spawned earlier.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_outcome_leaves_before_the_client_hears_it() {
+    let client = async {
+        for is_refused in [false, true] {
+            let (fake, gateway) = warm_cluster().await;
+            let txn = two_shards(&gateway).await;
+            let prepare_ts = Timestamp::from_nanos(1);
+            let vote = Ok(Response::Voted(Vote { prepare_ts, max_ts: Timestamp::MAX }));
+            fake.answer("g2 Prepare", vote.clone());
+            fake.answer("g3 Prepare", if is_refused { Err(ShardError::LockTimeout) } else { vote });
+            assert_eq!(txn.commit().await.is_err(), is_refused);
+            let trace = fake.trace();
+            assert!(trace.contains("g2 Resolve") && trace.contains("g3 Resolve"), "{trace}");
+        }
+    };
+    tokio::spawn(client).await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn records_are_above_what_was_in_flight_where_it_was_read() {
     let (fake, gateway) = warm_cluster().await;
