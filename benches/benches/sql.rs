@@ -164,6 +164,7 @@ fn wire(c: &mut Criterion) {
             name: "column".into(),
             table_oid: 0,
             column_number: 0,
+            time_modifier: None,
             data_type: data_type.clone(),
             format,
         };

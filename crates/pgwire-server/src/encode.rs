@@ -17,7 +17,7 @@ pub fn row_description(out: &mut BytesMut, rows: &RowDescription) {
         out.put_i16(field.column_number);
         out.put_u32(field.data_type.oid());
         out.put_i16(field.data_type.len());
-        out.put_i32(field.data_type.type_modifier());
+        out.put_i32(field.time_modifier.unwrap_or_else(|| field.data_type.type_modifier()));
         out.put_i16(match field.format {
             Format::Text => 0,
             Format::Binary => 1,

@@ -109,12 +109,14 @@ pub struct OutputColumn {
     pub origin: (u32, i16),
     /// Its collation, unless that is its type's.
     pub collation: Option<u32>,
+    /// The modifier of a type such as `timestamp(0)`, which `ty` lacks.
+    pub time_modifier: Option<i32>,
 }
 
 impl OutputColumn {
     /// A column that comes from no table.
     pub fn new(name: impl Into<String>, ty: DataType) -> Self {
-        OutputColumn { name: name.into(), ty, origin: (0, 0), collation: None }
+        OutputColumn { name: name.into(), ty, origin: (0, 0), collation: None, time_modifier: None }
     }
 }
 

@@ -335,6 +335,7 @@ fn query_statement(
                     let number = |id| ctx.snapshot.attnum(relation, meridian_catalog::ColumnId(id)) as i16;
                     OutputColumn {
                         collation: binder.result_collation(&c),
+                        time_modifier: binder.time_modifier(&c),
                         name: c.name,
                         ty: c.ty,
                         origin: (relation, u32::try_from(id).map_or(id, number)),

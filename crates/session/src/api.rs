@@ -103,6 +103,8 @@ pub struct Field {
     pub column_number: i16,
     /// The column's type; `oid()`, `len()` and `type_modifier()` give the rest of RowDescription.
     pub data_type: DataType,
+    /// Replaces the type's modifier for a type such as `timestamp(0)`, whose values have the exact type.
+    pub time_modifier: Option<i32>,
     /// The encoding that the client asked for.
     pub format: Format,
 }

@@ -113,6 +113,7 @@ fn quoted(context: &EvalContext, text: &str) -> Result<String, SqlError> {
         name: "".into(),
         table_oid: 0,
         column_number: 0,
+        time_modifier: None,
         data_type: meridian_datum::DataType::Text,
         format: crate::Format::Text,
     };

@@ -95,6 +95,7 @@ impl CachedPlan {
                 name: c.name.as_str().into(),
                 table_oid: c.origin.0,
                 column_number: c.origin.1,
+                time_modifier: c.time_modifier,
                 data_type: planned.wire_types.column(at, &c.ty),
                 format: Format::Text,
             });

@@ -1,7 +1,8 @@
-//! Derives the domains of expressions.
+//! Derives the domains of expressions, and the precisions of their times.
 //!
 //! A bound expression has the type beneath its domain, so that operators, indexes and statistics need not know domains.
 //! The *declared* type is kept beside it, for `pg_typeof` and for the columns of new tables and views.
+//! `timestamp(0)` is a declared type too. Unlike a domain, its precision does not pass through a function.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use crate::collated::as_label;
 use crate::expr::Expr;
 use crate::logical::{ColId, UnplannedKind};
 
-/// The columns and expressions of a statement whose type is a domain, or an array over one.
+/// The columns and expressions of a statement whose type is a domain or a rounded time, or an array over one.
 #[derive(Debug, Default)]
 pub(super) struct Domains {
     pub(super) columns: RefCell<BTreeMap<ColId, DataType>>,
@@ -34,11 +35,23 @@ fn address(e: &ast::Expr) -> usize {
     std::ptr::from_ref(e).addr()
 }
 
-/// The domain of the elements of an array, or of a domain over an array.
+fn is_rounded(ty: &DataType) -> bool {
+    match ty {
+        DataType::Array(element) => is_rounded(element),
+        _ => matches!(ty, DataType::Rounded(..)),
+    }
+}
+
+/// `true` if the type says more than the type of a bound expression does.
+pub(super) fn is_declared(ty: &DataType) -> bool {
+    ty.is_domain() || is_rounded(ty)
+}
+
+/// The declared type of the elements of an array, or of a domain over an array.
 fn element_of(ty: &DataType) -> Option<DataType> {
     match ty {
         DataType::User(user) => element_of(user.base()?),
-        _ => ty.element().filter(DataType::is_domain),
+        _ => ty.element().filter(is_declared),
     }
 }
 
@@ -56,7 +69,7 @@ impl Binder<'_> {
     /// Records the declared type of a column.
     pub(super) fn note_declared(&self, col: ColId, ty: &DataType) {
         let mut columns = self.draft.domains.columns.borrow_mut();
-        if ty.is_domain() {
+        if is_declared(ty) {
             columns.insert(col, ty.clone());
         } else {
             columns.remove(&col);
@@ -65,35 +78,52 @@ impl Binder<'_> {
 
     /// Records the domain of a column that has the elements of an array.
     pub(super) fn note_element(&self, col: ColId, array: &Expr) {
-        if let Some(domain) = self.domain_of_value(array).as_ref().and_then(element_of) {
+        if let Some(domain) =
+            self.declared_of_value(array).as_ref().and_then(element_of).filter(DataType::is_domain)
+        {
             self.note_declared(col, &domain);
         }
     }
 
-    /// Gives the column of a set operation the domain that both operands have.
-    pub(super) fn note_common_domain(&self, col: ColId, operands: [&OutCol; 2]) {
-        if let Some(domain) = common(operands.iter().map(|c| self.domain_of_column(c.col))) {
+    /// Gives the column of a set operation the declared type that both operands have.
+    pub(super) fn note_common_declared(&self, col: ColId, operands: [&OutCol; 2]) {
+        if let Some(domain) = common(operands.iter().map(|c| self.declared_of_column(c.col))) {
             self.note_declared(col, &domain);
         }
+    }
+
+    pub(super) fn declared_of_column(&self, col: ColId) -> Option<DataType> {
+        self.draft.domains.columns.borrow().get(&col).cloned()
     }
 
     pub(super) fn domain_of_column(&self, col: ColId) -> Option<DataType> {
-        self.draft.domains.columns.borrow().get(&col).cloned()
+        self.declared_of_column(col).filter(DataType::is_domain)
+    }
+
+    /// The modifier that describes a result's column to clients, if the column has rounded times.
+    pub(crate) fn time_modifier(&self, column: &OutCol) -> Option<i32> {
+        let declared = self.declared_of_column(column.col)?.base();
+        (is_rounded(&declared) && declared.same_type(&column.ty)).then(|| declared.type_modifier())
     }
 
     /// The type that a view or a table gives a query's column.
     pub(super) fn declared_type(&self, column: &OutCol) -> DataType {
-        let domain = self.domain_of_column(column.col).filter(|domain| domain.same_type(&column.ty));
+        let domain = self.declared_of_column(column.col).filter(|domain| domain.same_type(&column.ty));
         domain.unwrap_or_else(|| column.ty.clone())
+    }
+
+    /// The declared type of an expression that has just been bound.
+    pub(super) fn declared_of(&self, e: &ast::Expr) -> Option<DataType> {
+        self.draft.domains.exprs.get(&address(e)).cloned()
     }
 
     /// The domain of an expression that has just been bound.
     pub(crate) fn domain_of(&self, e: &ast::Expr) -> Option<DataType> {
-        self.draft.domains.exprs.get(&address(e)).cloned()
+        self.declared_of(e).filter(DataType::is_domain)
     }
 
-    /// The domain that all these expressions have.
-    pub(super) fn common_domain<'e>(
+    /// The declared type that all these expressions have.
+    pub(super) fn common_declared<'e>(
         &self,
         exprs: impl IntoIterator<Item = &'e ast::Expr>,
     ) -> Option<DataType> {
@@ -101,8 +131,10 @@ impl Binder<'_> {
             return None;
         }
         let exprs: Vec<&ast::Expr> = exprs.into_iter().collect();
-        let domain = common(exprs.iter().map(|e| self.domain_of(e)))?;
-        self.draft.domains.kept.borrow_mut().extend(exprs.into_iter().map(address));
+        let domain = common(exprs.iter().map(|e| self.declared_of(e)))?;
+        if domain.is_domain() {
+            self.draft.domains.kept.borrow_mut().extend(exprs.into_iter().map(address));
+        }
         Some(domain)
     }
 
@@ -113,7 +145,7 @@ impl Binder<'_> {
 
     /// Notes the type that the cast, the field or the call that is being bound declares for its result.
     pub(super) fn declare_result(&mut self, ty: &DataType) {
-        self.draft.domains.result = ty.is_domain().then(|| ty.clone());
+        self.draft.domains.result = is_declared(ty).then(|| ty.clone());
     }
 
     /// Notes the type that a user's aggregate declares for its result.
@@ -142,15 +174,15 @@ impl Binder<'_> {
             return;
         }
         let domain = match e {
-            A::Nested(inner) | A::Collate { expr: inner, .. } => self.domain_of(inner),
-            A::Cast { .. } | A::TypedString(_) | A::CompoundFieldAccess { .. } => result,
+            A::Nested(inner) | A::Collate { expr: inner, .. } => self.declared_of(inner),
+            A::Cast { .. } | A::TypedString(_) | A::Interval(_) | A::CompoundFieldAccess { .. } => result,
             A::Identifier(_) | A::CompoundIdentifier(_) | A::Value(_) | A::Subquery(_) => {
-                result.or_else(|| self.domain_of_value(bound))
+                result.or_else(|| self.declared_of_value(bound))
             }
             A::Case { conditions, else_result: Some(otherwise), .. } => {
-                self.common_domain(conditions.iter().map(|c| &c.result).chain([&**otherwise]))
+                self.common_declared(conditions.iter().map(|c| &c.result).chain([&**otherwise]))
             }
-            A::Array(array) => self.common_domain(&array.elem).map(array_over),
+            A::Array(array) => self.common_declared(&array.elem).map(array_over),
             A::BinaryOp { left, op: ast::BinaryOperator::StringConcat, right } if bound.ty().is_array() => {
                 self.common_array(&[&**left, &**right])
             }
@@ -164,18 +196,18 @@ impl Binder<'_> {
         };
     }
 
-    /// The domain of a column, a variable or a subquery.
-    fn domain_of_value(&self, value: &Expr) -> Option<DataType> {
+    /// The declared type of a column, a variable or a subquery.
+    fn declared_of_value(&self, value: &Expr) -> Option<DataType> {
         match as_label(value).map_or(value, |(text, ..)| text) {
-            Expr::Column { index, .. } => self.domain_of_column(*index),
+            Expr::Column { index, .. } => self.declared_of_column(*index),
             Expr::Param { index, .. } => {
                 self.variables().nth(*index).map(|v| v.ty.clone()).filter(DataType::is_domain)
             }
             Expr::Unplanned(query) if query.kind == UnplannedKind::Scalar => {
-                self.domain_of_column(query.cols[0])
+                self.declared_of_column(query.cols[0])
             }
             Expr::Unplanned(query) if query.kind == UnplannedKind::Array => {
-                self.domain_of_column(query.cols[0]).map(array_over)
+                self.declared_of_column(query.cols[0]).map(array_over)
             }
             other => Some(other.ty()).filter(DataType::is_domain),
         }
@@ -184,22 +216,27 @@ impl Binder<'_> {
     /// The domain of a built-in function whose result has the type of its arguments.
     fn domain_of_call(&self, f: &ast::Function, bound: &Expr) -> Option<DataType> {
         if matches!(f.args, ast::FunctionArguments::Subquery(_)) {
-            return self.domain_of_value(bound);
+            return self.declared_of_value(bound);
         }
         let call = call_syntax(f).ok()?;
         let first = || self.domain_of(call.args.first()?);
         match call.name.as_str() {
-            "coalesce" | "greatest" | "least" => self.common_domain(call.args.iter().copied()),
-            "lag" | "lead" => self.common_domain(call.args.iter().copied().step_by(2)),
-            "first_value" | "last_value" | "nth_value" => self.common_domain(call.args.first().copied()),
+            "coalesce" | "greatest" | "least" => self.common_declared(call.args.iter().copied()),
+            "nullif" => self.declared_of(call.args.first()?).filter(is_rounded),
+            "lag" | "lead" => {
+                self.common_declared(call.args.iter().copied().step_by(2)).filter(DataType::is_domain)
+            }
+            "first_value" | "last_value" | "nth_value" => {
+                self.common_declared(call.args.first().copied()).filter(DataType::is_domain)
+            }
             "mode" | "percentile_disc" => self.domain_of(&call.within_group.first()?.expr),
             "array_agg" | "array_fill" => first().map(array_over),
-            "unnest" => element_of(&first()?),
+            "unnest" => element_of(&first()?).filter(DataType::is_domain),
             "array_append" | "array_prepend" | "array_cat" | "array_remove" | "array_replace" => {
                 self.common_array(&call.args)
             }
             // A user's function that yields rows is a column here.
-            name if self.yields_rows(name) => self.domain_of_value(bound),
+            name if self.yields_rows(name) => self.declared_of_value(bound),
             _ if self.names_aggregate(&call.written) => self
                 .draft
                 .domains
@@ -216,7 +253,7 @@ impl Binder<'_> {
         let element = |e: &&ast::Expr| {
             self.domain_of(e).and_then(|ty| if ty.base().is_array() { element_of(&ty) } else { Some(ty) })
         };
-        let domain = common(operands.iter().map(element))?;
+        let domain = common(operands.iter().map(element)).filter(DataType::is_domain)?;
         self.draft.domains.kept.borrow_mut().extend(operands.iter().map(|e| address(e)));
         Some(DataType::array(domain))
     }

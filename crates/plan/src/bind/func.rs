@@ -235,7 +235,9 @@ impl Binder<'_> {
                 let moment = self.coerce(moment, &to, CastContext::Explicit, at)?;
                 return self.coerce(moment, &now.ty(), CastContext::Explicit, at);
             }
-            return self.coerce(now, &to, CastContext::Explicit, at);
+            let now = self.coerce(now, &to, CastContext::Explicit, at)?;
+            self.declare_result(&to);
+            return Ok(now);
         }
         if let Some(e) = self.routine_call(&call, &args)? {
             return Ok(e);

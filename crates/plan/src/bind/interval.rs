@@ -65,6 +65,8 @@ impl Binder<'_> {
                 between(field(first).at(at)?, field(last).at(at)?, precision).at(at)?
             }
         };
-        self.coerce(value, &ty, CastContext::Explicit, at)
+        let value = self.coerce(value, &ty, CastContext::Explicit, at)?;
+        self.declare_result(&ty);
+        Ok(value)
     }
 }

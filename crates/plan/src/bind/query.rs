@@ -224,7 +224,7 @@ impl Binder<'_> {
         for (i, (column, id)) in columns.iter_mut().zip(&cols).enumerate() {
             let ty = self.unify("VALUES", column)?;
             self.note_made_of(*id, &ty, column.iter().map(|(e, _)| e))?;
-            if let Some(domain) = self.common_domain(v.rows.iter().map(|row| &row.content[i])) {
+            if let Some(domain) = self.common_declared(v.rows.iter().map(|row| &row.content[i])) {
                 self.note_declared(*id, &domain);
             }
             out.push(OutCol::typed(format!("column{}", i + 1), *id, ty, (0, 0)));

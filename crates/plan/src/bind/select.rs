@@ -299,7 +299,7 @@ impl Binder<'_> {
             _ => self.settle(expr)?,
         };
         let origin = origin_of(&expr, scope);
-        let declared = Some(self.domain_of(e).unwrap_or_else(|| expr.ty()));
+        let declared = Some(self.declared_of(e).unwrap_or_else(|| expr.ty()));
         let yields = !parts.functions.is_empty() && expr.cols().intersects(&parts.functions.cols());
         let yielding = yields.then(|| e.clone());
         Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, yielding })
@@ -555,8 +555,8 @@ impl Binder<'_> {
         made: &ColSet,
     ) -> ColId {
         let domain = match (declared, &e) {
-            (None, Expr::Column { index, .. }) => self.domain_of_column(*index),
-            (declared, _) => declared.filter(DataType::is_domain),
+            (None, Expr::Column { index, .. }) => self.declared_of_column(*index),
+            (declared, _) => declared.filter(super::declared::is_declared),
         };
         let before = exprs.len();
         // An earlier item may have changed a setting, so an equal item before that one need not have the same value.
@@ -565,7 +565,7 @@ impl Binder<'_> {
         let mut later = exprs.split_off(settled);
         let mut col = self.project_expr(&mut later, e, made);
         exprs.append(&mut later);
-        if self.domain_of_column(col) == domain {
+        if self.declared_of_column(col) == domain {
             return col;
         }
         if (exprs.len() == before || made.contains(col))

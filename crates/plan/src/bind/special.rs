@@ -134,7 +134,7 @@ impl Binder<'_> {
             None => self.typed_expr(root, cx)?,
         };
         if rest.len() == chain.len() {
-            self.declare_result(&self.domain_of(root).unwrap_or(DataType::Unknown));
+            self.declare_result(&self.declared_of(root).unwrap_or(DataType::Unknown));
         }
         while let Some(access) = rest.first() {
             if let Some(findings) = &mut self.findings {

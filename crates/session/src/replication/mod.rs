@@ -95,6 +95,7 @@ fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
         name: (*name).into(),
         table_oid: 0,
         column_number: 0,
+        time_modifier: None,
         data_type: data_type.clone(),
         format: Format::Text,
     };

@@ -278,7 +278,7 @@ impl Binder<'_> {
     /// Records the collation and the domain of a column that stands for a field.
     pub(super) fn note_field(&self, col: ColId, field: &meridian_datum::Field) {
         self.note_shape(col, &field.ty, self.shape_of_field(field));
-        if field.ty.is_domain() {
+        if super::declared::is_declared(&field.ty) {
             self.note_declared(col, &field.ty);
         }
     }

@@ -188,7 +188,7 @@ impl Binder<'_> {
     ) -> Result<Rel> {
         let mut replaced = Vec::new();
         for (at, ty) in types.iter().enumerate() {
-            self.note_common_domain(op.cols[at], [&left[at], &right[at]]);
+            self.note_common_declared(op.cols[at], [&left[at], &right[at]]);
             if !self.may_collate(ty) {
                 continue;
             }
@@ -234,7 +234,7 @@ impl Binder<'_> {
         all: bool,
     ) -> Result<()> {
         for (at, (b, s)) in base.iter().zip(step).enumerate() {
-            self.note_common_domain(cols[at], [b, s]);
+            self.note_common_declared(cols[at], [b, s]);
             if !self.may_collate(&b.ty) {
                 continue;
             }

@@ -1,6 +1,6 @@
 //! CREATE TABLE.
 
-use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, SchemaId, TableId};
+use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, SchemaId};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -12,8 +12,6 @@ use super::region::lie_by_region;
 use super::row_region::{check_hidden_region, named_region};
 use super::{BoundDdl, DdlBinder, partition};
 use crate::bind::definition::{Definition, ROW_ID, Taken};
-use crate::bind::expr::strip_nested;
-use crate::bind::query::OutCol;
 use crate::bind::scope::Scope;
 use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
@@ -270,7 +268,6 @@ impl DdlBinder<'_> {
             let message = "too many column names were specified";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let casts = casts_of(q, bound.columns.len());
         for (i, col) in bound.columns.iter().enumerate() {
             let name = names.get(i).map_or_else(|| col.name.clone(), name_of);
             if d.columns.iter().any(|k| k.name == name) {
@@ -279,7 +276,6 @@ impl DdlBinder<'_> {
             }
             room_for_column(i)?;
             let ty = self.with_binder(|b| b.declared_type(col));
-            let ty = self.with_precision(col, casts.get(i).copied().flatten()).unwrap_or(ty);
             self.check_storable(&name, &ty)?;
             let collation = self.with_binder(|b| b.output_collation(col, &ty))?;
             d.columns.push(NewColumn { collation, ..NewColumn::plain(name, ty) });
@@ -289,18 +285,6 @@ impl DdlBinder<'_> {
             return Err(SqlError::unsupported("CREATE TABLE AS with a query that writes"));
         }
         Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
-    }
-
-    /// The type of a query's column if that rounds times, as `timestamp(0)` does. Expressions have the exact type,
-    /// so the precision is that of the stored column or of the written cast.
-    fn with_precision(&self, column: &OutCol, cast: Option<&ast::DataType>) -> Option<DataType> {
-        let stored = || {
-            let table = self.ctx.snapshot.table(TableId(column.origin.0))?;
-            table.columns.iter().find(|c| c.id.0 as i16 == column.origin.1).map(|c| c.ty.clone())
-        };
-        let ty = cast.map_or_else(stored, |cast| self.resolver.data_type(cast).ok())?;
-        let is_rounded = matches!(ty.element().as_ref().unwrap_or(&ty), DataType::Rounded(..));
-        (is_rounded && ty.same_type(&column.ty)).then_some(ty)
     }
 
     fn interleave(
@@ -376,19 +360,4 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         nulls_equal: false,
         is_global: false,
     }
-}
-
-/// For each column of a plain SELECT, the type that its item is cast to. Empty if a star hides their places.
-fn casts_of(query: &ast::Query, columns: usize) -> Vec<Option<&ast::DataType>> {
-    let ast::SetExpr::Select(select) = &*query.body else { return Vec::new() };
-    let casts = select.projection.iter().map(|item| match item {
-        ast::SelectItem::UnnamedExpr(e) | ast::SelectItem::ExprWithAlias { expr: e, .. } => {
-            match strip_nested(e) {
-                ast::Expr::Cast { data_type, .. } => Some(data_type),
-                _ => None,
-            }
-        }
-        _ => None,
-    });
-    if select.projection.len() == columns { casts.collect() } else { Vec::new() }
 }
