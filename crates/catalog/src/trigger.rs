@@ -104,6 +104,9 @@ pub struct TriggerDesc {
     pub constraint: Option<Timing>,
     /// In which sessions it is called.
     pub enabled: Enabled,
+    /// A foreign key's action fires this statement trigger even if it finds no rows. Triggers from before cluster
+    /// version 4 lack this, because their programs count on fewer calls.
+    pub sees_empty_actions: bool,
     /// What was made of the condition.
     pub memo: Memo,
 }
@@ -211,6 +214,8 @@ pub(crate) struct TriggerRecord {
     /// It is called in sessions that are replicas, whatever `is_disabled` says of the others.
     #[prost(bool, tag = "14")]
     at_replica: bool,
+    #[prost(bool, tag = "470")]
+    sees_empty_actions: bool,
 }
 
 impl TriggerRecord {
@@ -227,6 +232,7 @@ impl TriggerRecord {
             arguments: t.arguments.clone(),
             is_disabled: !t.enabled.holds_for(false),
             at_replica: t.enabled.holds_for(true),
+            sees_empty_actions: t.sees_empty_actions,
             old_table: t.old_table.clone(),
             new_table: t.new_table.clone(),
             constraint: match t.constraint {
@@ -265,6 +271,7 @@ impl TriggerRecord {
             condition: self.condition,
             arguments: self.arguments,
             enabled: Enabled::from_record(self.is_disabled, self.at_replica),
+            sees_empty_actions: self.sees_empty_actions,
             old_table: self.old_table,
             new_table: self.new_table,
             constraint,

@@ -265,12 +265,17 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
 /// to which a row refers: a later write that refers to another one looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
-    // The child's statement triggers fire only if an action finds rows.
-    let has_triggers = stmt.catalog.triggers(link.child()).iter().any(|trigger| !trigger.is_of_rows);
-    let looks_now = has_triggers || stmt.memory.used() > stmt.memory.least_share();
+    let triggers = stmt.catalog.triggers(link.child());
+    let of_statements = || triggers.iter().filter(|trigger| !trigger.is_of_rows);
+    let needs_rows = of_statements().any(|trigger| !trigger.sees_empty_actions);
+    let fires_anyway = !needs_rows && of_statements().next().is_some();
+    let looks_now = needs_rows || stmt.memory.used() > stmt.memory.least_share();
     // What the statement keeps back is not to be found yet.
     if !changes.is_empty() && !stmt.writes_apart() && looks_now && !link.key().has_period {
+        // One key stays, so that the action runs and fires the child's statement triggers.
+        let kept = changes.pop_if(|_| fires_anyway);
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
+        changes.extend(kept);
     }
     push(stmt, link, cause, changes)
 }

@@ -348,6 +348,7 @@ impl DdlBinder<'_> {
             old_table: named(false),
             new_table: named(true),
             constraint: new.constraint,
+            sees_empty_actions: !new.is_of_rows && self.ctx.snapshot.has(meridian_types::Gate::Catalog4),
             memo: Memo::default(),
         });
         Ok(changed(table, Notes { triggers, ..table.notes.clone() }))
