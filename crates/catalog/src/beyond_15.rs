@@ -3,11 +3,16 @@
 //! A feature that stands in a printed definition, which the dump copies, is not among them. Each answer completes the
 //! sentence "It has ...".
 
-use crate::{AccessList, DatabaseDesc, Notes, Object, RoleDesc, Securable, SubscriptionOptions, TableDesc};
+use crate::not_null::not_null_oid;
+use crate::{
+    AccessList, DatabaseDesc, Notes, Object, Part, RoleDesc, Securable, SubscriptionOptions, TableDesc,
+};
 
 const NEWER_LOCALE: &str = "ICU rules or the locale provider builtin";
 
 const NAMED_NOT_NULL: &str = "a NOT NULL constraint whose name is not the default";
+
+const COMMENTED_NOT_NULL: &str = "a comment on a NOT NULL constraint";
 
 /// `true` if PostgreSQL 18 gives a NOT NULL constraint this name by itself, apart from a number at its end.
 fn is_default_name(name: &str, of: &str, column: &[String]) -> bool {
@@ -28,6 +33,10 @@ impl TableDesc {
             let name = own.and_then(|own| own.name.as_deref());
             name.is_some_and(|name| !is_default_name(name, &self.name, std::slice::from_ref(&column.name)))
         };
+        let has_comment = |column: &crate::ColumnDesc| {
+            column.has_not_null()
+                && self.notes.comments.contains_key(&Part::Constraint(not_null_oid(self.id, column.id)))
+        };
         first([
             // One line for each feature.
             (self.has_virtual_columns(), "a virtual generated column"),
@@ -40,6 +49,7 @@ impl TableDesc {
                 "a NOT NULL constraint that is NOT VALID or NO INHERIT",
             ),
             (self.columns.iter().any(has_own_name), NAMED_NOT_NULL),
+            (self.columns.iter().any(has_comment), COMMENTED_NOT_NULL),
         ])
     }
 }
@@ -51,12 +61,17 @@ impl Object {
             Object::Type(ty) => ty.domain().and_then(|domain| domain.not_null_name.as_deref()),
             _ => None,
         };
+        let not_null = match self {
+            Object::Type(ty) => ty.not_null_name().map(|name| Part::Constraint(ty.check_oid(&name))),
+            _ => None,
+        };
         first([
             // One line for each feature.
             (
                 not_null_name.is_some_and(|name| !is_default_name(name, &self.head().name, &[])),
                 NAMED_NOT_NULL,
             ),
+            (not_null.is_some_and(|part| self.head().notes.comments.contains_key(&part)), COMMENTED_NOT_NULL),
             (matches!(self, Object::Publication(p) if p.sends_generated), "publish_generated_columns"),
             (matches!(self, Object::Collation(own) if own.locale.is_beyond_15()), NEWER_LOCALE),
         ])
