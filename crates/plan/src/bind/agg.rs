@@ -103,6 +103,9 @@ impl Binder<'_> {
         if let Some((folding, args)) = self.folding(call, &args)? {
             return Ok((Aggregation::Defined(folding), args));
         }
+        if let ("min" | "max", [(value, at)]) = (call.name.as_str(), args.as_slice()) {
+            self.refuse_xmin(value, "ordering by", *at)?;
+        }
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
         self.check_newer_function(&call.name, &types).at(call.position)?;
         let name = match call.follows_jsonb && types.contains(&DataType::Jsonb) {

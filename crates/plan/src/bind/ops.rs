@@ -239,6 +239,7 @@ impl Binder<'_> {
 
     /// The call that an operator means, its arguments cast; folded when constant.
     pub(super) fn operator(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
+        self.check_xmin_operands(symbol, &l, &r, at)?;
         let call = self.operator_call(symbol, vec![l, r], at)?;
         self.by_pages(call, at)
     }

@@ -343,6 +343,9 @@ impl Binder<'_> {
             let (descending, nulls_first) = direction(&k.options);
             let mut key = self.output_or_expr(&k.expr, items, scope, parts, "ORDER BY")?;
             super::order::check_key(k, &key.expr().ty())?;
+            if out.is_empty() {
+                self.refuse_xmin(key.expr(), "ordering by", position(&k.expr))?;
+            }
             if self.overrides_collation(k) {
                 key = OutputKey::Own(self.sorted_by(k, key.expr().clone())?);
             }
