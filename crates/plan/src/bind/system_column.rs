@@ -19,8 +19,8 @@ use meridian_datum::{
 };
 use meridian_introspection::CatalogFunction;
 
-use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::{At, Binder};
 use crate::expr::Expr;
 
 const CTID: &str = "meridian_ctid";
