@@ -107,11 +107,19 @@ expect '2|2' "$(traces)"
 sql "$copy" -c 'SELECT lo_unlink(1)' >/dev/null
 late='REVOKE SELECT ON kinds FROM clerks; ALTER TABLE log ALTER part SET DEFAULT 0;
       CREATE OR REPLACE VIEW totals_seen AS SELECT * FROM totals WHERE n > 0'
+late+="; DROP INDEX open_orders; CREATE INDEX open_orders ON orders (total) WHERE id > 0;
+      ALTER TABLE orders DROP CONSTRAINT sane, ADD CONSTRAINT sane CHECK (id < 100), ALTER clerk SET NOT NULL;
+      ALTER TABLE orders DROP CONSTRAINT orders_kind_fkey, ADD FOREIGN KEY (kind) REFERENCES kinds ON DELETE CASCADE;
+      CREATE OR REPLACE TRIGGER grown AFTER UPDATE ON orders FOR EACH ROW WHEN (new.id > old.id) EXECUTE FUNCTION note();
+      ALTER TABLE orders DISABLE TRIGGER grown; ALTER POLICY late ON base USING (id > 6); ALTER POLICY own ON orders TO ann;
+      CREATE OR REPLACE FUNCTION gross(net numeric) RETURNS numeric LANGUAGE sql AS 'SELECT net * 1.2'"
 sql "$shop" -c "$late"
 killed_at 'public.kinds is copied' finish --copy public.kinds
 step 0 finish --copy public.derived --leave-behind
 says 'the rights on public.kinds' 'view public.totals_seen has another query' 'the default of column public.log.part'
-expect 3 "$(grep -c '^stays behind' said)"
+says 'index open_orders on public.orders:' 'constraint sane on' 'constraint orders_kind_fkey on' 'column public.orders.clerk:' \
+    'behind: trigger grown on' 'the state of trigger grown' 'policy late on' 'policy own on' 'body of function public.gross'
+expect 12 "$(grep -c '^stays behind' said)"
 sql "$copy" -c "$late"
 expect '1|1' "$(traces)"
 step 0 finish

@@ -19,6 +19,7 @@ mod findings;
 mod finish;
 mod link;
 mod objects;
+mod parts;
 mod programs;
 mod progress;
 mod remainder;
