@@ -2,9 +2,10 @@
 """Priorities and overload on one node: a high role's latency beside 64 low clients, and ten times the load.
 
     priorities.py [--binary FILE] [--only neighbours|overload] [--flood reports|reads|transfers] [--seconds N]
-                  [--set NAME=VALUE]...
+                  [--connections N] [--set NAME=VALUE]...
 
 Takes about 90 s, and `--only overload --seconds 10` about 30 s.
+A connection carries one request at a time, so the flood sends less than ten times the load once all are taken.
 A build without priorities runs the same clients without them.
 Needs pgbench, and Debian's python3-psycopg and python3-psutil.
 """
@@ -28,7 +29,7 @@ from pairs.pair import run
 from servers.group import quantile, row, sql
 from servers.meridian import BINARY, Meridian
 
-LOW_CLIENTS, HIGH_CLIENTS, CONNECTIONS = 64, 2, 2000
+LOW_CLIENTS, HIGH_CLIENTS = 64, 2
 SETUP = (
     "CREATE ROLE web LOGIN",
     "CREATE ROLE reports LOGIN",
@@ -121,12 +122,12 @@ class Outcomes:
 class Pool:
     """Speaks the protocol itself, because a driver would take the processor from the server."""
 
-    def __init__(self, port: int, statement: str) -> None:
+    def __init__(self, port: int, statement: str, connections: int) -> None:
         self.poller = select.epoll()
         self.sockets: dict[int, socket.socket] = {}
         self.sent: dict[int, tuple[float, bytes]] = {}
         login = struct.pack("!I", 3 << 16) + b"user\0app\0database\0defaultdb\0\0"
-        for _ in range(CONNECTIONS):
+        for _ in range(connections):
             connection, answer = socket.create_connection(("127.0.0.1", port)), b""
             connection.sendall(struct.pack("!I", len(login) + 4) + login)
             while not answer.endswith(b"Z\0\0\0\5I"):
@@ -202,23 +203,25 @@ def visitors(url: str, pause: float) -> list[float]:
             login_seconds(url.replace("root", "web"), "UPDATE account SET balance = 0 WHERE id = 1")]
 
 
-def overload(node: Meridian, statement: str, seconds: int) -> None:
+def overload(node: Meridian, statement: str, seconds: int, connections: int) -> None:
     def milliseconds(times: list[float]) -> str:
         return " / ".join(str(round(1000 * quantile(times, share))) for share in (0.5, 0.99)) if times else "-"
 
-    pool = Pool(node.port, statement)
+    pool = Pool(node.port, statement, connections)
     pool.closed_loop(2, 1)
     best = max(pool.closed_loop(clients, max(1, seconds / 10)) for clients in (2, 8, 64))
     pool.open_loop(10 * best, 6)
+    used_before = time.process_time()
     with ThreadPoolExecutor() as threads:
         visits = threads.submit(visitors, node.urls[0], seconds / 4)
         outcomes = pool.open_loop(10 * best, seconds)
     row("best/s", "served/s at ten times", "share", "served p50 / p99 (ms)", "refused/s", "refused p50 / p99 (ms)",
-        "without a connection/s", "an operator's login and query (ms)", "a high role's (ms)")
-    row(*["---"] * 9)
+        "sent, times the best", "the client's cores", "an operator's login and query (ms)", "a high role's (ms)")
+    row(*["---"] * 10)
     served = len(outcomes.served) / seconds
     row(round(best), round(served), f"{served / best:.0%}", milliseconds(outcomes.served),
-        round(len(outcomes.refused) / seconds), milliseconds(outcomes.refused), round(outcomes.unsent / seconds),
+        round(len(outcomes.refused) / seconds), milliseconds(outcomes.refused),
+        f"{10 - outcomes.unsent / seconds / best:.1f}", f"{(time.process_time() - used_before) / seconds:.2f}",
         *(round(1000 * took) for took in visits.result()))
 
 
@@ -229,6 +232,7 @@ def main() -> None:
     parser.add_argument("--only", choices=["neighbours", "overload"])
     parser.add_argument("--flood", choices=FLOODS, default="reports")
     parser.add_argument("--seconds", type=int, default=20, help="the measured time of the flood")
+    parser.add_argument("--connections", type=int, default=2000, help="those of the flood")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a cluster setting")
     options = parser.parse_args()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -246,7 +250,7 @@ def main() -> None:
             neighbours(node)
             print()
         if options.only != "neighbours":
-            overload(node, FLOODS[options.flood], options.seconds)
+            overload(node, FLOODS[options.flood], options.seconds, options.connections)
 
 
 if __name__ == "__main__":

@@ -23,8 +23,9 @@ pub(crate) fn enter(
     text: &str,
 ) -> Option<BoxFuture<'static, Result<(), SqlError>>> {
     crate::role_limits::follow(session);
-    // A request that another node has sent was admitted there. A second place could deadlock with a request the other way.
-    if session.origin.is_node() {
+    // The sender of a request only waits, so the pause and the queue of the node that computes must hold it back.
+    let is_sent = session.view.visit.get().is_some();
+    if session.origin.is_node() && !is_sent {
         return None;
     }
     let account = session.memory.supervisor.account();
@@ -38,6 +39,7 @@ pub(crate) fn enter(
         has_begun: session.transaction.as_ref().is_some_and(|t| t.has_run) || holds_locks(session),
         is_superuser,
         administers: is_superuser && administers(planned, text),
+        is_sent,
     };
     Some(account.clone().enter(entry, session.cancel.clone()))
 }

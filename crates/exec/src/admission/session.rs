@@ -56,6 +56,9 @@ pub struct Entry {
     pub is_superuser: bool,
     /// It shows or changes the state of the server.
     pub administers: bool,
+    /// It comes from its client's node, where it holds its role's place. A second place could deadlock with a request
+    /// that is sent the other way.
+    pub is_sent: bool,
 }
 
 /// The account of a session, or of a fragment that another node has sent.
@@ -169,7 +172,7 @@ impl SessionAccount {
     pub fn enter(self: Arc<Self>, entry: Entry, cancel: CancelHandle) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let waited = self.wait_nanos.load(Relaxed);
-            if self.role.statements.limit().is_some() && !self.has_place() {
+            if self.role.statements.limit().is_some() && !self.has_place() && !entry.is_sent {
                 self.take_place(&cancel).await?;
             }
             let is_operator = entry.is_superuser

@@ -7,7 +7,7 @@ use meridian_kv_api::Awaited;
 use super::*;
 use crate::CancelHandle;
 
-const NEW: Entry = Entry { has_begun: false, is_superuser: false, administers: false };
+const NEW: Entry = Entry { has_begun: false, is_superuser: false, administers: false, is_sent: false };
 const MILLISECOND: u64 = 1_000_000;
 
 /// A node of one core with a crowd of 16. The oid of a role is one more than the index of its priority.
@@ -42,8 +42,20 @@ async fn an_overloaded_node_refuses_only_new_transactions_of_the_flood() {
     assert_eq!(enter(&flood[16], Entry { is_superuser: true, administers: true, ..NEW }).await, None);
     assert_eq!(enter(&session(&node, Priority::High), NEW).await, None);
     assert_eq!(enter(&flood[16], NEW).await, Some(SqlState::INSUFFICIENT_RESOURCES));
+    let sent = Entry { is_sent: true, ..NEW };
+    assert_eq!(enter(&flood[16], sent).await, Some(SqlState::INSUFFICIENT_RESOURCES));
     drop(busy);
     assert_eq!(enter(&flood[16], NEW).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sent_request_takes_no_second_place() {
+    let node = node();
+    node.set_limits(&[(2, RoleLimits { statements: Some(1), ..Default::default() })].into());
+    let (holder, other) = (session(&node, Priority::Normal), session(&node, Priority::Normal));
+    assert_eq!(enter(&holder, NEW).await, None);
+    assert_eq!(enter(&other, NEW).await, Some(SqlState::INSUFFICIENT_RESOURCES));
+    assert_eq!((enter(&other, Entry { is_sent: true, ..NEW }).await, other.has_place()), (None, false));
 }
 
 #[tokio::test(start_paused = true)]
