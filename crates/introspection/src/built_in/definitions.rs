@@ -27,11 +27,12 @@ struct Definition {
     body: &'static str,
 }
 
-const TEXTS: [&str; 4] = [
+const TEXTS: [&str; 5] = [
     include_str!("definitions.sql"),
     include_str!("addresses.sql"),
     include_str!("generated.sql"),
     include_str!("xml.sql"),
+    include_str!("xml_schema.sql"),
 ];
 
 static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
