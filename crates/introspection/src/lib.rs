@@ -35,5 +35,6 @@ pub use pg_catalog::constraints::constraint_oid;
 pub use pg_catalog::identity::{Identified, identified};
 pub use pg_catalog::types::opclass_name;
 pub use pg_catalog::{
-    Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, users_rows, virtual_rows, virtual_rows_with,
+    Rows, SEQUENCE_COLUMNS, has_permanent_rows, operator_class, permanent_rows, sequence_rows, users_rows,
+    virtual_rows, virtual_rows_with,
 };

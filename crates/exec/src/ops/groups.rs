@@ -113,8 +113,9 @@ impl Chains {
         }
     }
 
+    /// Begins a search for one hash.
     #[inline]
-    fn search(&self, hash: u64) -> Link {
+    pub(super) fn search(&self, hash: u64) -> Link {
         Link { next: self.heads[hash as u32 as usize & (self.heads.len() - 1)], hash: hash as u32 }
     }
 

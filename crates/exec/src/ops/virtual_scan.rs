@@ -2,15 +2,16 @@
 //!
 //! A scan of the catalog reads the whole table if an earlier statement has left it. Otherwise a condition that fixes a key
 //! column has only those rows made. Without one, and after many such lookups, the statement makes the whole table once.
+//! The built-in rows of the largest tables are a whole of their own, which a schema change leaves in place.
 
 mod kept;
 mod whole;
 
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{CatalogSnapshot, VIRTUAL_SCHEMAS, VirtualSource, VirtualTable};
+use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID, VIRTUAL_SCHEMAS, VirtualSource, VirtualTable};
 use meridian_datum::{Batch, Column, Datum, Result, SqlError};
-use meridian_introspection::{Rows, virtual_rows_with};
+use meridian_introspection::{Rows, has_permanent_rows, virtual_rows_with};
 use meridian_plan::Expr;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -73,6 +74,14 @@ fn is_about_users(table: &VirtualTable, (column, values): &Fixed) -> bool {
     table.names_schema(*column) && !values.iter().any(is_system)
 }
 
+/// Whether a condition allows only the oids of users' objects in a key.
+fn has_users_oids(table: &VirtualTable, (column, values): &Fixed) -> bool {
+    table.is_key(*column) && values.iter().all(|value| value.as_int() >= Some(FIRST_USER_OID.into()))
+}
+
+/// Rows, and the positions of those that are still to be filtered.
+type Candidates = (Arc<Rows>, std::vec::IntoIter<usize>);
+
 /// The only text that a pattern matches, if it has no wildcard. `psql` and JDBC name tables so.
 fn literal(operator: &str, pattern: &str) -> Option<String> {
     if operator == "~" {
@@ -96,8 +105,8 @@ pub(super) struct VirtualScanOp<'a> {
     table: &'a VirtualTable,
     columns: &'a [usize],
     filter: Option<&'a Expr>,
-    /// Rows, and the positions of those that are still to be filtered.
-    rows: Option<(Arc<Rows>, std::vec::IntoIter<usize>)>,
+    /// `None` before the first batch.
+    rows: Option<Vec<Candidates>>,
 }
 
 impl<'a> VirtualScanOp<'a> {
@@ -197,20 +206,34 @@ impl<'a> VirtualScanOp<'a> {
         })
     }
 
-    /// Rows, and the positions of those that may meet the filter.
-    async fn candidates(&self) -> Result<(Arc<Rows>, Vec<usize>)> {
+    /// The built-in rows of a table that has permanent ones.
+    async fn permanent(&self) -> Result<Arc<Whole>> {
+        let (stmt, table, key) = (self.ctx.stmt, self.table, (self.table.oid, Extent::Permanent));
+        let known = stmt.catalog_rows.with(key, |made| made.all.clone());
+        let whole = match known.or_else(|| kept::find(stmt, table, Extent::Permanent)) {
+            Some(whole) => whole,
+            None => kept::make(stmt, table, Extent::Permanent).await?,
+        };
+        stmt.catalog_rows.with(key, |made| made.all = Some(whole.clone()));
+        Ok(whole)
+    }
+
+    /// The rows that may meet the filter.
+    async fn candidates(&self) -> Result<Vec<Candidates>> {
         let (stmt, table) = (self.ctx.stmt, self.table);
         stmt.eval.note(meridian_datum::Input::VirtualTable);
         meridian_introspection::check_dump_of_catalog(table, &stmt.catalog, &*stmt.session)?;
         let every = |rows: Rows| {
-            let positions = (0..rows.len()).collect();
-            Ok((Arc::new(rows), positions))
+            let positions: Vec<usize> = (0..rows.len()).collect();
+            Ok(vec![(Arc::new(rows), positions.into_iter())])
         };
         if table.source != VirtualSource::Catalog {
             return every(virtual_rows(stmt, table).await?);
         }
         let fixed = self.fixed().await;
         let extent = self.extent(&fixed).await?;
+        let is_split = extent == Extent::All && has_permanent_rows(table);
+        let extent = if is_split { Extent::Users } else { extent };
         let key = (table.oid, extent);
         let Made { lookups, mut all } = stmt.catalog_rows.with(key, |made| made.clone());
         if all.is_none() && lookups == 0 {
@@ -236,12 +259,15 @@ impl<'a> VirtualScanOp<'a> {
             None => kept::make(stmt, table, extent).await?,
         };
         stmt.catalog_rows.with(key, |made| made.all = Some(all.clone()));
-        Ok((all.rows.clone(), all.matches(&fixed)))
+        let needs_built_ins = is_split && !fixed.iter().any(|fixed| has_users_oids(table, fixed));
+        let built_in = if needs_built_ins { Some(self.permanent().await?) } else { None };
+        let parts = built_in.into_iter().chain([all]);
+        Ok(parts.map(|part| (part.rows.clone(), part.matches(&fixed).into_iter())).collect())
     }
 
     fn next_batch(&mut self) -> Result<Option<Batch>> {
         let Some((rows, positions)) =
-            self.rows.as_mut().filter(|(_, positions)| !positions.as_slice().is_empty())
+            self.rows.iter_mut().flatten().find(|(_, positions)| !positions.as_slice().is_empty())
         else {
             return Ok(None);
         };
@@ -267,8 +293,7 @@ impl Operator for VirtualScanOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
             if self.rows.is_none() {
-                let (rows, positions) = self.candidates().await?;
-                self.rows = Some((rows, positions.into_iter()));
+                self.rows = Some(self.candidates().await?);
             }
             while let Some(mut batch) = self.next_batch()? {
                 self.ctx.stmt.checkpoint().await?;

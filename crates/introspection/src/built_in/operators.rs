@@ -59,7 +59,14 @@ pub(crate) fn by_oid(oid: u32) -> Option<&'static Operator> {
 
 /// The oid of the operator between exactly these types.
 pub(crate) fn oid_of(name: &str, operands: [u32; 2]) -> Option<u32> {
-    all().iter().find(|o| o.operands == operands && o.name == name).map(|o| o.oid)
+    // Each column of each foreign key asks three times. The sort is stable, so PostgreSQL's operators stay first.
+    static BY_OPERANDS: LazyLock<Vec<&'static Operator>> = LazyLock::new(|| {
+        let mut sorted: Vec<&Operator> = all().iter().collect();
+        sorted.sort_by_key(|o| o.operands);
+        sorted
+    });
+    let from = BY_OPERANDS.partition_point(|o| o.operands < operands);
+    BY_OPERANDS[from..].iter().take_while(|o| o.operands == operands).find(|o| o.name == name).map(|o| o.oid)
 }
 
 /// A function that does what an operator does. Here the operator has the code, so a call is a use of the operator.

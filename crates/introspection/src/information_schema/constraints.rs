@@ -17,11 +17,17 @@ struct Shown<'a> {
     table: &'a str,
     name: String,
     word: &'static str,
-    clause: Option<String>,
+    check: Option<Check<'a>>,
     timing: Timing,
     /// Of a UNIQUE constraint.
     nulls_distinct: Datum,
     enforced: bool,
+}
+
+/// The condition of a check. Printing an expression is slow, and only `check_constraints` needs it.
+enum Check<'a> {
+    Expression(&'a str),
+    NotNull(&'a str),
 }
 
 fn clause(ctx: Context<'_>, condition: &str) -> String {
@@ -33,12 +39,12 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
     let mut out = Vec::new();
     for (t, schema) in ctx.tables() {
         for c in constraints::of(ctx.scope.snapshot, t) {
-            let (word, clause) = match &c.kind {
+            let (word, check) = match c.kind {
                 // The standard has no such constraints.
                 Kind::Exclusion(..) => continue,
                 Kind::Primary(_) => ("PRIMARY KEY", None),
                 Kind::Unique(_) => ("UNIQUE", None),
-                Kind::Check(check) => ("CHECK", Some(clause(ctx, &check.expr))),
+                Kind::Check(check) => ("CHECK", Some(Check::Expression(&check.expr))),
                 Kind::Foreign { .. } => ("FOREIGN KEY", None),
             };
             let timing = c.kind.timing();
@@ -54,7 +60,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 table: &t.name,
                 name: c.name,
                 word,
-                clause,
+                check,
                 timing,
                 nulls_distinct,
                 enforced,
@@ -65,14 +71,14 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 true => name,
                 false => format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), t.attnum(c.id)),
             };
-            let clause = Some(format!("{} IS NOT NULL", c.name));
+            let check = Some(Check::NotNull(&c.name));
             let (word, timing, nulls_distinct) = ("CHECK", Timing::Immediate, Datum::Null);
             out.push(Shown {
                 schema: &schema.name,
                 table: &t.name,
                 name,
                 word,
-                clause,
+                check,
                 timing,
                 nulls_distinct,
                 enforced: true,
@@ -109,9 +115,12 @@ pub(super) fn table_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
 pub(super) fn check_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "constraint_catalog constraint_schema constraint_name check_clause");
     for s in shown(ctx) {
-        if let Some(clause) = s.clause {
-            rows.push([catalog(ctx), text(s.schema), text(s.name), text(clause)]);
-        }
+        let clause = match s.check {
+            Some(Check::Expression(condition)) => clause(ctx, condition),
+            Some(Check::NotNull(column)) => format!("{column} IS NOT NULL"),
+            None => continue,
+        };
+        rows.push([catalog(ctx), text(s.schema), text(s.name), text(clause)]);
     }
     for (desc, name) in crate::pg_catalog::user_types::domain_not_nulls(ctx) {
         rows.push([catalog(ctx), schema_of(ctx, &desc.head), text(name), text("VALUE IS NOT NULL")]);

@@ -77,7 +77,7 @@ pub(super) fn pg_stat_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 pub(super) fn extensions(ctx: Context<'_>) -> impl Iterator<Item = (&'static Extension, u32, u32)> {
     let snapshot = ctx.scope.snapshot;
     let made = snapshot.database(ctx.scope.session.database()).map(|d| &d.notes.extensions);
-    EXTENSIONS.iter().filter_map(move |e| match e.oid {
+    EXTENSIONS.iter().take_while(move |_| made.is_some()).filter_map(move |e| match e.oid {
         Some(oid) if oid == OWN => Some((e, oid, schema_oid(snapshot, "", "meridian").unwrap_or(PG_CATALOG))),
         Some(oid) => Some((e, oid, PG_CATALOG)),
         None => {

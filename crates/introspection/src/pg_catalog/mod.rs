@@ -20,6 +20,7 @@ pub(crate) mod key_triggers;
 mod listed;
 pub(crate) mod maker;
 pub(crate) mod partitions;
+mod permanent;
 mod policies;
 mod publications;
 pub(crate) mod relations;
@@ -49,6 +50,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError};
 
 use self::focus::Focus;
 pub use self::focus::virtual_rows_with;
+pub use self::permanent::{has_permanent_rows, permanent_rows};
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;

@@ -245,10 +245,10 @@ fn push_column(rows: &mut Maker, relation: u32, a: &Attribute<'_>, is_virtual: b
             Some(Identity::Always) => 'a',
             Some(Identity::ByDefault) => 'd',
         }),
-        text(match (a.generated, is_virtual) {
-            (false, _) => "",
-            (true, false) => "s",
-            (true, true) => "v",
+        letter(match (a.generated, is_virtual) {
+            (false, _) => '\0',
+            (true, false) => 's',
+            (true, true) => 'v',
         }),
         flag(true),
         oid(collation_of(a.ty)),

@@ -1,12 +1,14 @@
 //! A whole table of the catalog, hashed by the columns that its scans fix.
 
-use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_datum::Datum;
 use meridian_introspection::Rows;
 use parking_lot::Mutex;
+
+use crate::ops::groups::{Chains, RowHasher};
 
 /// Comparing a column with so many values costs about as much as hashing it.
 const SEARCHES_MAX: usize = 8;
@@ -16,12 +18,20 @@ const HASHES_MAX: usize = 8;
 /// A column of the table, and the values that the condition allows in it. None of them is NULL.
 pub(super) type Fixed = (usize, Vec<Datum>);
 
-/// The positions of rows by their values in some columns.
-type Hashed = HashMap<Vec<Datum>, Vec<usize>>;
+/// Some columns, and the positions of rows by the hash of their values in them.
+type Hashed = (Vec<usize>, Arc<Chains>);
+
+fn hash_of<'d>(values: impl Iterator<Item = &'d Datum>) -> u64 {
+    let mut hasher = RowHasher::default();
+    values.for_each(|value| value.hash(&mut hasher));
+    hasher.finish()
+}
 
 /// The rows that count as a whole table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
+    /// Those about built-in objects, which outlast schema changes.
+    Permanent,
     /// Those about users' schemas.
     Users,
     /// All that the catalog gives.
@@ -34,7 +44,7 @@ pub(super) struct Whole {
     pub(super) rows: Arc<Rows>,
     /// The number of values that the rows were searched for.
     searches: AtomicUsize,
-    hashed: Mutex<HashMap<Vec<usize>, Arc<Hashed>>>,
+    hashed: Mutex<Vec<Hashed>>,
 }
 
 impl Whole {
@@ -58,28 +68,34 @@ impl Whole {
             return all.filter(|at| has(&self.rows[*at][*first])).collect();
         }
         let single = || others.iter().filter(|(_, values)| values.len() == 1);
-        let hashed = self.hashed_by(single().map(|(column, _)| *column).chain([*first]).collect());
-        let key = |value: &Datum| -> Vec<Datum> {
-            single().map(|(_, one)| one[0].clone()).chain([value.clone()]).collect()
-        };
-        let mut found: Vec<usize> =
-            values.iter().filter_map(|value| hashed.get(&key(value))).flatten().copied().collect();
+        let hashed = self.hashed_by(single().map(|(column, _)| *column).chain([*first]));
+        let mut found = Vec::new();
+        for value in values {
+            let hash = hash_of(single().map(|(_, one)| &one[0]).chain([value]));
+            found.extend(hashed.matches(hashed.search(hash)).map(|at| at as usize));
+        }
         found.sort_unstable();
+        // Two values may have one hash.
+        found.dedup();
         found
     }
 
-    fn hashed_by(&self, columns: Vec<usize>) -> Arc<Hashed> {
-        if let Some(known) = self.hashed.lock().get(&columns) {
+    fn hashed_by(&self, columns: impl Iterator<Item = usize> + Clone) -> Arc<Chains> {
+        let is_wanted = |(own, _): &&Hashed| own.iter().copied().eq(columns.clone());
+        if let Some((_, known)) = self.hashed.lock().iter().find(is_wanted) {
             return known.clone();
         }
-        let mut hashed = Hashed::new();
-        for (at, row) in self.rows.iter().enumerate() {
-            hashed.entry(columns.iter().map(|column| row[*column].clone()).collect()).or_default().push(at);
+        let columns: Vec<usize> = columns.collect();
+        let mut chains = Chains::with_capacity(self.rows.len());
+        for row in self.rows.iter() {
+            chains.push(hash_of(columns.iter().map(|column| &row[*column])));
         }
+        let chains = Arc::new(chains);
         let mut known = self.hashed.lock();
         if known.len() >= HASHES_MAX {
             known.clear();
         }
-        known.entry(columns).or_insert(Arc::new(hashed)).clone()
+        known.push((columns, chains.clone()));
+        chains
     }
 }
