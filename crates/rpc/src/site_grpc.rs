@@ -69,6 +69,10 @@ fn command_of(request: &SiteRequest) -> Command {
             Some(Role::Arbiter(arbiter)) => Command::changing("StandbyArbiter", arbiter),
             Some(Role::Switch(switch)) => Command::changing("StandbySwitch", switch),
             Some(Role::Promote(promote)) => Command::changing("StandbyPromote", promote),
+            // Such a URL is refused, but only after its line is written.
+            Some(Role::Rejoin(rejoin)) if rejoin.lost_into.contains(['@', '?', '#']) => {
+                Command::changing("StandbyRejoin", &"a URL that may hold a secret")
+            }
             Some(Role::Rejoin(rejoin)) => Command::changing("StandbyRejoin", rejoin),
             Some(Role::Detach(detach)) => Command::changing("StandbyDetach", detach),
             _ => Command::named("StandbyCall"),
@@ -196,7 +200,7 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::proto::{FollowRequest, RoleRequest};
+    use crate::wire::proto::{FollowRequest, RoleRejoin, RoleRequest};
 
     #[test]
     fn another_site_can_follow_but_not_command() {
@@ -210,6 +214,22 @@ mod tests {
         assert!(!role(role_request::Kind::Promote(Default::default())));
         assert!(!role(role_request::Kind::Refresh(Default::default())));
         assert!(!follow(follow_request::Kind::Pull(Default::default())));
+    }
+
+    #[test]
+    fn the_audit_log_gets_no_credentials_of_a_location() {
+        let arguments = |url: &str| {
+            let kind = Some(role_request::Kind::Rejoin(RoleRejoin { lost_into: url.to_owned() }));
+            command_of(&SiteRequest {
+                clock: None,
+                kind: Some(site_request::Kind::Role(RoleRequest { kind })),
+            })
+            .arguments
+        };
+        assert!(arguments("s3://bucket/lost").contains("s3://bucket/lost"));
+        for url in ["s3://id:pencil@bucket/lost", "s3://bucket/lost?key=pencil"] {
+            assert!(!arguments(url).contains("pencil"), "{url}");
+        }
     }
 
     #[test]

@@ -72,7 +72,9 @@ impl SessionFactory {
         let of_role = shared.known_catalog().roles().named(user).map_or(0, |role| classes_of_role(role));
         let classes = shared.server.cluster.audited() | of_role;
         let is_denied = error.is_some_and(|error| error.state == SqlState::INSUFFICIENT_PRIVILEGE);
-        let is_audited = classes & Class::Connect as u8 != 0 || classes != 0 && is_denied;
+        // A closed site serves its console, but can't read `audit.log` after a restart.
+        let is_blind = event.port == LoginPort::Console && !shared.server.cluster.is_complete();
+        let is_audited = classes & Class::Connect as u8 != 0 || classes != 0 && is_denied || is_blind;
         let log = &shared.server.audit;
         if is_audited && !is_logout {
             log.check()?;

@@ -6,11 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use meridian_catalog::CatalogCache;
 use meridian_types::{ClusterVersion, Gate};
 use parking_lot::Mutex;
 
 use super::{TextSink, World, run_block};
-use crate::{AuditLog, BindParams, ClusterSettings, ServerSettings, Session, SessionParams};
+use crate::{
+    AuditLog, BindParams, ClusterSettings, LoginEvent, LoginOutcome, LoginPort, ServerSettings, Session,
+    SessionFactory, SessionParams,
+};
 
 /// An output in memory, which fails while it `is_broken`.
 #[derive(Clone, Default)]
@@ -299,6 +303,33 @@ async fn nothing_audited_is_answered_or_committed_while_the_log_cannot_be_writte
         assert_eq!(commit.await.trim(), "COMMIT");
     }
     assert_eq!(output.take(&writer, &["event"]).await, ["statement", "commit"]);
+}
+
+#[tokio::test]
+async fn a_node_logs_the_logins_at_its_console_until_it_has_read_the_settings() {
+    let (kv, output) = (Arc::new(World::new().await.kv), Output::default());
+    let audit = AuditLog::start(output.clone(), Duration::MAX).unwrap();
+    let catalog = Arc::new(CatalogCache::new(kv.clone(), meridian_types::Duration::from_secs(3)));
+    catalog.refresh().await.unwrap();
+    let settings = ServerSettings { audit, ..ServerSettings::default() };
+    let factory = SessionFactory::new(kv.clone(), kv.clone(), catalog, settings);
+    let login = LoginEvent {
+        port: LoginPort::Console,
+        outcome: LoginOutcome::Login,
+        user: "root",
+        database: "defaultdb",
+        method: "cert",
+        system_user: "cert:CN=root",
+        client: ([127, 0, 0, 1], 1).into(),
+        application: "",
+        pid: 0,
+    };
+    for is_logged in [true, false] {
+        factory.audit_login(&login).await.unwrap();
+        let text = String::from_utf8(std::mem::take(&mut *output.bytes.lock())).unwrap();
+        assert_eq!(field(&text, "event") == "login", is_logged, "{text}");
+        factory.shared.server.cluster.refresh(&*kv).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
