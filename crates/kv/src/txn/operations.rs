@@ -367,7 +367,9 @@ impl KvTxn for Txn {
     fn savepoint(&self) -> Savepoint {
         let mut state = self.live.state.lock();
         let mark = state.buffer.savepoint();
-        state.load.savepoint(mark)
+        let savepoint = state.load.savepoint(mark);
+        state.parents.mark(savepoint);
+        savepoint
     }
 
     fn release(&self, savepoint: Savepoint) {
@@ -379,7 +381,9 @@ impl KvTxn for Txn {
     }
 
     async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
-        self.return_to(savepoint).await
+        self.return_to(savepoint).await?;
+        self.live.state.lock().parents.roll_back_to(savepoint);
+        Ok(())
     }
 
     fn limit_commit_timestamp(&self, max: Timestamp) {

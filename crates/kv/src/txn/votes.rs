@@ -16,7 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::join_all;
-use meridian_kv_api::{Geography, KvError, KvTxn, Locking, ReadLock, ReadWriteOptions, Reads, SpanSet};
+use meridian_kv_api::{
+    Geography, KvError, KvTxn, Locking, ReadLock, ReadWriteOptions, Reads, Savepoint, SpanSet,
+};
 use meridian_shard::{Request, Response, Vote};
 use meridian_types::{Duration, Key, NodeId, Span, Timestamp};
 
@@ -80,6 +82,26 @@ pub(crate) struct DeferredParents {
     since: Option<Timestamp>,
     /// The transaction is more than a lone INSERT, so it may be older than one that has locked a parent since.
     may_be_older: bool,
+    /// The keys in the order in which they were found.
+    found: Vec<Key>,
+    /// The length of `found` at each savepoint. A savepoint without an entry is older than all keys.
+    marks: Vec<usize>,
+}
+
+impl DeferredParents {
+    /// Notes a new savepoint, which replaces any released one of its number.
+    pub(super) fn mark(&mut self, savepoint: Savepoint) {
+        self.marks.resize(savepoint.0, 0);
+        self.marks.push(self.found.len());
+    }
+
+    /// Forgets the parents that were found since a savepoint, because their checks are undone.
+    pub(super) fn roll_back_to(&mut self, savepoint: Savepoint) {
+        let kept = self.marks.get(savepoint.0).copied().unwrap_or(0).min(self.found.len());
+        for key in self.found.drain(kept..) {
+            self.keys.remove(&key);
+        }
+    }
 }
 
 /// The keys on which one replica is to vote.
@@ -142,7 +164,11 @@ impl Txn {
         let mut state = self.open()?;
         let may_be_older = !state.late.may_assume;
         let parents = &mut state.parents;
-        parents.keys.extend(keys);
+        for key in keys {
+            if parents.keys.insert(key.clone()) {
+                parents.found.push(key);
+            }
+        }
         parents.since = Some(parents.since.map_or(at, |since| since.min(at)));
         parents.may_be_older |= may_be_older;
         Ok(true)

@@ -117,6 +117,19 @@ pub fn global_parents(seed: u64, planted: Planted) -> Result<(), Violation> {
                 answer => drop(answer?),
             }
         }
+
+        // A child that is rolled back needs no parent. One from before the savepoint still does.
+        for (kept, deleted) in [(15, 16), (17, 17)] {
+            let (first, second) =
+                (format!("INSERT INTO usage VALUES ({kept}, {kept})"), "INSERT INTO usage VALUES (99, 1)");
+            let undone = format!("INSERT INTO usage VALUES (98, {deleted})");
+            run_all(globe, &eu, &["BEGIN", &first, "SAVEPOINT s", second, &undone, "ROLLBACK TO s"])?;
+            globe.run(&us, &format!("DELETE FROM part WHERE id = {deleted}"))?;
+            match globe.run(&eu, "COMMIT") {
+                answer if kept == deleted => fails("a child from before a savepoint", answer, "23503")?,
+                answer => drop(answer?),
+            }
+        }
         Ok(())
     })
 }
