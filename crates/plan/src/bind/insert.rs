@@ -37,7 +37,8 @@ impl Binder<'_> {
         };
         let table = self.target(name, Write::Insert)?;
         let alias = target_alias(name, i.table_alias.as_ref().map(|a| &a.alias));
-        let columns = self.insert_columns(&table, &i.columns, parent)?;
+        let mut columns = self.insert_columns(&table, &i.columns, parent)?;
+        columns.extend(self.dumped_region(&table, i, columns.len()));
         let target = self.reach_target(&table);
         self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
         let overriding = self.clauses.overriding(position_of(name));
@@ -81,6 +82,18 @@ impl Binder<'_> {
         let action = LogicalAction::Insert { input, row, on_conflict };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
+    }
+
+    /// The place of the extra value in a row of `pg_dump --inserts`, which sees the hidden region as the last column.
+    /// A dump's script empties the search path. Any other session gets the error for too many values.
+    fn dumped_region(&self, table: &TableRef, i: &ast::Insert, columns: usize) -> Option<Place> {
+        let ordinal = table.hidden_region()?;
+        let SetExpr::Values(values) = &*i.source.as_ref()?.body else { return None };
+        let is_dumped = self.ctx.search_path.is_empty()
+            && self.written.is_none()
+            && i.columns.is_empty()
+            && values.rows.first()?.content.len() == columns + 1;
+        is_dumped.then(|| Place::column(ordinal, table.columns[ordinal].ty.clone(), 0))
     }
 
     /// Resolves the column list. Without one, the targets are the visible columns in order.

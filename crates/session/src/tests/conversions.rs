@@ -211,3 +211,19 @@ async fn copy_dumps_and_triggers_name_the_region() {
     run(&mut s, "alter table dumped set locality regional by row").await;
     assert_eq!(rows(&mut s, "select *, meridian_region from dumped").await, "1 | us");
 }
+
+#[tokio::test]
+async fn the_inserts_of_a_dump_keep_the_regions() {
+    let (_world, mut s) = three_regions().await;
+    run(&mut s, "create table p (id int primary key) locality regional by row").await;
+    run(&mut s, "alter table p add later int").await;
+    let dumped = "insert into public.p values (1, 10, 'eu'), (2, 20, 'us')";
+    fails(&mut s, dumped, "42601").await;
+    run(&mut s, "select pg_catalog.set_config('search_path', '', false)").await;
+    run(&mut s, dumped).await;
+    run(&mut s, "insert into public.p values (3, 30)").await;
+    fails(&mut s, "insert into public.p values (4, 40, 'mars')", "42704").await;
+    fails(&mut s, "insert into public.p values (4, 40, 'eu', 0)", "42601").await;
+    let all = "select *, meridian_region from public.p order by id";
+    assert_eq!(rows(&mut s, all).await, "1 | 10 | eu; 2 | 20 | us; 3 | 30 | local");
+}
