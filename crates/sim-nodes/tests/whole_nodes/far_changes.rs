@@ -85,6 +85,18 @@ fn a_change_takes_one_announcement_and_one_commit() {
 }
 
 #[test]
+fn autonomy_is_refused_where_a_region_has_too_few_nodes() {
+    script(1, |globe| {
+        let admin = globe.connect(AMERICA, "defaultdb")?;
+        globe.run(&admin, r#"CREATE DATABASE shop PRIMARY REGION "us-east" REGIONS "europe-west""#)?;
+        let says = "55000: ERROR: regional autonomy needs 3 nodes in region";
+        fails(globe, &admin, "ALTER DATABASE shop SET REGIONAL AUTONOMY '1h'", says)?;
+        let set = globe.run(&admin, "SELECT count(autonomy) FROM meridian.database_regions")?.text();
+        if set == "0" { Ok(()) } else { Err(format!("{set} regions have autonomy after the refusal")) }
+    });
+}
+
+#[test]
 fn a_region_that_is_cut_off_goes_on_with_its_own_rows() {
     script(3, |globe| {
         let admin = globe.connect(AMERICA, "defaultdb")?;

@@ -42,3 +42,41 @@ fn regions_go_on_with_their_rows_while_the_primary_one_is_cut_off() {
     })
     .unwrap_or_else(|found| panic!("{found}"));
 }
+
+#[test]
+fn a_locking_scan_finds_a_row_that_moves_while_it_waits() {
+    super::listen();
+    globe(1, GlobeOptions { nodes_per_region: 1, ..GlobeOptions::default() }, |g| {
+        let admin = g.connect(AMERICA, "defaultdb")?;
+        let regions = format!("PRIMARY REGION \"{AMERICA}\" REGIONS \"{EUROPE}\"");
+        g.run(&admin, &format!("CREATE DATABASE shop {regions}"))?;
+        let (mover, scanner) = (g.connect(AMERICA, "shop")?, g.connect(EUROPE, "shop")?);
+        g.run(&mover, "CREATE TABLE t (id int PRIMARY KEY, k int, v int) LOCALITY REGIONAL BY ROW")?;
+        g.run(&mover, "CREATE INDEX ON t (k)")?;
+        g.run(&mover, "INSERT INTO t VALUES (1, 1, 0)")?;
+        let mut targets = [EUROPE, AMERICA].into_iter().cycle();
+        for level in ["SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED"] {
+            // An odd number of scans lets each meet both directions.
+            for scan in [
+                "SELECT v FROM t WHERE id > 0 FOR UPDATE",
+                "SELECT v FROM t WHERE k > 0 ORDER BY k LIMIT 1 FOR UPDATE",
+                "SELECT id FROM t WHERE k = 1 LIMIT 1 FOR SHARE",
+                "UPDATE t SET v = v + 1 WHERE k = 1",
+                "UPDATE t SET v = v + 1 WHERE v >= 0",
+            ] {
+                g.run(&mover, "BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE")?;
+                g.run(&scanner, &format!("BEGIN ISOLATION LEVEL {level}"))?;
+                let waiting = g.send(&scanner, scan);
+                g.pass(400);
+                assert!(!g.is_done(&waiting), "{level}: {scan}");
+                let to = targets.next().expect("a cycle has no end");
+                g.run(&mover, &format!("UPDATE t SET meridian_region = '{to}' WHERE id = 1; COMMIT"))?;
+                assert_eq!(g.receive(waiting)?.count, 1, "{level}: {scan}");
+                g.run(&scanner, "COMMIT")?;
+            }
+        }
+        assert_eq!(g.run(&mover, "SELECT v FROM t")?.text(), "6");
+        Ok(())
+    })
+    .unwrap_or_else(|found| panic!("{found}"));
+}
