@@ -40,6 +40,13 @@ pub fn key(prefix: &[u8], number: usize) -> Key {
     key.finish()
 }
 
+/// The key of a piece under the [`prefix`] `new`; `None` unless it has the prefix `old`.
+pub fn moved(key: &[u8], old: &[u8], new: &[u8]) -> Option<Key> {
+    let mut moved = KeyBuilder::from_prefix(new);
+    moved.push_raw(key.strip_prefix(old)?);
+    Some(moved.finish())
+}
+
 /// The id of the column that a piece belongs to.
 ///
 /// # Errors

@@ -52,6 +52,8 @@ pub struct Landed {
     pub databases: Vec<(u32, u32)>,
     /// The same of the roles that exist here.
     pub roles: BTreeMap<RoleId, RoleId>,
+    /// The same of all other objects that were made or found here.
+    pub oids: BTreeMap<u32, u32>,
     numbers: BTreeMap<u32, u32>,
     additions: Vec<RoleDesc>,
 }
@@ -413,7 +415,7 @@ impl Landing {
         let snapshot = now.changed(now.version(), now.read_at(), next);
         let made = |id: TableId| snapshot.table(id).cloned().expect("the table was made");
         let tables = tables.into_iter().map(|(old, new)| (old, made(new))).collect();
-        Landed { changes, tables, snapshot, databases, roles, numbers: new, additions }
+        Landed { changes, tables, snapshot, databases, roles, oids: ids, numbers: new, additions }
     }
 }
 

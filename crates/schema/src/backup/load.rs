@@ -18,6 +18,7 @@ use meridian_types::Timestamp;
 
 use super::history::described;
 use super::keys::open_for_job;
+use super::oids::Oids;
 use super::patience::Patience;
 use super::rows::{Loading, Pages};
 use super::source::Rows;
@@ -201,6 +202,8 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let tables = last.tables.iter().filter(|t| carried.snapshot().table(TableId(t.id)).is_some()).count();
     let is_all = landed.tables.len() == tables && last.rows > 0;
     running.begin_phase(JobPhase::Restore, is_all.then_some(last.rows), Vec::new());
+    // A table that is restored alone may stand beside the objects that its rows name.
+    let oids = (!matches!(wanted, Wanted::Tables { .. })).then(|| Arc::new(Oids::of(&landed)));
     for (storage, tables) in families {
         let old_storage = |id: TableId| carried.snapshot().table(id).map(|t| u64::from(t.storage.0));
         let storages =
@@ -208,7 +211,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         let storages: BTreeMap<u64, u64> = storages.collect();
         let tables = tables.into_iter().map(|(_, new)| new).collect();
         let pages = origin.pages(services, storage, &storages)?;
-        let loading = Loading::new(&landed.snapshot, tables, storages)?;
+        let loading = Loading::new(&landed.snapshot, tables, storages, oids.as_ref())?;
         match loading.run(services, running, &landed.snapshot, pages).await? {
             Directive::Go => {}
             stopped => return Ok(stopped),

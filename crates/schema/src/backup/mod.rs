@@ -24,6 +24,7 @@
 //! | `versions.rs` | the versions of that time in the order of their keys |
 //! | `load.rs` | the job that restores one |
 //! | `rows.rs` | rows of a backup on their way into storages |
+//! | `oids.rs` | stored values that name objects |
 //! | `template.rs` | `CREATE DATABASE ... TEMPLATE` |
 //! | `schedule.rs` | `CREATE SCHEDULE`: backups that are made again and again |
 //! | `ownership.rs` | which backups belong to this cluster's history |
@@ -39,6 +40,7 @@ mod load;
 mod look;
 mod lost_parts;
 mod names;
+mod oids;
 mod omissions;
 mod ownership;
 mod patience;

@@ -21,6 +21,7 @@ use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Gate, Key, KeyValues, Timestamp};
 
 use super::file_error;
+use super::oids::{Oids, Renumbering};
 use super::source::Rows;
 use crate::backfill::{self, Encoder};
 use crate::jobs::{Directive, Running};
@@ -62,6 +63,7 @@ pub(super) struct Loading {
     storages: Arc<BTreeMap<u64, u64>>,
     /// For a table that lies by region: its name, and the regions of its new database.
     homes: Option<Arc<(String, BTreeSet<String>)>>,
+    renumbering: Option<Renumbering>,
 }
 
 struct Encoded {
@@ -77,7 +79,9 @@ impl Loading {
         catalog: &CatalogSnapshot,
         tables: Vec<TableRef>,
         storages: BTreeMap<u64, u64>,
+        oids: Option<&Arc<Oids>>,
     ) -> Result<Loading> {
+        let renumbering = oids.map_or(Ok(None), |oids| Renumbering::new(catalog, &tables, oids))?;
         let mut encoders = Vec::with_capacity(tables.len());
         for table in tables.iter().filter(|table| !derived(table).is_empty()) {
             let ids = derived(table);
@@ -88,7 +92,7 @@ impl Loading {
             let regions = catalog.regions_of(table).map(|regions| regions.all.clone());
             Arc::new((table.name.clone(), regions.unwrap_or_default()))
         });
-        Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages), homes })
+        Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages), homes, renumbering })
     }
 
     /// Writes all rows. Stops early where operators want that.
@@ -220,8 +224,11 @@ impl Loading {
     /// The rows of a page as the new tables have them, and what their indexes have of them.
     fn encoded(&self, page: KeyValues) -> BoxFuture<'static, Result<Encoded>> {
         let (encoders, storages, homes) = (self.encoders.clone(), self.storages.clone(), self.homes.clone());
+        // Renumbering needs the pages in order, so it runs before the task.
+        let renumbered =
+            self.renumbering.as_ref().map(|r| moved(page.clone(), &storages).and_then(|page| r.page(&page)));
         let made = tokio::spawn(async move {
-            let moved = moved(page, &storages)?;
+            let moved = renumbered.unwrap_or_else(|| moved(page, &storages))?;
             if let Some((table, regions)) = homes.as_deref() {
                 check_regions(&moved, table, regions)?;
             }

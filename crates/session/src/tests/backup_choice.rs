@@ -208,3 +208,30 @@ async fn partitions_and_children_get_free_names_beside_the_original() {
     run(&mut session, "alter table log rename to present").await;
     says(&mut session, &format!("restore table log from {url}"), "ERROR 42P07").await;
 }
+
+#[tokio::test]
+async fn stored_values_that_name_objects_follow_them_into_a_copy() {
+    let (world, place) = (World::new().await, Place::new("backup-oids"));
+    let (mut shop, url) = (database(&world, "shop").await, place.url());
+    let schema = "create schema app; create type mood as enum ('well'); create type pair as (n int, r regclass);
+                  create function one() returns int language sql return 1;
+                  create table watched (r regclass primary key, t regtype[], f regproc, s regnamespace unique, p pair, big text);
+                  create table note (r regclass references watched)";
+    run(&mut shop, schema).await;
+    let rows =
+        "insert into watched select 'accounts', '{mood,int4,accounts[]}', 'one', 'app', row(1, 'note')::pair,
+                    string_agg(md5(g::text), '') from generate_series(1, 40000) g;
+                insert into note values ('accounts')";
+    run(&mut shop, rows).await;
+    run(&mut shop, &format!("backup database shop into {url}")).await;
+    let mut other = world.session().await;
+    run(&mut other, &format!("restore database shop from {url} into restored")).await;
+    run(&mut other, "create database copied template shop").await;
+    let query = "select t = '{mood,int4,accounts[]}', f = 'one'::regproc, (p).r = 'note'::regclass, length(md5(big)), length(big)
+                 from watched join note using (r) where r = 'accounts'::regclass and s = 'app'::regnamespace";
+    for name in ["restored", "copied"] {
+        let mut session = in_database(&world, name).await;
+        says(&mut session, query, "t | t | t | 32 | 1280000").await;
+        run(&mut session, "select meridian.check_table('watched')").await;
+    }
+}

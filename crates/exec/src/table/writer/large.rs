@@ -43,6 +43,22 @@ impl IndexWriter {
         keys::pieces::prefix(self.prefix.storage(), row.as_bytes(), part.id).map_err(corrupted)
     }
 
+    /// The key and the value of a row that was read with stand-ins. The pieces of its large values are left to the caller.
+    ///
+    /// # Errors
+    /// The key cannot be made.
+    pub fn row_without_pieces(&self, row: &[Datum]) -> Result<(Key, Vec<u8>)> {
+        let large = self.value.iter().filter_map(|p| Some((p.id, StandIn::of(&row[p.ordinal])?.reference)));
+        let references: Vec<(u32, Reference)> = large.collect();
+        let mut value = Vec::new();
+        encode_with_references(
+            self.value.iter().map(|p| (p.id, &row[p.ordinal], p.keeps_null)),
+            &references,
+            &mut value,
+        );
+        Ok((self.key(row)?, value))
+    }
+
     /// Appends the writes of a converted row and of its pieces.
     pub(super) fn put_large(
         &self,
