@@ -147,7 +147,7 @@ pub use role::{
     RoleGrants, RoleId, RoleSetting, Roles,
 };
 pub use row_region::{RegionalSpan, RowRegion, in_buckets};
-pub use scaffold::Scaffold;
+pub use scaffold::{Numbered, Scaffold};
 pub use shown_regions::SHOW_REGIONS;
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,

@@ -12,8 +12,9 @@ use prost::Message;
 
 use crate::descriptor::{IndexDesc, IndexState, TableDesc, TableRef};
 use crate::ids::{ColumnId, IndexId};
+use crate::object::{Object, ObjectRecord, SequenceDesc};
 use crate::snapshot::CatalogSnapshot;
-use crate::store::Descriptor;
+use crate::store::{CodecError, Descriptor};
 
 /// The parts of a table that belong to an open block.
 ///
@@ -25,8 +26,10 @@ pub struct Scaffold {
     pub job: JobId,
     /// How many versions of the table the job has made.
     pub versions: u64,
-    /// Hidden columns. Every row has their missing value.
+    /// Hidden columns. Every row has their missing value, unless they are serial or identity columns.
     pub columns: Vec<ColumnId>,
+    /// The hidden columns that writers fill in their new rows, in the order of their ids.
+    pub numbered: Vec<Numbered>,
     /// Columns that refuse NULL for the block's sake.
     pub not_null: Vec<ColumnId>,
     /// Write-only indexes.
@@ -39,10 +42,21 @@ pub struct Scaffold {
     pub has_successor: bool,
 }
 
+/// A serial or identity column that a block is adding (docs/decisions/0166).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Numbered {
+    /// The hidden column.
+    pub column: ColumnId,
+    /// A copy of its sequence, which other sessions' catalogs lack until the block commits.
+    pub sequence: Arc<SequenceDesc>,
+}
+
 impl Scaffold {
     /// A scaffold without parts.
     pub fn new(job: JobId) -> Self {
-        ScaffoldRecord { job: job.get(), ..Default::default() }.scaffold()
+        ScaffoldRecord { job: job.get(), ..Default::default() }
+            .scaffold()
+            .expect("it has no sequence to decode")
     }
 }
 
@@ -55,6 +69,11 @@ impl TableDesc {
     /// `true` for a hidden column of a scaffold.
     pub fn is_scaffold_column(&self, id: ColumnId) -> bool {
         self.scaffold.as_ref().is_some_and(|scaffold| scaffold.columns.contains(&id))
+    }
+
+    /// The hidden columns in which writers must give each new row a number.
+    pub fn numbered(&self) -> &[Numbered] {
+        self.scaffold.as_ref().map_or(&[], |scaffold| &scaffold.numbered)
     }
 
     /// `true` for an index of a scaffold.
@@ -137,6 +156,30 @@ pub(crate) struct ScaffoldRecord {
     constraints: Vec<u32>,
     #[prost(bool, tag = "8")]
     has_successor: bool,
+    #[prost(message, repeated, tag = "480")]
+    numbered: Vec<NumberedRecord>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct NumberedRecord {
+    #[prost(uint32, tag = "1")]
+    column: u32,
+    #[prost(message, optional, tag = "2")]
+    sequence: Option<ObjectRecord>,
+}
+
+impl NumberedRecord {
+    fn of(numbered: &Numbered) -> Self {
+        let sequence = ObjectRecord::of(&Object::Sequence(numbered.sequence.clone()));
+        NumberedRecord { column: numbered.column.0, sequence: Some(sequence) }
+    }
+
+    fn numbered(self) -> Result<Numbered, CodecError> {
+        match self.sequence.map(ObjectRecord::object).transpose()? {
+            Some(Object::Sequence(sequence)) => Ok(Numbered { column: ColumnId(self.column), sequence }),
+            _ => Err(CodecError::Missing("the sequence of a scaffold")),
+        }
+    }
 }
 
 impl ScaffoldRecord {
@@ -150,11 +193,12 @@ impl ScaffoldRecord {
             unfilled: scaffold.unfilled.iter().map(|id| id.0).collect(),
             constraints: scaffold.constraints.clone(),
             has_successor: scaffold.has_successor,
+            numbered: scaffold.numbered.iter().map(NumberedRecord::of).collect(),
         }
     }
 
-    pub(crate) fn scaffold(self) -> Scaffold {
-        Scaffold {
+    pub(crate) fn scaffold(self) -> Result<Scaffold, CodecError> {
+        Ok(Scaffold {
             job: JobId::new(self.job),
             versions: self.versions,
             columns: self.columns.into_iter().map(ColumnId).collect(),
@@ -163,6 +207,7 @@ impl ScaffoldRecord {
             unfilled: self.unfilled.into_iter().map(IndexId).collect(),
             constraints: self.constraints,
             has_successor: self.has_successor,
-        }
+            numbered: self.numbered.into_iter().map(NumberedRecord::numbered).collect::<Result<_, _>>()?,
+        })
     }
 }

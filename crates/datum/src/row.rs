@@ -27,6 +27,7 @@
 //! its tag is the schema's to know. NULLs are absent, unless what is absent reads as another value: that which the column
 //! was added with, in rows that are older than the column ([`RowDecoder::with_missing`]). The ordinals are persisted and frozen.
 
+mod append;
 mod decode;
 mod encode;
 pub mod large;
@@ -34,6 +35,7 @@ pub mod large;
 use crate::error::SqlError;
 use crate::state::SqlState;
 
+pub use append::{append_column, last_column};
 pub(crate) use decode::Cursor;
 pub use decode::{RowDecoder, decode_values};
 pub use encode::{encode_row, encode_row_with_nulls, encode_values};

@@ -35,6 +35,13 @@ pub enum SequenceCall {
         /// How many values the statement is about to ask for besides, as far as it can tell.
         more: u64,
     },
+    /// The next value for a hidden column. The client has not asked for it, so `currval` and `lastval` stay.
+    Hidden {
+        /// The sequence.
+        of: Arc<SequenceDesc>,
+        /// How many values the caller is about to ask for besides.
+        more: u64,
+    },
     /// `currval`
     Current(Arc<SequenceDesc>),
     /// `lastval`

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexId, IndexState,
-    Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
+    Numbered, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
@@ -129,6 +129,27 @@ impl Alteration {
     /// The sequence changes to commit together with the table.
     pub(crate) fn sequences(&self) -> impl Iterator<Item = CatalogChange> + '_ {
         self.new_sequences.iter().cloned().map(sequence::create).chain(self.sequences.iter().cloned())
+    }
+
+    /// The new serial and identity columns, in the order of their ids.
+    pub(crate) fn numbered(&self) -> Vec<Numbered> {
+        let of = |sequence: &Arc<SequenceDesc>| {
+            Some(Numbered { column: sequence.owned_by?.1, sequence: sequence.clone() })
+        };
+        self.new_sequences.iter().filter_map(of).collect()
+    }
+
+    /// Gives the new sequences the ids that they had in an earlier attempt, whose numbers are in the rows. Returns
+    /// `false` if they differ in anything else.
+    pub(crate) fn adopt_sequences(&mut self, earlier: &[Numbered]) -> bool {
+        for (new, old) in self.new_sequences.iter_mut().zip(earlier) {
+            let default = Some(sequence::default_of(new.head.id));
+            Arc::make_mut(new).head.id = old.sequence.head.id;
+            for column in self.table.columns.iter_mut().filter(|column| column.default == default) {
+                column.default = Some(sequence::default_of(new.head.id));
+            }
+        }
+        self.numbered() == earlier
     }
 
     /// Lets `statement` evaluate defaults that use the new sequences.

@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
+    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, Object, ObjectId, TableDesc,
+    TableId,
 };
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::{Carry, Statement, outdated_plan, sql_error};
@@ -181,6 +182,9 @@ pub(crate) fn after_activation<'a>(
         let is_worth_it =
             is_worth_it && !has(Bug::StatementIsNotUndone) && !session.view.has_outside_effects();
         if !is_worth_it || t.calls.has_effects || mark.kv.is_large() || !sink.rewind(start) {
+            if has_read_in_time(t, &call.plan.planned) {
+                t.carry.late_on = late_before;
+            }
             return None;
         }
         t.carry.late_on = late_before;
@@ -191,6 +195,25 @@ pub(crate) fn after_activation<'a>(
             },
             Err(error) => Err(error),
         })
+    })
+}
+
+/// `true` for a query that has ended after an activation, but has read only a snapshot from before it. A function may
+/// have taken a later one.
+fn has_read_in_time(t: &Txn, planned: &PlannedStatement) -> bool {
+    let (Some(lease), Some(kv)) = (&t.lease, &t.kv) else { return false };
+    let is_function = |id: &ObjectId| matches!(lease.committed().object(*id), Some(Object::Routine(_)));
+    planned.is_read_only
+        && !planned.uses.iter().any(is_function)
+        && statement_snapshot(&**kv).is_some_and(|at| at <= lease.guard().limit())
+}
+
+/// The snapshot of the last statement, if it has made one.
+fn statement_snapshot(kv: &dyn KvTxn) -> Option<Timestamp> {
+    kv.read_timestamp().or_else(|| {
+        let at = kv.swap_snapshot(None);
+        kv.swap_snapshot(at);
+        at
     })
 }
 
@@ -254,11 +277,7 @@ async fn finish_cursors(session: &mut Session) -> Result<(), SqlError> {
     t.carry.is_running = was_running;
     let (Some(kv), Some(lease)) = (&t.kv, &t.lease) else { return Ok(()) };
     // At READ COMMITTED a cursor with rows to read has made the last statement's snapshot.
-    let at = kv.read_timestamp().or_else(|| {
-        let at = kv.swap_snapshot(None);
-        kv.swap_snapshot(at);
-        at
-    });
+    let at = statement_snapshot(&**kv);
     let locks_rows = t.deferred.footprint(|footprint| !footprint.locked().is_empty());
     if locks_rows || at.is_none_or(|at| at > lease.guard().limit()) {
         t.carry.late_on = Some(lease.committed().version());
@@ -305,7 +324,8 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
     let has_other_columns =
         || !old.columns.iter().map(|c| (c.id, &c.ty)).eq(new.columns.iter().map(|c| (c.id, &c.ty)));
     let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
-    let loses_locks = has_moved && (is_locked() || t.guards.has_table_locks || !t.deferred.is_empty());
+    let loses_locks =
+        has_moved && (is_locked() || t.guards.has_table_locks || !t.deferred.outlives_rewrite(old, new));
     // Deferred triggers hold rows of the old columns.
     let loses_calls = t.deferred.has_calls() && has_other_columns();
     !(loses_snapshot || loses_locks || loses_calls || old.indexes_lost_in(new).any(was_read))

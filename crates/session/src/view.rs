@@ -367,7 +367,7 @@ impl SessionView for View {
             SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } if of.head.id.is_temporary() => None,
             SequenceCall::Next { of, .. } => Some(("nextval()", of.head.id)),
             SequenceCall::Set { of, .. } => Some(("setval()", of.head.id)),
-            SequenceCall::Current(_) | SequenceCall::Last => None,
+            SequenceCall::Hidden { .. } | SequenceCall::Current(_) | SequenceCall::Last => None,
         };
         if let Some((function, sequence)) = changes {
             if self.is_read_only() {

@@ -78,6 +78,9 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
     let rows = Rows::of(catalog, table)?;
     // Interleaved tables share the span.
     writes.retain(|write| rows.reader.is_row(write.key.as_bytes()).unwrap_or(true));
+    if !table.numbered().is_empty() {
+        Box::pin(stmt.number_buffered(table, &mut writes)).await?;
+    }
 
     let committed = on_snapshot(stmt, rewrite.map(|_| carry.old_at));
     let is_added = |column: &ColumnDesc| old.columns.iter().all(|known| known.id != column.id);

@@ -61,9 +61,12 @@ fn reads_table(plan: &Plan, target: &Target<'_>) -> bool {
 
 impl Target<'_> {
     /// Gives new rows narrow row ids in place of the wide ones that they were made with, if the table has such. Call it
-    /// before the rows are completed, because a rewrite's columns copy the id.
+    /// before the rows are completed, because a rewrite's columns copy the id. Also fills a scaffold's serial columns.
     pub(super) async fn number(&self, rows: &mut [TableRow]) -> Result<()> {
         let (stmt, table) = (self.ctx.stmt, &self.plan.table);
+        if !table.numbered().is_empty() {
+            Box::pin(stmt.number_rows(table, rows)).await?;
+        }
         if self.parts.is_some() || !table.has_row_id() {
             return Ok(());
         }

@@ -264,8 +264,8 @@ async fn encode_rows<'t>(
     let (stmt, table, writer) = (target.ctx.stmt, &target.plan.table, &target.writer);
     if let Some(at) = table.key_ordinals().last().copied().filter(|_| table.has_row_id()) {
         rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
-        target.number(rows).await?;
     }
+    target.number(rows).await?;
     if rows.iter_mut().any(|row| writer.complete(row).is_err())
         || target.constraints.check(target.ctx, rows).await.is_err()
         || writer.check_regions(stmt, &[], rows).is_err()

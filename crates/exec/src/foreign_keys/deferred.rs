@@ -6,7 +6,7 @@ use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{CatalogSnapshot, ObjectId, Stated, TableDesc, TableId, Timing};
+use meridian_catalog::{CatalogSnapshot, ColumnId, ObjectId, Stated, TableDesc, TableId, Timing};
 use meridian_datum::{Datum, Result};
 use meridian_plan::session::Listening;
 use parking_lot::Mutex;
@@ -330,6 +330,23 @@ impl Deferred {
     pub fn is_empty(&self) -> bool {
         let state = self.0.state.lock();
         state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
+    }
+
+    /// `true` if the deferred work is still right after a rewrite of a table. Foreign keys are deferred by their values,
+    /// which must keep their types. Triggers and unique constraints name the old storage.
+    pub fn outlives_rewrite(&self, old: &TableDesc, new: &TableDesc) -> bool {
+        let keeps_type = |id: ColumnId| {
+            let type_in = |table: &TableDesc| table.columns.iter().find(|c| c.id == id).map(|c| c.ty.clone());
+            type_in(old) == type_in(new) && old.collation(id) == new.collation(id)
+        };
+        let referring = old.foreign_keys.iter().flat_map(|key| key.columns.iter().copied());
+        let unique = old.all_indexes().filter(|index| index.unique || index.excluded.is_some());
+        let mut in_keys =
+            referring.chain(unique.flat_map(|index| index.columns.iter().map(|part| part.column)));
+        let state = self.0.state.lock();
+        state.calls.is_empty()
+            && state.suspects.iter().all(|((table, ..), ..)| *table != old.id)
+            && (state.keys.is_empty() || in_keys.all(keeps_type))
     }
 
     /// `true` if a trigger or a check waits for the commit that did not at the mark.

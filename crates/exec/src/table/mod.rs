@@ -32,6 +32,7 @@ mod generated;
 mod homes;
 mod key;
 mod narrowing;
+mod numbers;
 mod reader;
 mod sketch;
 mod spans;
@@ -45,6 +46,7 @@ pub use conflict::{REWRITE_LOCK, awaits_schema_change, check_writable, outdated_
 pub use entries::{Entries, all_entries};
 pub use homes::{Hit, Homes, Through, in_region};
 pub use key::{Prefix, pieces_span, push_datum};
+pub use numbers::lacks_numbers;
 pub use reader::{Decoded, IndexReader};
 pub use successor::Occasion;
 pub use writer::{EntryBuffer, IndexWriter, TableWriter};

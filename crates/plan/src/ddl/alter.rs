@@ -344,6 +344,11 @@ impl AlterAction {
         }
     }
 
+    /// `true` if it adds a serial or identity column with a sequence.
+    pub fn numbers_rows(&self) -> bool {
+        matches!(self, AlterAction::AddColumn { column, default: Some(_) } if column.sequence.is_some())
+    }
+
     /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
     pub fn is_of_session(&self) -> bool {
         match self {
@@ -376,6 +381,25 @@ fn is_of_session(e: &Expr) -> bool {
 /// and what rows become, before any of it is relied on; that needs columns to keep their names, and what is done to rows to
 /// be no matter of the session.
 pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    stops_writers(table, actions, AlterAction::is_of_session)
+}
+
+/// `true` if only new serial or identity columns make [`writers_wait`], and a scaffold can number the rows instead
+/// (docs/decisions/0166). A write through a parent table would lose the hidden number.
+pub fn numbers_online(table: &TableDesc, actions: &[AlterAction]) -> bool {
+    actions.iter().any(AlterAction::numbers_rows)
+        && table.partition.is_none()
+        && table.partitioning.is_none()
+        && table.notes.lineage.parents.is_empty()
+        && !table.is_available()
+        && !stops_writers(table, actions, |action| action.is_of_session() && !action.numbers_rows())
+}
+
+fn stops_writers(
+    table: &TableDesc,
+    actions: &[AlterAction],
+    is_of_session: fn(&AlterAction) -> bool,
+) -> bool {
     let rewrites = actions.iter().any(AlterAction::rewrites);
     let dropped = actions.iter().filter_map(|action| match action {
         AlterAction::DropColumn { column, .. } => Some(&table.columns[*column].name),
@@ -405,7 +429,7 @@ pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
             if value.any(&mut |e| matches!(e, Expr::Column { index, .. } if *index >= table.columns.len())))
     };
     let waits = |action| renames(action) || takes_name(action) || counts(action) || reads_new_column(action);
-    actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
+    actions.iter().any(|action| waits(action) || rewrites && is_of_session(action))
 }
 
 /// Whether the parents of a table's rows can be looked for only within one transaction with the other actions. Online, that is

@@ -10,7 +10,7 @@ pub(crate) mod guards;
 mod relabel;
 mod table;
 
-pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
+pub use alter::{AlterAction, RenamedText, needs_transaction, numbers_online, only_unique, writers_wait};
 pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind, CopySkipping, CopyVerbosity};
 pub use relabel::relabelled;
 pub(crate) use relabel::{behave_alike, keeps_values};
@@ -309,8 +309,11 @@ impl Ddl {
 
     /// `true` for a change that runs in a transaction even if it is alone: a domain's new rule, a unique index of several
     /// partitions, and ATTACH PARTITION that builds one. Made in steps, the rule would refuse rows and an index would
-    /// serve ON CONFLICT, while a later step can still fail.
+    /// serve ON CONFLICT, while a later step can still fail. A new serial column needs a scaffold to hold its numbers.
     pub fn is_made_on_scaffolds(&self) -> bool {
+        if let Ddl::AlterTable { table, actions } = self {
+            return numbers_online(table, actions);
+        }
         if let Ddl::AlterDomain(altered) = self {
             return altered.fits_scaffolds();
         }

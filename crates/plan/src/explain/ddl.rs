@@ -9,7 +9,9 @@ use super::Explainer;
 use super::document::field;
 use super::node::{Node, Property};
 use super::scans::index_name;
-use crate::ddl::{AlterAction, Ddl, Dropped, NewForeignKey, NewIndex, only_unique, writers_wait};
+use crate::ddl::{
+    AlterAction, Ddl, Dropped, NewForeignKey, NewIndex, numbers_online, only_unique, writers_wait,
+};
 use crate::optimize::estimate::Estimator;
 
 impl Explainer<'_> {
@@ -192,7 +194,9 @@ impl Explainer<'_> {
         }
         let rewrites = actions.iter().any(AlterAction::rewrites);
         let conditions = conditions(table, actions);
-        let others = match writers_wait(table, actions) && !self.locks {
+        let is_numbered =
+            numbers_online(table, actions) && self.snapshot.has(meridian_types::Gate::Migrations4);
+        let others = match writers_wait(table, actions) && !is_numbered && !self.locks {
             true => "reads go on, writes wait until it is done",
             false => self.others(),
         };

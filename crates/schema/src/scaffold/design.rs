@@ -8,16 +8,18 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId, IndexState, Notes,
-    Object, ObjectId, Part, Scaffold, Source, Successor, TableDesc, TableId, TableRef, Transition,
+    Numbered, Object, ObjectId, Part, Scaffold, Source, Successor, TableDesc, TableId, TableRef, Transition,
     quote_ident,
 };
 use meridian_datum::{DataType, Datum};
 use meridian_exec::table::TableWriter;
 use meridian_keys::JobId;
-use meridian_plan::ddl::{AlterAction, writers_wait};
+use meridian_kv_api::txn_name;
+use meridian_plan::ddl::{AlterAction, numbers_online, writers_wait};
 use meridian_plan::with_columns_replaced;
 
 use super::method::{Obstacle, Site, host_of};
+use super::numbers::Numbering;
 use crate::alter::Alteration;
 use crate::replace;
 
@@ -29,8 +31,17 @@ pub(super) struct Stage {
     pub(super) parents: Vec<TableId>,
     /// The descriptor by which the job reads rows.
     pub(super) subject: TableRef,
-    /// The constraints to validate and the indexes to fill. `None` if the job fills the subject's successor.
-    pub(super) transition: Option<Transition>,
+    pub(super) work: Work,
+}
+
+/// What the job does with the rows in one stage.
+pub(super) enum Work {
+    /// Validates the constraints and fills the indexes that the transition adds.
+    Parts(Box<Transition>),
+    /// Stores the values of new serial and identity columns.
+    Numbers(Numbering),
+    /// Fills the subject's successor.
+    Successor,
 }
 
 /// The stages of a change of `before`, the block's descriptor.
@@ -58,7 +69,7 @@ pub(super) fn stages(
         return Err(Obstacle::KeyOnRewritten);
     }
     // A successor is a function of its row alone.
-    if moves && actions.iter().any(AlterAction::is_of_session) {
+    if moves && actions.iter().any(|action| action.is_of_session() && !action.numbers_rows()) {
         return Err(Obstacle::OfSession);
     }
     let after = &alteration.table;
@@ -69,7 +80,10 @@ pub(super) fn stages(
     let mut design =
         Design { host, scaffold: Scaffold { unfilled: Vec::new(), ..scaffold }, is_on_successor };
     let stages = if alteration.rewrites {
-        if writers_wait(before, actions) || replace::needs_formats(site.services, alteration.conversions()) {
+        let numbered = numbered_columns(site, before, actions, alteration)?;
+        if (numbered.is_empty() && writers_wait(before, actions))
+            || replace::needs_formats(site.services, alteration.conversions())
+        {
             return Err(Obstacle::OfSession);
         }
         let mut successor = alteration.successor(site.services);
@@ -77,14 +91,44 @@ pub(super) fn stages(
             return Err(Obstacle::Uncommitted);
         }
         add_conditions(&mut successor.table, actions);
+        let mut subject = before.clone();
+        let mut stages = design.add_numbers(site, numbered, &mut subject, &mut successor);
         design.add_successor(before, successor.clone())?;
-        let subject = Transition { before: before.clone(), after: after.clone() }.replaced(successor);
-        vec![design.stage(Vec::new(), subject, None)]
+        let subject = Transition { before: subject, after: after.clone() }.replaced(successor);
+        stages.push(design.stage(Vec::new(), subject, Work::Successor));
+        stages
     } else {
         design.add_parts(site, actions, alteration)?
     };
     stages.iter().try_for_each(|stage| check_committed(site, &stage.host))?;
     Ok(stages)
+}
+
+/// The change's serial and identity columns, if a job can number the rows.
+fn numbered_columns(
+    site: &Site<'_>,
+    before: &TableDesc,
+    actions: &[AlterAction],
+    alteration: &Alteration,
+) -> Result<Vec<Numbered>, Obstacle> {
+    let wanted = actions.iter().filter(|action| action.numbers_rows()).count();
+    if wanted == 0 {
+        return Ok(Vec::new());
+    }
+    let has_parent = |table: &TableDesc| table.partition.is_some() || !table.notes.lineage.parents.is_empty();
+    if has_parent(before) || has_parent(&site.host) || site.committed.has_heirs(before.id) {
+        return Err(Obstacle::Inherited);
+    }
+    let numbered = alteration.numbered();
+    let is_kept = |numbered: &Numbered| alteration.table.columns.iter().any(|c| c.id == numbered.column);
+    if !numbers_online(before, actions) || numbered.len() != wanted || !numbered.iter().all(is_kept) {
+        return Err(Obstacle::OfSession);
+    }
+    // The job would wait for the block's own row locks, which outlast a rollback to a savepoint.
+    let holds_rows = site.statement.deferred.footprint(|footprint| {
+        footprint.locked().contains(&before.id.into()) || footprint.written().contains(&before.id)
+    });
+    if holds_rows { Err(Obstacle::Locked) } else { Ok(numbered) }
 }
 
 /// The composite types whose values lose attributes in a successor.
@@ -131,9 +175,44 @@ impl Design {
         TableDesc { scaffold: Some(Box::new(self.scaffold.clone())), ..self.host.clone() }
     }
 
-    fn stage(&self, parents: Vec<TableId>, subject: TableDesc, before: Option<TableDesc>) -> Stage {
-        let transition = before.map(|before| Transition { before, after: subject.clone() });
-        Stage { host: self.table(), parents, subject: Arc::new(subject), transition }
+    fn stage(&self, parents: Vec<TableId>, subject: TableDesc, work: Work) -> Stage {
+        Stage { host: self.table(), parents, subject: Arc::new(subject), work }
+    }
+
+    /// The stage that validates and fills what `subject` has and `proven` lacks.
+    fn stage_of_parts(&self, parents: Vec<TableId>, subject: TableDesc, proven: TableDesc) -> Stage {
+        let transition = Transition { before: proven, after: subject.clone() };
+        self.stage(parents, subject, Work::Parts(Box::new(transition)))
+    }
+
+    /// Hides the numbered columns in the host and in `subject`, and lets the successor copy them. Writers draw no
+    /// number in the first stage, so the rows that were there get the lowest ones, in the order of their keys.
+    fn add_numbers(
+        &mut self,
+        site: &Site<'_>,
+        columns: Vec<Numbered>,
+        subject: &mut TableDesc,
+        successor: &mut Successor,
+    ) -> Vec<Stage> {
+        if columns.is_empty() {
+            return Vec::new();
+        }
+        for Numbered { column, .. } in &columns {
+            self.add_column(&successor.table, *column);
+            subject.columns.push(self.host.columns[self.host.ordinal(*column)].clone());
+            successor.sources[successor.table.ordinal(*column)] = Source::Same;
+        }
+        let work = |is_last| {
+            Work::Numbers(Numbering {
+                columns: columns.clone(),
+                is_last,
+                block: site.statement.txn.id().map(txn_name),
+                lock_timeout: site.services.lock_timeout,
+            })
+        };
+        let first = self.stage(Vec::new(), subject.clone(), work(false));
+        self.scaffold.numbered.clone_from(&columns);
+        vec![first, self.stage(Vec::new(), subject.clone(), work(true))]
     }
 
     /// Adds the indexes and constraints of a change that moves no row.
@@ -165,7 +244,7 @@ impl Design {
         let mut stages = Vec::new();
         // Writers can enforce a foreign key only once the indexes at both its ends are complete.
         if !alteration.new_indexes.is_empty() && !alteration.keys.is_empty() {
-            stages.push(self.stage(Vec::new(), subject, Some(proven)));
+            stages.push(self.stage_of_parts(Vec::new(), subject, proven));
             (subject, proven) = (after.clone(), after.clone());
             self.scaffold.unfilled.clear();
         }
@@ -173,7 +252,7 @@ impl Design {
         for key in proven.foreign_keys.extract_if(.., |key| alteration.keys.contains(&key.oid)) {
             parents.extend(self.add_key(site, after, key)?.filter(|id| !parents.contains(id)));
         }
-        stages.push(self.stage(parents, subject, Some(proven)));
+        stages.push(self.stage_of_parts(parents, subject, proven));
         Ok(stages)
     }
 

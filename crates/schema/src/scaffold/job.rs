@@ -16,7 +16,8 @@ use tokio::runtime::Handle;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::Instant;
 
-use super::design::{Stage, unused};
+use super::design::{Stage, Work, unused};
+use super::numbers;
 use crate::jobs::{Directive, NOTICE_INTERVAL, POLL_INTERVAL, Running, cancelled, describe};
 use crate::{ATTEMPTS_MAX, DdlServices, constrain, pieces, replace};
 
@@ -115,7 +116,7 @@ impl BlockJob {
 
     /// Commits one stage, and then runs the work of a lone statement on it.
     async fn run(&self, services: &DdlServices, stage: Stage, catalog: &Arc<CatalogSnapshot>) -> Result<()> {
-        let Stage { host, parents, subject, transition } = stage;
+        let Stage { host, parents, subject, work } = stage;
         self.running.begin_phase(JobPhase::Waiting, None, Vec::new());
         activate(services, &self.running, |stored| {
             let current = stored.table(host.id).ok_or_else(outdated_plan)?;
@@ -132,6 +133,14 @@ impl BlockJob {
             Ok(tables)
         })
         .await?;
+        let transition = match work {
+            // Writers wait for its locks, so it stays off the threads that give way.
+            Work::Numbers(numbering) => {
+                return contained(numbers::run(services, &self.running, &host, &numbering)).await;
+            }
+            Work::Parts(transition) => Some(transition),
+            Work::Successor => None,
+        };
         let (mut services, running) = (services.clone(), self.running.clone());
         services.scaffolding.subject = Some((catalog.clone(), subject));
         let threads = services.pace.threads();

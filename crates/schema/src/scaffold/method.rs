@@ -39,6 +39,8 @@ pub(crate) enum Obstacle {
     SecondRewrite,
     KeyOnRewritten,
     OfSession,
+    Inherited,
+    HeldRow,
     Available,
     Domain,
 }
@@ -56,8 +58,10 @@ impl fmt::Display for Obstacle {
             Obstacle::SecondRewrite => "the transaction has rewritten the table already",
             Obstacle::KeyOnRewritten => "the transaction rewrites a table of the foreign key",
             Obstacle::OfSession => "other sessions cannot compute the new rows",
+            Obstacle::Inherited => "writers of a parent table cannot number the rows of its partitions and children",
+            Obstacle::HeldRow => "a row that needs a number is locked, and its holder may wait for this transaction",
             Obstacle::Available => "the table is available, so its writers may be offline",
-            Obstacle::Domain => "a column of the domain is an array or a composite, or has a collation",
+            Obstacle::Domain => "a column of the domain is an array, has another collation, or is a composite that must not be NULL",
         })
     }
 }

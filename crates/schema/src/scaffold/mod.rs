@@ -17,6 +17,7 @@ mod design;
 mod job;
 mod method;
 mod needless;
+mod numbers;
 
 pub(crate) use design::compare_alike;
 pub(crate) use job::{fence_writers, undo_abandoned};
@@ -27,7 +28,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, Claims, Draft, ObjectId, TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, Claims, Draft, Numbered, ObjectId, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::{check_writable, unfinished_change};
@@ -80,6 +81,8 @@ struct Step {
     numbers: (u32, u32),
     /// The block's descriptor after the step.
     result: TableRef,
+    /// The serial and identity columns that the step adds.
+    numbered: Vec<Numbered>,
     progress: Progress,
 }
 
@@ -292,6 +295,7 @@ impl DdlServices {
             host: site.host.clone(),
             numbers,
             result: Arc::new(alteration.table.clone()),
+            numbered: alteration.numbered(),
             progress: match method {
                 Method::Direct => Progress::Direct,
                 Method::Locking(_) => Progress::Locked,
@@ -305,7 +309,18 @@ impl DdlServices {
             alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
             return Ok(outcome);
         };
-        if let Err(error) = self.build(scaffolds, stages, outcome.catalog()).await {
+        let built = self.build(scaffolds, stages, outcome.catalog()).await;
+        if built.as_ref().is_err_and(numbers::is_held_up) && !alteration.numbered().is_empty() {
+            // The successor comes after the numbers, so its storage is still empty.
+            let step = scaffolds.0.lock().steps.last().cloned();
+            scaffolds.undo_from(position).await?;
+            scaffolds.0.lock().steps.extend(step.map(|step| Step { progress: Progress::Locked, ..step }));
+            self.refuse_locking(&table, &Obstacle::HeldRow)?;
+            self.announce_locking(&site.host, &Obstacle::HeldRow).await?;
+            alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
+            return Ok(outcome);
+        }
+        if let Err(error) = built {
             scaffolds.0.lock().failure = Some(error.clone());
             // Writers need not wait for the client's rollback. After a failure here, that rollback tries again.
             let _ = scaffolds.undo_from(position).await;
@@ -346,6 +361,7 @@ impl DdlServices {
             Method::Scaffold(_) => earlier.progress == Progress::Ready,
             Method::Locking(_) => false,
         };
+        let is_alike = is_alike && chosen.alteration.adopt_sequences(&earlier.numbered);
         if !is_alike || shape(&chosen.alteration.table) != shape(&earlier.result) {
             return Ok(None);
         }

@@ -145,6 +145,7 @@ impl SessionSequences {
     pub(crate) async fn call(&self, call: SequenceCall, catalog: &CatalogSnapshot) -> Result<i64, SqlError> {
         match call {
             SequenceCall::Next { of, more } => self.next(catalog, &of, more).await,
+            SequenceCall::Hidden { of, more } => self.node.next(catalog, &of, more).await,
             SequenceCall::Current(of) => {
                 let current = self.state.lock().current.get(&of.head.id).copied();
                 current.ok_or_else(|| not_yet(&format!("currval of sequence \"{}\"", of.head.name)))

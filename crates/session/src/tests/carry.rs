@@ -101,6 +101,35 @@ async fn a_new_deferred_key_may_be_met_later() {
 }
 
 #[tokio::test]
+async fn a_deferred_key_is_checked_after_a_rewrite() {
+    for (table, parent, ending) in
+        [("t", 9, "COMMIT"), ("t", 8, "23503"), ("c", 9, "COMMIT"), ("c", 8, "23503")]
+    {
+        let child =
+            "commit; create table c (id int primary key, a int, t int references t initially deferred)";
+        let (_world, mut tool, mut app) = begun(LEVELS[0], child).await;
+        run(&mut app, "begin isolation level read committed; insert into c values (1, 1, 9)").await;
+        run(&mut tool, &format!("alter table {table} alter a type numeric")).await;
+        run(&mut app, &format!("insert into t values ({parent}, 9)")).await;
+        let told = run_block(&mut app, "commit").await;
+        assert!(told.contains(ending), "{table}, {parent}: {told}");
+    }
+}
+
+#[tokio::test]
+async fn a_long_result_outlives_the_drop_of_a_column() {
+    let (_world, mut tool, mut app) = begun(LEVELS[0], "update t set a = 10 where id = 1").await;
+    // Nothing can be taken back from this sink, as if the first rows had left.
+    let mut sink = super::TextSink { flushed: usize::MAX, ..Default::default() };
+    let query = app.simple_query("select id, pg_sleep(0.2) from t order by id", &mut sink);
+    let (answered, _) = tokio::join!(biased; query, run(&mut tool, "alter table t drop a"));
+    answered.unwrap();
+    run(&mut app, "insert into t values (4)").await;
+    run(&mut app, "commit").await;
+    assert_eq!(value(&mut tool, "select count(*) from t").await, "4");
+}
+
+#[tokio::test]
 async fn a_carried_transaction_keeps_its_locks_through_a_rewrite() {
     let (_world, mut tool, mut app) = begun(LEVELS[0], "update t set a = 10 where id = 1").await;
     run(&mut app, "select from t where a = 2 for update").await;

@@ -1,5 +1,7 @@
 //! Blocks change tables online, on scaffolds (docs/decisions/0117).
 
+mod numbers;
+
 use meridian_catalog::{Job, JobPhase, JobState, JobWork};
 use meridian_kv_api::{Kv, ReadWriteOptions};
 use meridian_types::Timestamp;
@@ -364,7 +366,7 @@ async fn a_change_that_must_lock_says_so_beforehand() {
             "alter table t add foreign key (p) references p",
             "rewrites a table",
         ),
-        ("select 1", "alter table t add s bigserial", "cannot compute the new rows"),
+        ("select 1", "alter table t alter b type text using current_user", "cannot compute the new rows"),
         ("create table q (id int primary key)", "alter table t add q int references q", ""),
     ] {
         run(&mut tool, &format!("begin isolation level read committed; {earlier}")).await;
@@ -380,9 +382,10 @@ async fn a_change_that_must_lock_says_so_beforehand() {
         run(&mut tool, "rollback").await;
     }
     run(&mut tool, "set schema_change_locking = refuse").await;
-    for locking in
-        ["begin; alter table t add c int; update t set c = 1 from p", "rollback; alter table t add s serial"]
-    {
+    for locking in [
+        "begin; alter table t add c int; update t set c = 1 from p",
+        "rollback; alter table t alter b type text using current_user",
+    ] {
         let mut told = String::new();
         for statement in locking.split(';') {
             told = run_block(&mut tool, statement).await;
@@ -561,6 +564,26 @@ async fn a_domain_gets_a_rule_online() {
         .await;
         run(&mut tool, "commit").await;
         assert!(run_block(&mut app, &of_w).await.contains(error), "{rule}");
+    }
+}
+
+#[tokio::test]
+async fn a_domain_of_any_base_type_gets_a_rule_online() {
+    for (base, rule, fit, misfit) in [
+        ("pair", "add check ((value).a > 0)", "(1,)", "(0,1)"),
+        ("int[]", "add check (cardinality(value) < 3)", "{1,2}", "{1,2,3}"),
+        ("text collate \"C\"", "add check (value < 'a')", "B", "b"),
+    ] {
+        let (_world, mut tool, mut app) = world().await;
+        run(&mut tool, &format!("create type pair as (a int, b int); create domain d as {base}")).await;
+        run(&mut tool, &format!("create table v (x d); insert into v values ('{fit}')")).await;
+        run(&mut tool, &format!("set schema_change_locking = refuse; begin; alter domain d {rule}")).await;
+        run(&mut app, &format!("insert into v values ('{fit}')")).await;
+        let write = format!("insert into v values ('{misfit}')");
+        assert!(run_block(&mut app, &write).await.contains("55P03"), "{base}");
+        run(&mut tool, "rollback").await;
+        run(&mut app, &write).await;
+        assert!(run_block(&mut tool, &format!("alter domain d {rule}")).await.contains("23514"), "{base}");
     }
 }
 

@@ -497,7 +497,7 @@ pub(super) fn table_desc(t: TableRecord) -> Result<TableDesc, CodecError> {
         valid_from: Timestamp::from_nanos(t.valid_from),
         dropped_at: t.dropped_at.map(Timestamp::from_nanos),
         successor: t.successor.map(|s| successor(*s).map(Box::new)).transpose()?,
-        scaffold: t.scaffold.map(|s| Box::new(s.scaffold())),
+        scaffold: t.scaffold.map(|s| s.scaffold().map(Box::new)).transpose()?,
         row_region: t.row_region.map(RowRegionRecord::row_region),
         notes: NotesRecord::notes(t.notes)?,
         quiet_changes: t.quiet_changes,

@@ -227,7 +227,7 @@ impl DdlBinder<'_> {
         self.refuse_use_in_fields(&before)?;
         let mut columns = self.columns_of(before.id());
         for of in &mut columns {
-            of.check = self.rule_on_column(&before, &text, of)?;
+            of.check = self.rule_on_column(&before, (&condition, &text), of)?;
         }
         Ok(Ddl::AlterDomain(Box::new(AlteredDomain { before, after, condition, columns })))
     }
@@ -236,14 +236,21 @@ impl DdlBinder<'_> {
     fn rule_on_column(
         &mut self,
         domain: &Object,
-        rule: &str,
+        (bound, rule): (&Expr, &str),
         of: &DomainColumn,
     ) -> Result<Option<AlterAction>> {
         let (snapshot, column) = (self.ctx.snapshot, &of.table.columns[of.column]);
-        let values = column.ty.of_values();
-        let has_collation = of.table.collation(column.id).is_some()
-            || snapshot.type_collation(&column.ty) != snapshot.type_collation(&values);
-        if column.ty.is_array() || column.hidden || values.is_composite() || has_collation {
+        let mut types = std::iter::successors(Some(&column.ty), |ty| ty.user_type()?.base());
+        let own = types.find(|ty| ty.user_type().is_some_and(|ty| ty.oid == domain.id().oid()));
+        let collation = snapshot.column_collation(&of.table.notes, column.id, &column.ty);
+        // A table's IS NOT NULL looks into the fields of a composite, and a domain's NOT NULL does not.
+        let means_the_same = match bound {
+            Expr::IsNull { input, .. } if matches!(**input, Expr::Column { .. }) => {
+                !column.ty.of_values().is_composite()
+            }
+            _ => own.is_some_and(|own| snapshot.type_collation(own) == collation),
+        };
+        if column.ty.is_array() || column.hidden || !means_the_same {
             return Ok(None);
         }
         let mut replace = |name: &str| (name == "value").then(|| quote_ident(&column.name));

@@ -88,9 +88,8 @@ impl Case {
     /// `true` for the retries that docs/schema-changes.md names.
     fn may_be_retried(&self) -> bool {
         let has = |word: &str| self.statements.iter().any(|statement| statement.contains(word));
-        let defers = has("(2, 7, 2)");
         let is_in_steps = self.table == PARTITIONED;
-        (self.moves_rows && (self.level != LEVELS[0] || has("cursor") || defers || is_in_steps))
+        (self.moves_rows && (self.level != LEVELS[0] || has("cursor") || is_in_steps))
             || (self.change.starts_with("drop index") && (self.level == LEVELS[2] || has("cursor")))
             || (self.change.contains("drop spare") && has("cursor"))
             || (self.change.contains("bigint") && has("cursor"))
