@@ -25,6 +25,7 @@ from psycopg2.extras import LogicalReplicationConnection
 
 TRANSACTIONS = 50
 PATIENCE = 120
+IS_18 = os.environ.get("POSTGRES_VERSION") == "18"
 TABLES = ["parent", "child", "heap", "parted"]
 SPARE = ["x0", "x1", "x2"]
 PARTITIONS = """
@@ -62,7 +63,7 @@ PUBLICATIONS = [
     "FOR ALL TABLES WITH (publish_via_partition_root)",
     "FOR TABLE marks, heap WHERE (n % 2 = 0), parent (id, n) WHERE (id < 20), child WHERE (id % 3 > 0), high",
 ]
-if os.environ.get("POSTGRES_VERSION") == "18":
+if IS_18:
     PUBLICATIONS.append("FOR ALL TABLES WITH (publish_generated_columns = stored)")
 # Types of spare columns, each with a value that depends on the row.
 TYPES = {
@@ -80,6 +81,10 @@ TYPES = {
     "bytea": "decode(md5(id::text), 'hex')",
     "inet": "inet '10.0.0.0' + id",
 }
+if IS_18:
+    TYPES["xml"] = "XMLELEMENT(NAME p, XMLATTRIBUTES(id), '<&>')"
+    TYPES["interval[]"] = "ARRAY[interval 'infinity', id * interval '1 day']"
+    TYPES["json"] = "JSON_OBJECT('k': id, 'l': JSON_ARRAY(id, NULL NULL ON NULL))"
 
 
 def write(r: random.Random, unused: Iterator[int]) -> list[str]:
@@ -88,7 +93,18 @@ def write(r: random.Random, unused: Iterator[int]) -> list[str]:
     some = r.choice([f"id = {low}", f"id BETWEEN {low} AND {low + 8}", f"id % 4 = {low % 4}"])
     rows = f"SELECT g AS id, {n} + g AS n, 'v{n}' AS v FROM generate_series({low}, {low + r.randrange(12)}) g"
     upsert = [f"INSERT INTO {keyed} (id, n, v) {rows} ON CONFLICT (id) DO UPDATE SET v = excluded.v"]
+    of_18 = [
+        [
+            f"MERGE INTO {keyed} t USING ({rows}) s ON t.id = s.id WHEN NOT MATCHED BY SOURCE AND t.id % 5 = 0 THEN DELETE "
+            "WHEN NOT MATCHED BY SOURCE AND t.id % 5 = 1 THEN UPDATE SET v = NULL RETURNING merge_action(), old.id"
+        ],
+        [
+            f"WITH changed AS (UPDATE {keyed} SET v = 'v{n}' WHERE {some} RETURNING new.id, new.n, old.v) "
+            "INSERT INTO heap SELECT * FROM changed"
+        ],
+    ]
     return r.choice([
+        *(of_18 if IS_18 else []),
         upsert,
         upsert,
         upsert,
@@ -125,7 +141,7 @@ def migration(r: random.Random, unused: Iterator[int]) -> list[str]:
         [drop, f"{generated} STORED", f"{alter} ALTER {column} SET EXPRESSION AS (id + 1)"],
     ]
     return r.choice([
-        *(of_18 if os.environ.get("POSTGRES_VERSION") == "18" else []),
+        *(of_18 if IS_18 else []),
         [drop, f"{alter} ADD {column} {kind}", fill],
         [drop, f"{alter} ADD {column} {kind}", fill],
         [drop, f"{alter} ADD {column} {kind}", fill, f"{alter} ALTER {column} TYPE text"],
