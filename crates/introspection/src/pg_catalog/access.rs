@@ -4,8 +4,8 @@
 //! know of privileges.
 
 use meridian_catalog::{
-    AccessList, DatabaseId, Grant, Hint, Notes, ObjectId, Part, Privileges, RoleId, SchemaId, Securable,
-    VIRTUAL_SCHEMAS, VirtualTable,
+    AccessList, ColumnId, DatabaseId, Grant, Hint, Notes, ObjectId, Part, Privileges, RoleId, SchemaId,
+    Securable, TableId, TableRef, VIRTUAL_SCHEMAS, VirtualTable,
 };
 use meridian_datum::Datum;
 
@@ -56,16 +56,21 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
         _ => None,
     });
     let composites: std::collections::HashMap<u32, &Notes> = composites.collect();
+    // The rows of a relation's columns follow each other, and share one search for its descriptor.
+    let (mut last, mut notes, mut stored) = (None, None::<&Notes>, None::<&TableRef>);
     for row in &mut rows {
         let object = ObjectId(row[id].as_int().unwrap_or_default() as u32);
+        if last.replace(object) != Some(object) {
+            notes = snapshot.notes(object);
+            stored = number.and_then(|_| snapshot.table(TableId(object.0)));
+        }
         let part = match number {
             Some(number) => {
                 let column = u32::try_from(row[number].as_int().unwrap_or_default()).unwrap_or_default();
-                Part::Column(snapshot.numbered(object.0, column))
+                Part::Column(stored.map_or(ColumnId(column), |t| t.numbered(column)))
             }
             None => Part::Whole,
         };
-        let notes = snapshot.notes(object);
         if let (Some((enabled, forced)), Some(notes)) = (secured, notes) {
             row[enabled] = Datum::Bool(notes.security.enabled);
             row[forced] = Datum::Bool(notes.security.forced);

@@ -33,7 +33,7 @@ impl Maker {
                 .iter()
                 .map(|c| c.default.clone().unwrap_or_else(|| default(&c.ty)))
                 .collect(),
-            at: columns.split_whitespace().map(|name| position(table, name)).collect(),
+            at: columns.split_ascii_whitespace().map(|name| position(table, name)).collect(),
             rows: Vec::new(),
         }
     }
@@ -61,11 +61,12 @@ impl Maker {
     /// # Panics
     /// Without a row, and as [`Maker::new`] and [`Maker::push`] do.
     pub(crate) fn fill<const N: usize>(&mut self, table: &VirtualTable, columns: &str, values: [Datum; N]) {
-        assert_eq!(N, columns.split_whitespace().count(), "a row has a value per named column");
-        let row = self.rows.last_mut().expect("a row was added");
-        for (name, value) in columns.split_whitespace().zip(values) {
-            row[position(table, name)] = value;
+        let (row, mut names) =
+            (self.rows.last_mut().expect("a row was added"), columns.split_ascii_whitespace());
+        for value in values {
+            row[position(table, names.next().expect("each value has a named column"))] = value;
         }
+        assert_eq!(names.next(), None, "each named column has a value");
     }
 
     pub(crate) fn finish(self) -> Rows {
