@@ -22,7 +22,7 @@ def migration(random: Random, oracle: Database, schema: list[str]) -> list[str]:
     wanted = random.randint(1, 5)
     with oracle.transaction(force_rollback=True):
         while wanted:
-            recipe = statements.change(random)
+            recipe = statements.change(random, schema)
             if random.random() < 0.12:
                 recipe = ["SAVEPOINT s", *recipe, "ROLLBACK TO s"]
             try:

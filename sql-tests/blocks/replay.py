@@ -26,7 +26,12 @@ def schema_of(db: Database) -> set[str]:
 
 
 def state_of(db: Database) -> set[str]:
-    rows = " UNION ALL ".join(f"SELECT '{table} ' || r::text FROM {table} r" for table in ("p", "t", "c", "done"))
+    """The servers number the rows in different orders, so of the serial column `z` only the count is compared."""
+    rows = " UNION ALL ".join(
+        f"SELECT '{table} ' || (to_jsonb(r) - 'z')::text FROM {table} r UNION ALL "
+        f"SELECT '{table} has numbers: ' || count(DISTINCT to_jsonb(r) ->> 'z') FROM {table} r"
+        for table in ("p", "t", "c", "done")
+    )
     return schema_of(db) | {line for (line,) in db.execute(rows)}
 
 

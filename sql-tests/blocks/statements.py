@@ -46,6 +46,8 @@ CHANGES = [
     "ALTER TABLE t ALTER {a|u|x} {SET|SET|DROP} NOT NULL",
     "ALTER TABLE t ADD {x|y} int{| DEFAULT 7| NOT NULL DEFAULT 7| REFERENCES p| CHECK (a >= 0)}",
     "ALTER TABLE t ADD {x|y} int {DEFAULT 3 + (0 * random())::int|GENERATED ALWAYS AS (u * 2) STORED}",
+    "ALTER TABLE t ADD z {serial|bigserial|int GENERATED ALWAYS AS IDENTITY}{| UNIQUE| CHECK (z > 0)}",
+    "ALTER TABLE c DROP CONSTRAINT c_pkey, ADD z serial PRIMARY KEY, ADD UNIQUE (id)",
     "ALTER TABLE t ALTER {x|old} SET DEFAULT 9",
     "ALTER TABLE t DROP {x|y|old}",
     "ALTER TABLE t RENAME {x TO y|old TO x}",
@@ -82,8 +84,11 @@ def expand(random: Random, template: str) -> str:
     return re.sub(r"\{([^}]*)}", lambda choices: random.choice(choices[1].split("|")), template)
 
 
-def change(random: Random) -> list[str]:
-    return [statement.strip() for statement in expand(random, random.choice(CHANGES)).split(";")]
+def change(random: Random, tables: list[str]) -> list[str]:
+    # Under version 15, Meridian adds no sequence to a table with partitions.
+    refuses_sequences = os.environ.get("POSTGRES_VERSION") != "18" and "PARTITION BY" in tables[1]
+    recipes = [recipe for recipe in CHANGES if not (refuses_sequences and "t ADD z" in recipe)]
+    return [statement.strip() for statement in expand(random, random.choice(recipes)).split(";")]
 
 
 def request(random: Random, owner: int) -> str:
