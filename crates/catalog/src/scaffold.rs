@@ -72,7 +72,7 @@ impl TableDesc {
     }
 
     /// The hidden columns in which writers must give each new row a number.
-    pub fn numbered(&self) -> &[Numbered] {
+    pub fn numbered_columns(&self) -> &[Numbered] {
         self.scaffold.as_ref().map_or(&[], |scaffold| &scaffold.numbered)
     }
 

@@ -78,7 +78,7 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
     let rows = Rows::of(catalog, table)?;
     // Interleaved tables share the span.
     writes.retain(|write| rows.reader.is_row(write.key.as_bytes()).unwrap_or(true));
-    if !table.numbered().is_empty() {
+    if !table.numbered_columns().is_empty() {
         Box::pin(stmt.number_buffered(table, &mut writes)).await?;
     }
 

@@ -64,7 +64,7 @@ impl Target<'_> {
     /// before the rows are completed, because a rewrite's columns copy the id. Also fills a scaffold's serial columns.
     pub(super) async fn number(&self, rows: &mut [TableRow]) -> Result<()> {
         let (stmt, table) = (self.ctx.stmt, &self.plan.table);
-        if !table.numbered().is_empty() {
+        if !table.numbered_columns().is_empty() {
             Box::pin(stmt.number_rows(table, rows)).await?;
         }
         if self.parts.is_some() || !table.has_row_id() {

@@ -34,7 +34,7 @@ impl Statement {
 
     /// Fills the table's numbered columns in new rows.
     pub(crate) async fn number_rows(&self, table: &TableDesc, rows: &mut [Vec<Datum>]) -> Result<()> {
-        for numbered in table.numbered() {
+        for numbered in table.numbered_columns() {
             let (at, mut more) = (table.ordinal(numbered.column), self.expected_rows() + rows.len() as u64);
             for row in rows.iter_mut() {
                 more -= 1;
@@ -49,11 +49,11 @@ impl Statement {
         let mut changed = Vec::new();
         for write in writes.iter_mut() {
             let Some(value) = &write.value else { continue };
-            if !lacks_numbers(value, table.numbered())? {
+            if !lacks_numbers(value, table.numbered_columns())? {
                 continue;
             }
             let mut row = value.to_vec();
-            for numbered in table.numbered() {
+            for numbered in table.numbered_columns() {
                 let number = self.draw_number(table, numbered, 0).await?;
                 append_column(&mut row, numbered.column.0, &number)?;
             }
