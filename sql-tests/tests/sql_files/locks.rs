@@ -7,7 +7,7 @@ use futures::future::join_all;
 use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
 use tokio::sync::Barrier;
 use tokio::task::JoinHandle;
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -325,8 +325,13 @@ async fn a_session_finds_its_rows_free_after_a_commit_over_two_shards() {
     client.batch_execute("INSERT INTO t SELECT generate_series(3, 200), 0").await.unwrap();
     client.batch_execute("SELECT meridian.split_at('t', 100)").await.unwrap();
     for wait in ["NOWAIT", "SKIP LOCKED"].repeat(5) {
-        let claim = client.prepare(&format!("SELECT FROM t WHERE id = 1 FOR UPDATE {wait}")).await.unwrap();
-        client.batch_execute("UPDATE t SET n = n + 1").await.unwrap();
-        assert_eq!(client.execute(&claim, &[]).await.unwrap(), 1, "{wait}");
+        // In one message, so that no round trip gives the outcome a head start.
+        let both =
+            format!("BEGIN; UPDATE t SET n = n + 1; COMMIT; SELECT FROM t WHERE id = 1 FOR UPDATE {wait}");
+        let answers = client.simple_query(&both).await.unwrap();
+        assert!(
+            matches!(answers.last(), Some(SimpleQueryMessage::CommandComplete(1))),
+            "{wait}: {answers:?}"
+        );
     }
 }
