@@ -37,10 +37,11 @@ pub(crate) enum PolicyAction {
         name: String,
         if_exists: bool,
     },
-    /// `ENABLE`, `DISABLE`
-    Enable(bool),
-    /// `FORCE`, `NO FORCE`
-    Force(bool),
+    /// A list of `ENABLE`, `DISABLE`, `FORCE` and `NO FORCE`. `None` keeps the table's state.
+    Switch {
+        enabled: Option<bool>,
+        forced: Option<bool>,
+    },
 }
 
 /// The clauses that CREATE POLICY and ALTER POLICY share.
@@ -78,21 +79,26 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Command> {
     Ok(Command::Policy(Box::new(PolicySyntax { table, action }), tag))
 }
 
-/// Reads a `ROW LEVEL SECURITY` action after `ALTER TABLE name`. Otherwise the cursor does not move.
+/// Reads the actions of `ALTER TABLE name` if all are about `ROW LEVEL SECURITY`. Otherwise the cursor does not move.
 pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Option<Command> {
-    const ACTIONS: &[(&[&str], PolicyAction)] = &[
-        (&["ENABLE", "ROW", "LEVEL", "SECURITY"], PolicyAction::Enable(true)),
-        (&["DISABLE", "ROW", "LEVEL", "SECURITY"], PolicyAction::Enable(false)),
-        (&["FORCE", "ROW", "LEVEL", "SECURITY"], PolicyAction::Force(true)),
-        (&["NO", "FORCE", "ROW", "LEVEL", "SECURITY"], PolicyAction::Force(false)),
-    ];
-    let start = c.at;
-    let found = ACTIONS.iter().find(|(words, _)| c.words(words)).filter(|_| c.at_end());
-    if found.is_none() {
-        c.at = start;
+    let (mut ahead, mut enabled, mut forced) = (*c, None, None);
+    loop {
+        match ahead.one_of(&["ENABLE", "DISABLE", "FORCE", "NO FORCE"])? {
+            word @ ("ENABLE" | "DISABLE") => enabled = Some(word == "ENABLE"),
+            word => forced = Some(word == "FORCE"),
+        }
+        if !ahead.phrase("ROW LEVEL SECURITY") {
+            return None;
+        }
+        if ahead.at_end() {
+            break;
+        }
+        if !ahead.token(&Token::Comma) {
+            return None;
+        }
     }
-    let (_, action) = found?;
-    let syntax = PolicySyntax { table: table.clone(), action: action.clone() };
+    *c = ahead;
+    let syntax = PolicySyntax { table: table.clone(), action: PolicyAction::Switch { enabled, forced } };
     Some(Command::Policy(Box::new(syntax), "ALTER TABLE"))
 }
 

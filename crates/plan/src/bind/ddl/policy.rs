@@ -37,8 +37,10 @@ impl DdlBinder<'_> {
             Err(_) => Ok(()),
         };
         match &s.action {
-            PolicyAction::Enable(enabled) => security.enabled = *enabled,
-            PolicyAction::Force(forced) => security.forced = *forced,
+            PolicyAction::Switch { enabled, forced } => {
+                security.enabled = enabled.unwrap_or(security.enabled);
+                security.forced = forced.unwrap_or(security.forced);
+            }
             PolicyAction::Create { name, permissive, command, rest } => {
                 let refused = match command {
                     PolicyCommand::Insert if rest.using.is_some() => {

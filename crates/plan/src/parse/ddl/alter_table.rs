@@ -43,6 +43,9 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<Syntax> {
     let if_exists = c.phrase("IF EXISTS");
     let start = c.at;
     let table = any_target_table(c)?;
+    if let Some(command) = policies::of_table(&table.name, c) {
+        return Ok(Syntax::Command(command));
+    }
     if c.end_of_item() == c.tokens.len()
         && let Some(command) = single_action(c, &table, if_exists)?
     {
@@ -59,9 +62,6 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<Syntax> {
 /// Reads an action that must stand alone, if one follows.
 fn single_action(c: &mut Cursor<'_>, target: &TargetTable, if_exists: bool) -> Result<Option<Command>> {
     let table = &target.name;
-    if let Some(command) = policies::of_table(table, c) {
-        return Ok(Some(command));
-    }
     if let Some(command) = triggers::of_table(table, target.only, c)? {
         return Ok(Some(command));
     }
