@@ -134,7 +134,7 @@ impl Binder<'_> {
             hidden: false,
         };
         let scope_error = |e: SqlError| {
-            if e.state == SqlState::UNDEFINED_COLUMN {
+            if crate::bind::scope::is_unresolved_column(&e) {
                 let message = "cannot use column reference in DEFAULT expression";
                 return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(e.position.unwrap_or(0));
             }

@@ -365,7 +365,7 @@ pub(super) fn find_table<'s>(
 
 /// 42P01 for a qualifier that no FROM clause has.
 pub(super) fn missing_table(scope: &Scope<'_>, name: &str) -> SqlError {
-    let message = format!("missing FROM-clause entry for table \"{name}\"");
+    let message = format!("{MISSING_ENTRY} for table \"{name}\"");
     let _ = scope;
     SqlError::new(SqlState::UNDEFINED_TABLE, message)
 }
@@ -412,3 +412,10 @@ fn distance(a: &str, b: &str) -> usize {
     }
     row[b.len()]
 }
+
+/// `true` for the error of a column reference, qualified or not, that found nothing in its scope.
+pub(super) fn is_unresolved_column(error: &SqlError) -> bool {
+    error.state == SqlState::UNDEFINED_COLUMN || error.message.starts_with(MISSING_ENTRY)
+}
+
+const MISSING_ENTRY: &str = "missing FROM-clause entry";

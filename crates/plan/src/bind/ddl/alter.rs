@@ -14,6 +14,7 @@ use super::table::hidden_key;
 use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::Clause;
 use crate::bind::resolver::undefined_schema;
+use crate::bind::system_column::is_system_column;
 use crate::bind::target::no_column;
 use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl, RenamedText};
@@ -115,6 +116,11 @@ impl DdlBinder<'_> {
         };
         let action = match action {
             AlterSyntax::SetParameters(list) => {
+                if table.partitioning.is_some() {
+                    self.refuse_partitioned_parameters(
+                        list.iter().filter(|(_, v)| v.is_some()).map(|(n, _)| n),
+                    )?;
+                }
                 for (n, v) in list {
                     check_parameter(n, v.as_deref())?;
                 }
@@ -417,7 +423,7 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let ordinal = match column_of(table, ident, d) {
             Ok(ordinal) => ordinal,
-            Err(missing) if if_exists => {
+            Err(missing) if if_exists && missing.state == SqlState::UNDEFINED_COLUMN => {
                 self.effects.notices.push(format!("{}, skipping", missing.message));
                 return Ok(());
             }
@@ -614,7 +620,13 @@ const DROPPED: &str = "\0";
 /// Resolves a column name as the statement's earlier actions have left the table.
 fn column_of(table: &TableRef, ident: &ast::Ident, d: &Definition) -> Result<usize> {
     let name = name_of(ident);
-    d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| no_column(table, ident))
+    d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| {
+        if is_system_column(&name) {
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot alter system column \"{name}\""))
+        } else {
+            no_column(table, ident)
+        }
+    })
 }
 
 /// Turns the constraints that were just added to the definition into actions.

@@ -1,6 +1,8 @@
 //! What ALTER TABLE tells PostgreSQL of how to keep a table, and how many may connect to a database.
 
-use meridian_catalog::{Hint, IndexDesc, NamedPart, Part, TableDesc, index_parameters_text, must_be_owner};
+use meridian_catalog::{
+    Hint, IndexDesc, NamedPart, Part, TableDesc, TableRef, index_parameters_text, must_be_owner,
+};
 use meridian_datum::{DataType, PostgresVersion, Result, SqlError, SqlState};
 
 use super::DdlBinder;
@@ -76,6 +78,44 @@ impl DdlBinder<'_> {
         })
     }
 
+    /// Refuses to let a logged table refer to an unlogged one. PostgreSQL would not load the dump.
+    fn check_logging(&self, table: &TableDesc, to_logged: bool) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let is_logged = |t: &TableDesc| !t.notes.hints.contains_key(&(Part::Whole, Hint::Unlogged));
+        if is_logged(table) == to_logged {
+            return Ok(());
+        }
+        let others: Vec<&TableRef> = if to_logged {
+            table.foreign_keys.iter().filter_map(|key| snapshot.table(key.parent)).collect()
+        } else {
+            snapshot.keys_to(table.id).into_iter().map(|(child, _)| child).collect()
+        };
+        let Some(other) = others.into_iter().find(|t| t.id != table.id && is_logged(t) != to_logged) else {
+            return Ok(());
+        };
+        let (to, kind) = if to_logged { ("logged", "unlogged") } else { ("unlogged", "logged") };
+        let message = format!(
+            "could not change table \"{}\" to {to} because it references {kind} table \"{}\"",
+            table.name, other.name
+        );
+        Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+    }
+
+    /// Refuses PostgreSQL's storage parameters for a partitioned table, which it would not load from a dump.
+    pub(super) fn refuse_partitioned_parameters<'n>(
+        &self,
+        mut names: impl Iterator<Item = &'n String>,
+    ) -> Result<()> {
+        if self.postgres_version().is_18()
+            && names.any(|name| !super::ttl::is_ttl_parameter(name) && !name.starts_with("toast."))
+        {
+            let message = "cannot specify storage parameters for a partitioned table";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("Specify storage parameters for its leaf partitions instead."));
+        }
+        Ok(())
+    }
+
     pub(super) fn hint(&mut self, s: &HintSyntax) -> Result<Ddl> {
         let Some(table) = self.altered(&s.table.parts, s.table.position, s.if_exists)? else {
             return Ok(Ddl::Nothing);
@@ -90,6 +130,9 @@ impl DdlBinder<'_> {
             let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_detail("This operation is not supported for partitioned tables."));
+        }
+        if s.hint == Hint::Unlogged && self.postgres_version().is_18() {
+            self.check_logging(&table, s.value.is_none())?;
         }
         if crate::ddl::guards::stops_writers(s.hint) {
             self.guard(&table);

@@ -158,6 +158,9 @@ impl DdlBinder<'_> {
             _ => (primary, None),
         };
         let storage_parameters = storage_parameters(&options.parameters)?;
+        if partitioning.is_some() {
+            self.refuse_partitioned_parameters(storage_parameters.iter().map(|(name, _)| name))?;
+        }
         super::ttl::check_ttl(self.ctx.snapshot, &d, &storage_parameters)?;
         // Temporary and partitioned tables have no statistics objects.
         let statistics = match d.is_temporary || partitioning.is_some() {

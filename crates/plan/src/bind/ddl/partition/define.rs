@@ -425,7 +425,8 @@ impl DdlBinder<'_> {
         let scope = Scope::default();
         let value =
             self.with_binder(|b| b.expr(e, &mut Cx::new(&scope, Clause::Default))).map_err(|error| {
-                if error.state != SqlState::UNDEFINED_COLUMN && error.state != SqlState::FEATURE_NOT_SUPPORTED
+                if !crate::bind::scope::is_unresolved_column(&error)
+                    && error.state != SqlState::FEATURE_NOT_SUPPORTED
                 {
                     return error;
                 }
