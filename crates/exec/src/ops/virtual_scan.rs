@@ -76,7 +76,8 @@ fn is_about_users(table: &VirtualTable, (column, values): &Fixed) -> bool {
 
 /// Whether a condition allows only the oids of users' objects in a key.
 fn has_users_oids(table: &VirtualTable, (column, values): &Fixed) -> bool {
-    table.is_key(*column) && values.iter().all(|value| value.as_int() >= Some(FIRST_USER_OID.into()))
+    let is_users = |value: &Datum| matches!(value, Datum::Int(oid) if *oid >= i64::from(FIRST_USER_OID));
+    table.is_key(*column) && values.iter().all(is_users)
 }
 
 /// Rows, and the positions of those that are still to be filtered.

@@ -35,7 +35,8 @@ mod tests {
         let (snapshot, session) = (snapshot(), session(&["public"]));
         for table in virtual_tables().filter(|table| has_permanent_rows(table)) {
             let mut parts = permanent_rows(table, &session);
-            for key in (0..table.columns.len()).filter(|column| table.is_key(*column)) {
+            let is_oid_key = |at: &usize| table.is_key(*at) && table.columns[*at].ty.is_oid_like();
+            for key in (0..table.columns.len()).filter(is_oid_key) {
                 let greatest = parts.iter().filter_map(|row| row[key].as_int()).max();
                 assert!(greatest < Some(FIRST_USER_OID.into()), "{} has the oid {greatest:?}", table.name);
             }
