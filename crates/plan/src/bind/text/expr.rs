@@ -498,8 +498,9 @@ impl<'q> Writer<'_, 'q> {
         }
         let from = self.ty(e);
         let node = self.expr(e)?;
-        // The result has lost its domain, as a view's column shows.
-        if self.b.domain_of(e).is_some() && !to.is_domain() && from.same_type(&to) && to.type_modifier() < 0 {
+        // The result has lost its domain or its precision, as a view's column shows.
+        if self.b.declared_of(e).is_some() && !to.is_domain() && from.same_type(&to) && to.type_modifier() < 0
+        {
             return Ok(Node::Cast { input: Box::new(node), to, implicit: false, by: By::Text });
         }
         self.cast(node, &from, &to, false)
