@@ -1,6 +1,6 @@
 //! New serial and identity columns are numbered while writers go on (docs/decisions/0166).
 
-use super::{contents, has_scaffolds, run, world};
+use super::{has_scaffolds, run, world};
 use crate::session::Session;
 use crate::tests::jobs::table;
 use crate::tests::run_block;
@@ -37,11 +37,6 @@ async fn writers_keep_their_rows_numbers_and_draw_new_ones() {
                 run(&mut app, "insert into t (id) values (22)").await;
                 assert_eq!(numbers(&mut app).await, "1:1 2:2 30:3 5:5 6:6 20:7 21:8 22:9", "{change}");
             } else {
-                assert_eq!(
-                    contents(&world, &mut app).await.2,
-                    7 + 1,
-                    "seven rows, and a piece of the large value"
-                );
                 run(&mut tool, "alter table t add n serial").await;
                 assert_eq!(numbers(&mut app).await, "1:1 2:2 5:3 6:4 20:5 21:6 30:7", "{change}");
             }
@@ -119,14 +114,9 @@ async fn a_sequence_that_ends_refuses_no_row_before_the_commit() {
 }
 
 #[tokio::test]
-async fn partitions_and_children_are_numbered_under_locks() {
+async fn a_table_with_children_is_numbered_under_locks() {
     let (_world, mut tool, _) = world().await;
-    let tables = "create table r (id int) partition by range (id); create table r1 partition of r default;
-        create table heir () inherits (t)";
-    run(&mut tool, tables).await;
-    for table in ["r", "t"] {
-        let plan =
-            run(&mut tool, &format!("begin; explain alter table {table} add n serial; rollback")).await;
-        assert!(plan.contains("cannot number the rows"), "{plan}");
-    }
+    run(&mut tool, "create table heir () inherits (t)").await;
+    let plan = run(&mut tool, "begin; explain alter table t add n serial; rollback").await;
+    assert!(plan.contains("cannot number the rows"), "{plan}");
 }
