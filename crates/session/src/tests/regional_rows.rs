@@ -168,3 +168,54 @@ async fn below_the_gate_a_table_gets_the_layout_of_the_last_release() {
     fails(&mut s, "insert into t values (1, 3)", "23505").await;
     assert_eq!(rows(&mut s, "select v from t where id = 1").await, "2");
 }
+
+/// Tables that are large enough for the plans of docs/decisions/0158. `@` stands for the locality.
+const SALES: [&str; 6] = [
+    "create table sale (id int primary key, shop int, clerk int, n int, note text) @",
+    "create unique index on sale (shop, n); create index on sale (clerk)",
+    "create table reading (at int, meter int, amount int) partition by range (at) @",
+    "create table r0 partition of reading for values from (0) to (100);
+     create table r1 partition of reading for values from (100) to (200);
+     create table r2 partition of reading for values from (200) to (300); create index on reading (meter, at)",
+    "insert into sale select g, g % 11, g % 13, g, (array['a', 'B', 'ä'])[g % 3 + 1] || g from generate_series(1, 6000) g",
+    "insert into reading select g / 3, g % 7, g from generate_series(0, 899) g",
+];
+
+/// Statements, each behind a part of its plan for the regional tables.
+const FEWER_FETCHES: [(&str, &str); 12] = [
+    ("Index Intersection", "select note from sale where shop = 3 and clerk = 5 order by n"),
+    ("Index Only Intersection", "select id, n from sale where shop = 3 and clerk = 5 order by id"),
+    (
+        "Index Intersection",
+        "select note from sale where shop in (1, 2) and clerk = 5 order by n desc for update",
+    ),
+    ("", "update sale set clerk = clerk + 1 where shop = 3 and clerk in (5, 6)"),
+    ("Index Intersection", "delete from sale where shop = 3 and clerk = 7 and note > ''"),
+    ("", "select count(*), sum(clerk) from sale where shop = 3"),
+    ("Top-N", "select note from sale where shop in (1, 2) order by n desc limit 5 offset 40"),
+    ("Top-N", "select note from sale order by note collate \"en-x-icu\" desc limit 7 offset 1998"),
+    ("", "select distinct on (shop) shop, note from sale where shop in (1, 2) order by shop, n desc"),
+    ("Append", "select amount from reading where meter = 2 order by at desc limit 60"),
+    ("Append", "select amount from reading order by at, amount desc limit 30 offset 290"),
+    ("Append", "select min(at), max(at) from reading where meter = 3"),
+];
+
+#[tokio::test]
+async fn plans_that_fetch_fewer_rows_find_those_of_all_regions() {
+    let ((_world, mut plain), (_other, mut regional)) = (three_regions().await, three_regions().await);
+    for sql in SALES {
+        run(&mut plain, &sql.replace(" @", "")).await;
+        run(&mut regional, &sql.replace('@', "locality regional by row")).await;
+    }
+    for (table, column) in [("sale", "id / 5"), ("reading", "amount")] {
+        let region = format!("case {column} % 3 when 1 then 'eu' else 'us' end");
+        let spread = format!("update {table} set meridian_region = {region} where {column} % 3 > 0");
+        run(&mut regional, &spread).await;
+    }
+    run(&mut regional, "analyze").await;
+    for (part, sql) in FEWER_FETCHES {
+        let plan = run(&mut regional, &format!("explain (native) {sql}")).await;
+        assert!(plan.contains(part), "{sql}: {plan}");
+        assert_eq!(run(&mut regional, sql).await, run(&mut plain, sql).await, "{sql}");
+    }
+}
