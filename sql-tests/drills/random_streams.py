@@ -95,7 +95,8 @@ def write(r: random.Random, unused: Iterator[int]) -> list[str]:
     upsert = [f"INSERT INTO {keyed} (id, n, v) {rows} ON CONFLICT (id) DO UPDATE SET v = excluded.v"]
     of_18 = [
         [
-            f"MERGE INTO {keyed} t USING ({rows}) s ON t.id = s.id WHEN NOT MATCHED BY SOURCE AND t.id % 5 = 0 THEN DELETE "
+            f"MERGE INTO {keyed} t USING ({rows}) s ON t.id = s.id "
+            "WHEN NOT MATCHED BY SOURCE AND t.id % 5 = 0 THEN DELETE "
             "WHEN NOT MATCHED BY SOURCE AND t.id % 5 = 1 THEN UPDATE SET v = NULL RETURNING merge_action(), old.id"
         ],
         [
