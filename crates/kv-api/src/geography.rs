@@ -57,6 +57,11 @@ pub trait Geography: Send + Sync {
         self.nodes_in(region).into_iter().filter_map(|node| self.round_trip(node)).min()
     }
 
+    /// True under the planted bug by which FOR UPDATE of a GLOBAL parent leaves the children's spans unlocked.
+    fn skips_locks_of_children(&self) -> bool {
+        false
+    }
+
     /// True if the node is known to lie in another region.
     fn is_abroad(&self, node: NodeId) -> bool {
         self.spans_regions() && self.region_of(node).is_some_and(|region| Some(region) != self.own_region())

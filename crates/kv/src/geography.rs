@@ -7,6 +7,7 @@ use meridian_kv_api::Geography;
 use meridian_types::{Key, NodeId};
 
 use crate::gateway::Core;
+use crate::planted::Planted;
 use crate::router::Shard;
 
 impl Core {
@@ -62,6 +63,10 @@ impl Geography for Core {
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         if node == self.node { Some(Duration::ZERO) } else { self.client.round_trip(node) }
+    }
+
+    fn skips_locks_of_children(&self) -> bool {
+        self.has(Planted::ChildrenAreNotLocked)
     }
 
     fn farthest_round_trip(&self) -> Duration {

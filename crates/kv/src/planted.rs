@@ -42,6 +42,8 @@ pub enum Planted {
     CommitBelowVote,
     /// PREPARE TRANSACTION takes the near replica's word for its parents, and locks none (it prepares an orphan).
     PrepareTrustsReplica,
+    /// FOR UPDATE of a GLOBAL parent locks no span of its children (a child in another region passes the lock).
+    ChildrenAreNotLocked,
     /// A node that starts trusts its clock (a jump between two starts destroys the past).
     TrustAtStart,
     /// A time shift leaves the timestamps inside records (the catalog never takes effect).

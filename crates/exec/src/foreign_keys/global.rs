@@ -23,6 +23,9 @@ pub(super) async fn lock_children(
     wait: LockWait,
 ) -> Result<Vec<bool>> {
     let mut have = vec![true; rows.len()];
+    if stmt.kv.geography().skips_locks_of_children() {
+        return Ok(have);
+    }
     for (child, key) in stmt.catalog.keys_checked_by_vote(table) {
         let link = Link::to_rows_of(&stmt.catalog, child, key, table)?;
         let values: Vec<Vec<Datum>> = rows.iter().map(|row| pick(row, link.to())).collect();

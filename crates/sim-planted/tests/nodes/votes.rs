@@ -174,6 +174,7 @@ fn gateways_that_trust_a_replica_for_too_long_are_found() {
         (Gateway::CommitBeyondVote, "a child that has waited"),
         (Gateway::CommitBelowVote, "before a row that it has read"),
         (Gateway::PrepareTrustsReplica, "the preparation of an orphan"),
+        (Gateway::ChildrenAreNotLocked, "a child has passed `SELECT"),
     ] {
         let planted = Planted { gateway: Some(bug), ..Planted::default() };
         let found = global_parents(1, planted).expect_err("the bug was not found");
