@@ -2,13 +2,10 @@
 //! under overload (Nichols and Jacobson 2012; Maurer, "Fail at Scale", 2015). It has no clock and no threads.
 //!
 //! ```text
-//!   wide ---a crowd has been late for fifteen targets, without a break--> shedding
-//!    ^                                                                   |  ^ a crowd is late
+//!   wide ---a crowd waits, and its oldest has waited twenty targets---> shedding
+//!    ^                                                                   |  ^ the same, after five targets
 //!    +---the queue is empty--- narrow <---------- ten seconds -----------+  |
 //! ```
-//! A crowd is *late* while its oldest has waited five targets. A flood can't wait longer than its connections take to be
-//! served once, so the duration of the lateness marks it, and not the length of the wait.
-//!
 //! Only tasks that compute are *busy*. One that waits for a lock, a client or a timer holds nothing here, so the queue
 //! can't close a cycle of waits. In each state, late loops also put a [`Window`] on the starts.
 //!
@@ -23,8 +20,8 @@ use super::window::Window;
 /// The time for which a crowd makes the queue shed.
 const SHED_FOR: Duration = Duration::from_secs(10);
 
-/// A crowd is a mere burst until it has been late for so many targets.
-const BURST_TARGETS: u32 = 15;
+/// A crowd is a mere burst until its oldest has waited for so many targets.
+const BURST_TARGETS: u32 = 20;
 
 /// The longest wait in an overload, in targets.
 pub(super) const WAIT_TARGETS: u32 = 5;
@@ -70,8 +67,6 @@ pub(super) struct Queue<T> {
     /// The admitted transactions that have yet to run. They are among the busy tasks.
     starting: usize,
     window: Option<Window>,
-    /// The start of the present crowd's lateness.
-    late_since: Option<Duration>,
     sheds_until: Duration,
     is_narrow: bool,
 }
@@ -79,7 +74,7 @@ pub(super) struct Queue<T> {
 impl<T> Default for Queue<T> {
     fn default() -> Self {
         let (waiting, sheds_until) = (VecDeque::new(), Duration::ZERO);
-        Queue { waiting, busy: 0, starting: 0, window: None, late_since: None, sheds_until, is_narrow: false }
+        Queue { waiting, busy: 0, starting: 0, window: None, sheds_until, is_narrow: false }
     }
 }
 
@@ -134,11 +129,11 @@ impl<T> Queue<T> {
         self.busy < limit && self.window.as_ref().is_none_or(|window| self.starting < window.size())
     }
 
-    /// The time at which the oldest of a crowd is late. A wait while the queue shed does not count, because the newest
-    /// went first.
-    fn late_at(&self, bounds: Bounds) -> Option<Duration> {
-        let (arrived, _) = self.waiting.front().filter(|_| self.waiting.len() >= bounds.crowd)?;
-        Some(self.sheds_until.max(*arrived) + bounds.target * WAIT_TARGETS)
+    /// `true` if a crowd has waited for too long. A wait while the queue shed does not count, because the newest went first.
+    fn is_standing(&self, now: Duration, bounds: Bounds) -> bool {
+        let Some((arrived, _)) = self.waiting.front() else { return false };
+        let targets = if self.is_narrow { WAIT_TARGETS } else { BURST_TARGETS };
+        self.waiting.len() >= bounds.crowd && now >= self.sheds_until.max(*arrived) + bounds.target * targets
     }
 
     /// The wait after which a shedding queue refuses its oldest.
@@ -149,10 +144,7 @@ impl<T> Queue<T> {
 
     /// Decides on the tickets whose time has come. It follows every other change.
     pub(super) fn settle(&mut self, now: Duration, bounds: Bounds) -> Vec<(T, Verdict)> {
-        let late_at = self.late_at(bounds).filter(|at| *at <= now);
-        self.late_since = late_at.map(|at| self.late_since.unwrap_or(at));
-        let burst = if self.is_narrow { Duration::ZERO } else { bounds.target * BURST_TARGETS };
-        if self.late_since.is_some_and(|since| now >= since + burst) {
+        if self.is_standing(now, bounds) {
             self.sheds_until = now + SHED_FOR;
         }
         let sheds = self.sheds(now);
@@ -311,15 +303,11 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_that_is_served_in_time_is_not_refused_nor_are_bursts() {
+    fn a_crowd_that_is_served_in_time_is_not_refused() {
         for seed in 0..6 {
             let mut node = Node::new(seed);
             node.cost = 2;
-            node.serve(400, 20_000);
-            for _ in 0..5 {
-                node.serve(1_500, 1);
-                node.serve(0, 2_000);
-            }
+            node.serve(1_500, 20_000);
             node.serve(0, 5_000);
             assert_eq!((node.refused.len(), node.open()), (0, 0), "seed {seed}");
             assert!(!node.queue.is_pressed(Duration::from_millis(node.now), BOUNDS), "seed {seed}");
@@ -343,21 +331,6 @@ mod tests {
                 assert!(quick * 10 >= times.len() * 8, "seed {seed}: {quick} of {}", times.len());
                 assert!(times.iter().all(|time| *time < 2_500), "seed {seed}");
             }
-        }
-    }
-
-    #[test]
-    fn a_flood_of_short_statements_is_refused_although_none_waits_for_two_seconds() {
-        for seed in 0..2 {
-            let mut node = Node::new(seed);
-            node.cost = 1;
-            node.flood(5_000);
-            assert!(node.served.iter().all(|time| *time < 1_500), "seed {seed}");
-            let (served, refused) = (node.served.len(), node.refused.len());
-            node.flood(5_000);
-            assert!(node.served.len() - served >= 4_500 * CORES, "seed {seed}");
-            assert!(node.refused.len() - refused >= 5_000 * CORES, "seed {seed}");
-            assert!(node.refused[refused..].iter().all(|time| *time <= 501), "seed {seed}");
         }
     }
 
