@@ -156,7 +156,7 @@ impl Binder<'_> {
         let mut order_by = Vec::new();
         for key in call.order_by {
             let e = self.typed_expr(&key.expr, &mut inner)?;
-            super::order::check_key(key, &e.ty())?;
+            self.check_sort_key(key, &e)?;
             let e = self.sorted_by(key, e)?;
             let (descending, nulls_first) = super::order::direction(&key.options);
             let column = order_args.len();

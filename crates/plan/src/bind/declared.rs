@@ -87,6 +87,7 @@ impl Binder<'_> {
 
     /// Gives the column of a set operation the declared type that both operands have.
     pub(super) fn note_common_declared(&self, col: ColId, operands: [&OutCol; 2]) {
+        operands.iter().for_each(|operand| self.draft.xmins.pass(operand.col, col));
         if let Some(domain) = common(operands.iter().map(|c| self.declared_of_column(c.col))) {
             self.note_declared(col, &domain);
         }

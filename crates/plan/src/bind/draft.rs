@@ -21,6 +21,7 @@ pub(crate) struct PlanDraft {
     records: std::collections::BTreeMap<ColId, Vec<Field>>,
     pub(super) collations: super::collation::Collations,
     pub(super) domains: super::declared::Domains,
+    pub(super) xmins: super::xmin::Xmins,
 }
 
 impl PlanDraft {

@@ -119,6 +119,7 @@ mod view_query;
 mod view_write;
 mod virtual_column;
 mod window;
+mod xmin;
 
 use std::sync::{Arc, LazyLock};
 

@@ -25,7 +25,7 @@ pub(super) fn is_bytewise(options: &ast::OrderByOptions) -> bool {
 }
 
 /// Checks that a key of this type can be sorted as it asks.
-pub(super) fn check_key(key: &ast::OrderByExpr, ty: &DataType) -> Result<()> {
+fn check_key(key: &ast::OrderByExpr, ty: &DataType) -> Result<()> {
     let at = position(&key.expr);
     if let Some(ast::OrderBySort::Using(op)) = &key.options.sort {
         match op.to_string().as_str() {
@@ -86,6 +86,12 @@ pub(super) fn ordinal(e: &ast::Expr, clause: &str, columns: usize) -> Result<Opt
 }
 
 impl Binder<'_> {
+    /// Refuses a key of ORDER BY whose values have no order.
+    pub(super) fn check_sort_key(&self, key: &ast::OrderByExpr, value: &Expr) -> Result<()> {
+        check_key(key, &value.ty())?;
+        self.refuse_xmin(value, "ordering by", position(&key.expr))
+    }
+
     /// `true` if a key's operator sets aside a collation that the statement may have.
     pub(super) fn overrides_collation(&self, key: &ast::OrderByExpr) -> bool {
         is_bytewise(&key.options) && self.has_collations()

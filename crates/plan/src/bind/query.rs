@@ -349,7 +349,7 @@ impl Binder<'_> {
                     )
                     .at(position(&k.expr)));
             };
-            super::order::check_key(k, &columns[index].ty)?;
+            self.check_sort_key(k, &Expr::column(columns[index].col, columns[index].ty.clone()))?;
             if self.overrides_collation(k) {
                 return Err(SqlError::unsupported("ORDER BY USING over a set operation with collations"));
             }

@@ -342,10 +342,7 @@ impl Binder<'_> {
         for k in keys {
             let (descending, nulls_first) = direction(&k.options);
             let mut key = self.output_or_expr(&k.expr, items, scope, parts, "ORDER BY")?;
-            super::order::check_key(k, &key.expr().ty())?;
-            if out.is_empty() {
-                self.refuse_xmin(key.expr(), "ordering by", position(&k.expr))?;
-            }
+            self.check_sort_key(k, key.expr())?;
             if self.overrides_collation(k) {
                 key = OutputKey::Own(self.sorted_by(k, key.expr().clone())?);
             }

@@ -6,7 +6,7 @@
 //! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the row's values |
 //! | `xmax` | tells what `INSERT ... ON CONFLICT ... RETURNING xmax = 0` has inserted | not 0 for a row that was there |
 //!
-//! `xmin` is no transaction's number, so its order and its comparison with such a number are refused.
+//! `xmin` is no transaction's number, so [some uses](super::xmin) of it are refused.
 //!
 //! `cmin` and `cmax` are 0. The rows of system catalogs and sequences are computed, and their `ctid` and `xmin` are made of
 //! all their values.
@@ -14,10 +14,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{ObjectId, TableId, virtual_tables};
-use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, Result, SqlError, lookup_function, parse_text,
-};
-use meridian_introspection::CatalogFunction;
+use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_function, parse_text};
 
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder};
@@ -25,7 +22,7 @@ use crate::expr::Expr;
 
 const CTID: &str = "meridian_ctid";
 const ROW_CTID: &str = "meridian_row_ctid";
-const ROW_VERSION: &str = "meridian_row_version";
+pub(super) const ROW_VERSION: &str = "meridian_row_version";
 const XMAX: &str = "xmax";
 
 /// For a function that makes a `ctid` of an integer, the function that gives that integer back.
@@ -72,33 +69,6 @@ fn of_computed_row(table: &ScopeTable, name: &str) -> Result<Expr> {
     }
 }
 
-/// `true` for the `xmin` of a stored row, under any casts.
-fn is_xmin(e: &Expr) -> bool {
-    match crate::collated::as_label(e).map_or(e, |(text, ..)| text) {
-        // A catalog's `xmin` has this cast. Tools that describe a schema must not fail on it.
-        Expr::Cast { from: DataType::Oid, to: DataType::Plain(_), .. } => false,
-        Expr::Cast { input, .. } => is_xmin(input),
-        Expr::Call { function, .. } => function.def.name == ROW_VERSION,
-        _ => false,
-    }
-}
-
-fn has_transaction_id(e: &Expr) -> bool {
-    use CatalogFunction as F;
-    e.any(&mut |e| {
-        matches!(
-            e,
-            Expr::Session {
-                function: F::TransactionId
-                    | F::FullTransactionId
-                    | F::AssignedTransactionId
-                    | F::AssignedFullTransactionId,
-                ..
-            }
-        )
-    })
-}
-
 impl FromScope {
     /// Gives the target of ON CONFLICT an `xmax` that is 1 if the row `existed`.
     pub(super) fn expose_existed(&mut self, existed: Expr) {
@@ -115,29 +85,6 @@ impl FromScope {
 }
 
 impl Binder<'_> {
-    /// Refuses `xmin` for a `usage` that would take it for the number of a transaction. Stored definitions go on working.
-    pub(super) fn refuse_xmin(&self, value: &Expr, usage: &str, at: u32) -> Result<()> {
-        if self.resolver.stored.is_some() || !is_xmin(value) {
-            return Ok(());
-        }
-        Err(SqlError::unsupported(format!("{usage} xmin"))
-            .with_detail("xmin is a hash of the row's values, and not the number of a transaction.")
-            .with_hint("Store txid_current() or a time in a column, or follow a change stream.")
-            .at(at))
-    }
-
-    /// Refuses an operator that orders by `xmin`, or compares it with the number of the current transaction.
-    pub(super) fn check_xmin_operands(&self, symbol: &str, l: &Expr, r: &Expr, at: u32) -> Result<()> {
-        for (value, other) in [(l, r), (r, l)].into_iter().filter(|(value, _)| is_xmin(value)) {
-            if has_transaction_id(other) {
-                self.refuse_xmin(value, "comparing a transaction ID with", at)?;
-            } else if matches!(symbol, "<" | "<=" | ">" | ">=") {
-                self.refuse_xmin(value, "ordering by", at)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Adds a condition on the key to `ctid = value` if the key is one integer, so that no scan is needed.
     pub(super) fn with_key_of_ctid(&mut self, condition: Expr, at: u32) -> Result<Expr> {
         if let Expr::Call { function, args } = &condition
@@ -205,6 +152,7 @@ impl Binder<'_> {
                 // The stamps of a row change when its write is committed, although its values stay.
                 let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
                 args.extend(values.map(|(c, _)| c.expr.clone()));
+                self.draft.xmins.note_named();
                 ROW_VERSION
             }
             XMAX => return zero(first, DataType::Oid).map(Some),

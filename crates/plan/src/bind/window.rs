@@ -203,7 +203,7 @@ impl Binder<'_> {
         for k in &spec.order_by {
             let (descending, nulls_first) = direction(&k.options);
             let key = self.typed_expr(&k.expr, &mut wcx)?;
-            super::order::check_key(k, &key.ty())?;
+            self.check_sort_key(k, &key)?;
             order.push((self.sorted_by(k, key)?, descending, nulls_first));
         }
         let mut frame = self.frame(spec.window_frame.as_ref(), &order, cx)?;

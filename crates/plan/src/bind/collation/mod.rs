@@ -268,6 +268,7 @@ impl Binder<'_> {
         copy(&self.draft.collations.columns, from, to);
         copy(&self.draft.collations.rows, from, to);
         copy(&self.draft.domains.columns, from, to);
+        from.iter().zip(to).for_each(|(from, to)| self.draft.xmins.pass(*from, *to));
     }
 
     /// The collation of a query's column, unless that is its type's.

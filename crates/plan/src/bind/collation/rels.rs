@@ -34,6 +34,7 @@ fn with_texts(rel: Rel, replaced: &[Replaced]) -> Rel {
 impl Binder<'_> {
     /// Records the collations of computed columns, and removes their labels.
     pub(in crate::bind) fn note_projection(&self, exprs: &mut [(ColId, Expr)]) -> Result<()> {
+        exprs.iter().for_each(|(col, e)| self.draft.xmins.note(*col, e));
         for (col, e) in exprs.iter_mut().filter(|(_, e)| self.may_collate(&e.ty())) {
             self.note_shape(*col, &e.ty(), self.shape(e)?);
             unlabel(e);
