@@ -16,8 +16,8 @@ use std::sync::Arc;
 use meridian_catalog::{ObjectId, TableId, virtual_tables};
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_function, parse_text};
 
+use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
-use super::{At, Binder};
 use crate::expr::Expr;
 
 const CTID: &str = "meridian_ctid";

@@ -8,8 +8,8 @@ use std::cell::{Cell, RefCell};
 use meridian_datum::{DataType, Result, SqlError};
 use meridian_introspection::CatalogFunction;
 
-use super::Binder;
 use super::system_column::ROW_VERSION;
+use super::{At, Binder};
 use crate::collated::as_label;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, UnplannedKind};
