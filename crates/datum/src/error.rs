@@ -49,6 +49,8 @@ pub struct SqlErrorFields {
     pub damaged_key: Option<Vec<u8>>,
     /// The transaction lost a conflict and may be retried. `false` for a 40001 that a function raises.
     pub is_conflict: bool,
+    /// The notices that planning raised before it failed. The client gets them ahead of the error.
+    pub notices: Vec<(SqlState, String)>,
 }
 
 /// The older transaction that took a lock from this one, for the session to put into words.
@@ -108,6 +110,7 @@ impl SqlError {
             wounder: None,
             damaged_key: None,
             is_conflict: false,
+            notices: Vec::new(),
         }))
     }
 
@@ -134,6 +137,12 @@ impl SqlError {
     /// Replaces the damaged key by its table, and the message by one that names it.
     pub fn of_damaged_table(mut self, message: String, table: String) -> Self {
         (self.0.message, self.0.table, self.0.damaged_key) = (message.into(), Some(table), None);
+        self
+    }
+
+    /// Adds notices that came before the error, and before those that it has.
+    pub fn after_notices(mut self, notices: impl IntoIterator<Item = (SqlState, String)>) -> Self {
+        self.0.notices.splice(0..0, notices);
         self
     }
 

@@ -226,7 +226,7 @@ impl PlannedStatement {
 /// A message that planning has for the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notice {
-    /// Its SQLSTATE. Class 01 makes it a warning, and so does 42712 for a shadowed variable.
+    /// Its SQLSTATE. Class 01 makes it a warning, and so do 42712 and 42601.
     pub state: meridian_datum::SqlState,
     /// Its text.
     pub message: String,

@@ -90,7 +90,7 @@ fn plan_command(
     let plain = ctx.snapshot.without_scaffolds();
     let of_ddl = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
     let mut binder = DdlBinder::new(of_ddl, statement);
-    let planned = match binder.command(c, as_of)? {
+    let planned = match binder.command(c, as_of).map_err(|e| binder.failed(e))? {
         Some(bound) => ddl_statement(of_ddl, binder, bound)?,
         None => {
             let mut binder = Binder::for_statement(ctx, statement);
@@ -220,7 +220,7 @@ fn plan_explainable(
             let plain = ctx.snapshot.without_scaffolds().filter(|_| !has_query);
             let ctx = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
             let mut binder = DdlBinder::new(ctx, parsed);
-            let bound = binder.statement(statement)?;
+            let bound = binder.statement(statement).map_err(|e| binder.failed(e))?;
             ddl_statement(ctx, binder, bound)
         }
         Syntax::Explain { options, statement } => explain(ctx, parsed, statement, options),

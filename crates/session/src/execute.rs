@@ -303,10 +303,24 @@ impl Session {
     /// Sends the notices and warnings of planning.
     pub(crate) fn send_notices(&self, planned: &PlannedStatement, sink: &mut dyn ResultSink) {
         for notice in &planned.notices {
-            let warns = notice.state.code().starts_with("01") || notice.state == SqlState::DUPLICATE_ALIAS;
-            let severity = if warns { Severity::Warning } else { Severity::Notice };
-            self.notice(sink, severity, &SqlError::new(notice.state, notice.message.clone()));
+            self.send_notice_of_planning(notice.state, &notice.message, sink);
         }
+    }
+
+    /// Sends all that a statement has raised before it failed.
+    pub(crate) fn send_notices_before(&self, error: &SqlError, sink: &mut dyn ResultSink) {
+        self.send_warnings(sink);
+        for (state, message) in &error.notices {
+            self.send_notice_of_planning(*state, message, sink);
+        }
+    }
+
+    fn send_notice_of_planning(&self, state: SqlState, message: &str, sink: &mut dyn ResultSink) {
+        // Class 42 has the warnings of a shadowed variable and of an unknown attribute.
+        let warns =
+            state.class() == "01" || [SqlState::DUPLICATE_ALIAS, SqlState::SYNTAX_ERROR].contains(&state);
+        let severity = if warns { Severity::Warning } else { Severity::Notice };
+        self.notice(sink, severity, &SqlError::new(state, message.to_owned()));
     }
 
     /// Sends the warnings and notices that the statement has raised.

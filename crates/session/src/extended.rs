@@ -325,8 +325,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let result = self.execute_inner(portal, max_rows, sink).await;
-        if result.is_err() {
-            self.send_warnings(sink);
+        if let Err(error) = &result {
+            self.send_notices_before(error, sink);
         }
         self.end_message(result).await
     }

@@ -552,7 +552,7 @@ impl Session {
             other => other,
         };
         if let Err(e) = &result {
-            self.send_warnings(sink);
+            self.send_notices_before(e, sink);
             self.note_error(e);
             self.fail().await;
         }

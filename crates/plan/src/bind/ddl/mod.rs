@@ -129,6 +129,13 @@ impl<'a> DdlBinder<'a> {
         self.ctx.postgres_version()
     }
 
+    /// Gives an error of binding the notices that were raised before it.
+    pub(crate) fn failed(&mut self, error: meridian_datum::SqlError) -> meridian_datum::SqlError {
+        error.after_notices(
+            self.effects.take_notices().into_iter().map(|notice| (notice.state, notice.message)),
+        )
+    }
+
     /// Checks that the current role may make the change, and ends binding.
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
