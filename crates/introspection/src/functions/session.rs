@@ -232,7 +232,7 @@ fn cursor_key(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     let wanted = args[1].as_int().unwrap_or_default() as u32;
     let at = args[2].as_int().unwrap_or_default() as usize;
     match scope.session.cursor_place(cursor) {
-        Some(CursorPlace::Row { table, key }) if table == wanted => {
+        Some(CursorPlace::Row { table, key }) if table == wanted && at < key.len() => {
             Ok(key.into_iter().nth(at).flatten().map_or(Datum::Null, Datum::from))
         }
         Some(CursorPlace::Nowhere) => {

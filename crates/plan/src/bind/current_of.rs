@@ -3,14 +3,15 @@
 //! The query of a cursor gives the keys of its rows behind its own columns, if each of these is a row of one table. The condition
 //! compares them with those of the table that is written.
 
-use meridian_catalog::{Relation, TableRef};
+use meridian_catalog::{CatalogSnapshot, Relation, TableRef};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
+use super::partition::row_id;
 use super::scope::Scope;
 use super::select::Item;
-use super::{Binder, name_of, names_of};
+use super::{Binder, conjunction, disjunction, name_of, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::parse::markers::current_of;
@@ -55,17 +56,30 @@ impl Binder<'_> {
         let (Some(Relation::Table(table)), false) = (self.resolver.find_relation(&parts)?, is_named) else {
             return Ok(Vec::new());
         };
-        if lacks_key(&table)
-            || self.ctx.snapshot.has_heirs(table.id) && !self.is_only(super::position_of(name))
-        {
+        let is_only = self.is_only(super::position_of(name));
+        let Some(identity) = Identity::of(self.ctx.snapshot, &table, is_only) else { return Ok(Vec::new()) };
+        let width = table.columns.len();
+        let of_family = own.columns.get(width).and_then(|tableoid| {
+            let col = tableoid.expr.as_column()?;
+            self.partitioned.iter().map(|(_, cols)| cols).find(|cols| cols.get(width) == Some(&col))
+        });
+        let item = |(at, place): (usize, &usize)| {
+            let value = match of_family {
+                Some(cols) if *place >= width => Expr::column(cols[*place], type_at(&table, *place)),
+                _ if *place == width => oid_of(&table),
+                _ if *place > width => match row_id(&table) {
+                    Some(ordinal) => own.columns.get(ordinal)?.expr.clone(),
+                    None => Expr::null(DataType::Int8),
+                },
+                _ => own.columns.get(*place)?.expr.clone(),
+            };
+            Some(Item::new(value, format!("{KEY_COLUMN}{at}"), (table.id.oid(), 0)))
+        };
+        // Without its place in a family, a row of a descendant would pass for one of the parent.
+        if identity.has_members() && of_family.is_none() && !is_only {
             return Ok(Vec::new());
         }
-        let key = table.key_ordinals().into_iter().enumerate();
-        let item = |(at, ordinal): (usize, usize)| {
-            let column = own.columns.get(ordinal)?;
-            Some(Item::new(column.expr.clone(), format!("{KEY_COLUMN}{at}"), (table.id.oid(), 0)))
-        };
-        Ok(key.filter_map(item).collect())
+        Ok(identity.places.iter().enumerate().map(item).collect::<Option<_>>().unwrap_or_default())
     }
 
     /// The condition that a row of the table is the one on which a cursor stands.
@@ -74,49 +88,143 @@ impl Binder<'_> {
             let message = "WHERE CURRENT OF on a view is not implemented";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if lacks_key(table) {
+        let width = table.columns.len();
+        let is_routed = cols.len() > width;
+        let Some(identity) = Identity::of(self.ctx.snapshot, table, !is_routed) else {
             return Err(SqlError::unsupported(
-                "WHERE CURRENT OF with a partitioned table without a primary key",
+                "WHERE CURRENT OF with a table whose descendant has a key column of its own",
             ));
+        };
+        let tableoid = || if is_routed { Expr::column(cols[width], DataType::Oid) } else { oid_of(table) };
+        let mut arms = Vec::new();
+        for (key, members) in &identity.keys {
+            // A write to the table alone has only the table's own key, which comes first.
+            let own_key = table.key_ordinals();
+            let key: &[usize] = if is_routed { key } else { &own_key[..] };
+            let mut pairs = Vec::new();
+            for place in key {
+                let column = Expr::column(cols[*place], type_at(table, *place));
+                pairs.push((column, self.cursor_value(cursor, table, &identity, *place)?));
+            }
+            if identity.has_members() {
+                pairs.push((tableoid(), self.cursor_value(cursor, table, &identity, width)?));
+            }
+            let same = self.equal_pairs(pairs, 0)?;
+            if !is_routed || identity.keys.len() == 1 {
+                return Ok(same);
+            }
+            let is_member = members.iter().map(|member| self.compare("=", tableoid(), oid_of(member), 0));
+            arms.push(conjunction(vec![same, disjunction(is_member.collect::<Result<_>>()?)]));
         }
-        if table.partitioning.is_none() && cols.len() > table.columns.len() {
-            return Err(SqlError::unsupported("WHERE CURRENT OF with a table that others inherit from"));
-        }
+        Ok(disjunction(arms))
+    }
+
+    /// The value that the cursor's row has at one of the identity's places.
+    fn cursor_value(
+        &mut self,
+        cursor: &str,
+        table: &TableRef,
+        identity: &Identity,
+        place: usize,
+    ) -> Result<Expr> {
+        let at = identity.places.iter().position(|own| *own == place).expect("keys are made of the places");
+        let ty = type_at(table, place);
         // A cursor of the routine that the statement stands in comes before the session's.
         let variables = self.ctx.variables;
         let wanted = cursor_row(cursor);
-        let row = variables.0.iter().position(|row| *row.name == *wanted);
-        let before = row.map(|at| variables.0[..at].iter().map(|row| row.values.len()).sum::<usize>());
-        let mut pairs = Vec::new();
-        for (at, ordinal) in table.key_ordinals().iter().enumerate() {
-            let ty = table.columns[*ordinal].ty.of_values();
-            let value = match (row, before) {
-                (Some(row), Some(before)) => {
-                    let key = &variables.0[row].values;
-                    if key.len() != table.key_ordinals().len() || key[at].ty.of_values() != ty {
-                        return Err(not_a_scan(cursor, &table.name));
-                    }
-                    Expr::Param { index: before + at, ty: ty.clone() }
-                }
-                _ => {
-                    let args = vec![
-                        Expr::Const(Datum::from(cursor), DataType::Text),
-                        Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid),
-                        Expr::Const(Datum::Int(at as i64), DataType::Int4),
-                    ];
-                    let text = Expr::Session { function: CatalogFunction::CursorKey, args };
-                    self.coerce(text, &ty, CastContext::Explicit, 0)?
-                }
-            };
-            pairs.push((Expr::column(cols[*ordinal], ty), value));
+        let Some(row) = variables.0.iter().position(|row| *row.name == *wanted) else {
+            let args = vec![
+                Expr::Const(Datum::from(cursor), DataType::Text),
+                oid_of(table),
+                Expr::Const(Datum::Int(at as i64), DataType::Int4),
+            ];
+            let text = Expr::Session { function: CatalogFunction::CursorKey, args };
+            return self.coerce(text, &ty, CastContext::Explicit, 0);
+        };
+        let key = &variables.0[row].values;
+        if key.len() != identity.places.len() || key[at].ty.of_values() != ty {
+            return Err(not_a_scan(cursor, &table.name));
         }
-        self.equal_pairs(pairs, 0)
+        let before: usize = variables.0[..row].iter().map(|row| row.values.len()).sum();
+        Ok(Expr::Param { index: before + at, ty })
     }
 }
 
-/// `true` for a partitioned table without a primary key: each partition has a key of its own.
-fn lacks_key(table: &TableRef) -> bool {
-    table.partitioning.is_some() && table.key_ordinals().iter().any(|ordinal| table.columns[*ordinal].hidden)
+/// What tells apart the rows of a table and of the tables below it.
+///
+/// A place is the ordinal of a column, or one of the two behind the columns: `tableoid` and the row id.
+struct Identity {
+    /// The places that a cursor keeps. The table's own key comes first.
+    places: Vec<usize>,
+    /// Each key, with the tables that have it. No table is listed where the table's own key holds for all rows.
+    keys: Vec<(Vec<usize>, Vec<TableRef>)>,
+}
+
+impl Identity {
+    /// `None` if a descendant's key has a column that the table lacks, unless the statement names the table with ONLY.
+    fn of(snapshot: &CatalogSnapshot, table: &TableRef, is_only: bool) -> Option<Identity> {
+        Identity::of_family(snapshot, table).or_else(|| is_only.then(|| Identity::of_own_key(table)))
+    }
+
+    fn of_own_key(table: &TableRef) -> Identity {
+        Identity { places: table.key_ordinals(), keys: vec![(table.key_ordinals(), Vec::new())] }
+    }
+
+    fn of_family(snapshot: &CatalogSnapshot, table: &TableRef) -> Option<Identity> {
+        let mut places = table.key_ordinals();
+        let members: Vec<&TableRef> = match &table.partitioning {
+            // Without a primary key above them, partitions have keys of their own.
+            Some(_) if places.iter().any(|ordinal| table.columns[*ordinal].hidden) => {
+                snapshot.partition_tree(table.id).into_iter().filter(|t| t.partitioning.is_none()).collect()
+            }
+            None if snapshot.has_heirs(table.id) => {
+                std::iter::once(table).chain(snapshot.descendants(table.id)).collect()
+            }
+            _ => Vec::new(),
+        };
+        if members.is_empty() {
+            return Some(Identity::of_own_key(table));
+        }
+        let width = table.columns.len();
+        places.push(width);
+        let mut keys: Vec<(Vec<usize>, Vec<TableRef>)> = Vec::new();
+        for member in members {
+            let place = |ordinal: &usize| {
+                let own = &member.columns[*ordinal];
+                if row_id(member) == Some(*ordinal) {
+                    return Some(width + 1);
+                }
+                table.columns.iter().position(|c| c.name == own.name && c.ty == own.ty && !c.hidden)
+            };
+            let key: Vec<usize> = member.key_ordinals().iter().map(place).collect::<Option<_>>()?;
+            for place in &key {
+                if !places.contains(place) {
+                    places.push(*place);
+                }
+            }
+            match keys.iter_mut().find(|(known, _)| *known == key) {
+                Some((_, tables)) => tables.push(member.clone()),
+                None => keys.push((key, vec![member.clone()])),
+            }
+        }
+        Some(Identity { places, keys })
+    }
+
+    fn has_members(&self) -> bool {
+        self.keys.iter().any(|(_, members)| !members.is_empty())
+    }
+}
+
+fn type_at(table: &TableRef, place: usize) -> DataType {
+    match table.columns.get(place) {
+        Some(column) => column.ty.of_values(),
+        None if place == table.columns.len() => DataType::Oid,
+        None => DataType::Int8,
+    }
+}
+
+fn oid_of(table: &TableRef) -> Expr {
+    Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid)
 }
 
 fn not_a_scan(cursor: &str, table: &str) -> SqlError {
