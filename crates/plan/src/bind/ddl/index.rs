@@ -9,8 +9,8 @@ use super::access_method::{access_method, check_key_type};
 use super::constraint::{ordinal_of, plain_columns};
 use super::name::choose_name;
 use super::parameters::index_parameters;
+use crate::bind::At;
 use crate::bind::definition::{Definition, definition_of};
-use crate::bind::{At, pos};
 use crate::ddl::{Ddl, KeyPart, NewExpression, NewIndex};
 use crate::parse::TableName;
 use crate::parse::ddl::{CreateIndex, IndexElement};
@@ -113,10 +113,14 @@ impl DdlBinder<'_> {
         for c in columns {
             if let ast::Expr::Identifier(i) = crate::bind::expr::strip_nested(&c.expr) {
                 let ordinal = ordinal_of(i, d)?;
-                if key.iter().any(|(o, _)| *o == ordinal) {
-                    return Err(SqlError::unsupported("an index with a column twice").at(pos(i.span)));
+                let order = c.direction.unwrap_or_default();
+                if key.iter().all(|(o, _)| *o != ordinal) {
+                    key.push((ordinal, order));
+                    continue;
                 }
-                key.push((ordinal, c.direction.unwrap_or_default()));
+                // A key has each column once, so a repetition is an expression, which needs no parentheses.
+                key.push((d.columns.len() + expressions.len(), order));
+                expressions.push(NewExpression { is_call: true, ..self.index_expression(&c.expr, d)? });
                 continue;
             }
             let order = c.direction.unwrap_or_default();
