@@ -14,6 +14,9 @@ const SEED: u64 = 0x7A5B_2236_7996_DCFD;
 /// Whether a type's values have a hash here. Those of enums depend on numbers that each database gives them.
 pub fn has_partition_hash(ty: &DataType) -> bool {
     use DataType as T;
+    if let T::Array(element) = ty {
+        return has_partition_hash(element);
+    }
     ty.is_integer()
         || ty.is_string()
         || matches!(
@@ -74,6 +77,9 @@ pub(crate) fn seeded_hash(value: &Datum, seed: u64) -> u64 {
             let days = i64::from(i.months) * 30 + i64::from(i.days);
             integer(days.wrapping_mul(86_400_000_000).wrapping_add(i.us))
         }
+        Datum::Array(array) => array.elements().iter().fold(1, |all: u64, element| {
+            all.wrapping_mul(31).wrapping_add(if element.is_null() { 0 } else { seeded_hash(element, seed) })
+        }),
         other => panic!("{other:?} has no hash for partitions"),
     }
 }

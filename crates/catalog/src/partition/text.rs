@@ -23,7 +23,8 @@ fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
 }
 
 fn constant_in(eval: &EvalContext, value: &Datum, ty: &DataType, is_typed: bool) -> String {
-    let text = to_text(eval, &meridian_datum::collation::text_of(value, ty), ty);
+    let element = ty.element().unwrap_or_else(|| ty.clone());
+    let text = to_text(eval, &meridian_datum::collation::text_of(value, &element), ty);
     let is_plain = match ty {
         _ if value.is_null() => return "NULL".to_owned(),
         DataType::Bool => return if value.as_bool() == Some(true) { "true" } else { "false" }.to_owned(),
@@ -198,6 +199,10 @@ impl Keys {
         let is_one = match known.as_slice() {
             [] => None,
             [one] => Some(self.compared(0, "=", one)),
+            // An array of arrays would be a list of their elements.
+            several if self.types[0].is_array() => {
+                Some(joined(several.iter().map(|value| self.compared(0, "=", value)).collect(), " OR "))
+            }
             several => {
                 let list: Vec<String> = several.iter().map(|v| constant(v, &self.types[0], true)).collect();
                 Some(format!("({key} = ANY (ARRAY[{}]))", list.join(", ")))

@@ -12,6 +12,8 @@ use super::cursor::Cursor;
 pub(crate) struct KeySyntax {
     pub(crate) strategy: String,
     pub(crate) keys: Vec<ast::Expr>,
+    /// The operator class that each of the keys names.
+    pub(crate) classes: Vec<Option<TableName>>,
 }
 
 /// `FOR VALUES ...` or `DEFAULT`. Ends of ranges may be the words MINVALUE and MAXVALUE.
@@ -34,12 +36,11 @@ pub(super) fn key(c: &mut Cursor<'_>) -> Result<KeySyntax> {
     let strategy = c.ident()?;
     let keys = c.list_in_parentheses(|c| {
         let key = c.expression()?;
-        if matches!(c.peek(), Some(Token::Word(_))) {
-            return Err(c.unsupported("an operator class in a partition key"));
-        }
-        Ok(key)
+        let has_class = matches!(c.peek(), Some(Token::Word(_)));
+        Ok((key, has_class.then(|| table_name(c)).transpose()?))
     })?;
-    Ok(KeySyntax { strategy, keys })
+    let (keys, classes) = keys.into_iter().unzip();
+    Ok(KeySyntax { strategy, keys, classes })
 }
 
 /// `expression, ...)`, after the opening parenthesis.

@@ -1,7 +1,7 @@
 //! `PARTITION BY` and `PARTITION OF`.
 
 use meridian_catalog::{
-    Bound, Edge, Excluded, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range,
+    AccessMethod, Bound, Edge, Excluded, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
 use meridian_types::Gate;
@@ -25,6 +25,19 @@ use crate::partition::DEFAULT_PARTITION_CHECK;
 
 fn wrong_definition(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message.into())
+}
+
+/// Refuses an operator class that compares otherwise than the type itself, by which rows are routed.
+fn check_class(class: &TableName, ty: &DataType) -> Result<()> {
+    let name = class.parts.last().map_or("", String::as_str);
+    let is_usual = meridian_introspection::operator_class(AccessMethod::Btree, name, ty)?.is_none();
+    // `text` and `varchar` share their operators.
+    let is_of_text =
+        matches!(ty, DataType::Text | DataType::Varchar(_)) && matches!(name, "text_ops" | "varchar_ops");
+    if is_usual || is_of_text {
+        return Ok(());
+    }
+    Err(SqlError::unsupported(format!("operator class {name} in a partition key")))
 }
 
 /// Refuses a unique key that lacks a part of the partition key. Each partition checks only its own rows.
@@ -113,8 +126,11 @@ impl DdlBinder<'_> {
         }
 
         let mut keys = Vec::with_capacity(k.keys.len());
-        for e in &k.keys {
+        for (e, class) in k.keys.iter().zip(&k.classes) {
             let (part, ty) = self.key_part(e, d)?;
+            if let Some(class) = class {
+                check_class(class, &ty).at(class.position)?;
+            }
             if strategy == Strategy::Hash && !has_partition_hash(&ty) {
                 return Err(
                     SqlError::unsupported(format!("type {ty} in the key of hash partitions")).at(position(e))
@@ -188,7 +204,11 @@ impl DdlBinder<'_> {
         let is_column = matches!(part, NewPartitionKey::Column(_));
         let ty = if is_column && self.ctx.snapshot.has(Gate::Catalog4) { ty.base() } else { ty };
         key_type(&ty)?;
-        if !meridian_datum::is_key_type(&ty) {
+        // Older nodes have no hash of arrays, and would test a list of arrays as one of their elements.
+        let is_plain_array = matches!(ty, DataType::Array(_))
+            && has_partition_hash(&ty)
+            && self.ctx.snapshot.has(Gate::Catalog4);
+        if !meridian_datum::is_key_type(&ty) && !is_plain_array {
             return Err(SqlError::unsupported(format!("type {ty} in a partition key")));
         }
         // The last release would look the type of an enum's bounds up by its name.
