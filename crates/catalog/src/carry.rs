@@ -48,17 +48,32 @@ impl TableDesc {
     }
 }
 
-/// `true` if values are stored alike under both versions of a type, and writers fill in the same default.
-fn keeps_values(old: &TypeKind, new: &TypeKind) -> bool {
+/// What a transaction needs of the next version of a type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// It may have read newer values with the old version.
+    SameFields,
+    /// Its buffered values stay as they are. Attributes that they lack are NULL.
+    KeptFields,
+    /// It has no buffered values, or a rewrite converts them.
+    AnyFields,
+}
+
+/// `true` if values of one version of a type can become values of the next.
+fn keeps_values(old: &TypeKind, new: &TypeKind, need: Need) -> bool {
     match (old, new) {
         // Rows hold a label's place, and not its name.
         (TypeKind::Enum(old), TypeKind::Enum(new)) => {
             old.iter().all(|label| new.iter().any(|kept| kept.place == label.place))
         }
-        (TypeKind::Domain(old), TypeKind::Domain(new)) => old.default == new.default,
+        // As in PostgreSQL, uncommitted rows keep the default that they got. The carry checks new rules.
+        (TypeKind::Domain(_), TypeKind::Domain(_)) => true,
         (TypeKind::Composite(old), TypeKind::Composite(new)) => {
             let stored = |field: &Field| (field.ty.oid(), field.ty.type_modifier());
-            old.dropped == new.dropped && old.fields.iter().map(stored).eq(new.fields.iter().map(stored))
+            let compared = if need == Need::SameFields { new.fields.len() } else { old.fields.len() };
+            need == Need::AnyFields
+                || (old.dropped == new.dropped
+                    && old.fields.iter().map(stored).eq(new.fields.iter().take(compared).map(stored)))
         }
         _ => old == new,
     }
@@ -66,12 +81,17 @@ fn keeps_values(old: &TypeKind, new: &TypeKind) -> bool {
 
 impl CatalogSnapshot {
     /// `true` if statements that have used an object here may commit under `next`, once their rows are carried.
-    pub fn can_carry(&self, next: &CatalogSnapshot, id: ObjectId) -> bool {
+    /// With `is_late`, they may have read rows that were written under `next`.
+    pub fn can_carry(&self, next: &CatalogSnapshot, id: ObjectId, is_late: bool) -> bool {
+        self.can_carry_object(next, id, if is_late { Need::SameFields } else { Need::AnyFields })
+    }
+
+    fn can_carry_object(&self, next: &CatalogSnapshot, id: ObjectId, need: Need) -> bool {
         if self.means_the_same(next, id) {
             return true;
         }
         if let Some(old) = self.table(TableId(id.0)) {
-            return next.table(old.id).is_some_and(|new| self.can_carry_table(next, old, new));
+            return next.table(old.id).is_some_and(|new| self.can_carry_table(next, old, new, need));
         }
         match (self.object(id), next.object(id)) {
             // No row depends on these definitions.
@@ -79,31 +99,33 @@ impl CatalogSnapshot {
                 self.keeps_rights(next, id)
             }
             (Some(Object::Type(old)), Some(Object::Type(new))) => {
-                keeps_values(&old.kind, &new.kind) && self.keeps_rights(next, id)
+                keeps_values(&old.kind, &new.kind, need) && self.keeps_rights(next, id)
             }
             _ => false,
         }
     }
 
-    fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc) -> bool {
+    fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc, need: Need) -> bool {
+        let need =
+            if need == Need::AnyFields && old.storage == new.storage { Need::KeptFields } else { need };
         self.keeps_rights(next, old.id.into())
             && self.logs_the_same(next, old.id)
             && self.has_same_row_regions(next, old)
             && old.partition == new.partition
             && old.is_available() == new.is_available()
             && self.relatives(old) == next.relatives(new)
-            && old.columns.iter().all(|column| self.can_carry_values(next, &column.ty))
+            && old.columns.iter().all(|column| self.can_carry_values(next, &column.ty, need))
     }
 
     /// `true` if buffered values of a type, and of the types within it, are values under `next`.
-    fn can_carry_values(&self, next: &CatalogSnapshot, ty: &DataType) -> bool {
+    fn can_carry_values(&self, next: &CatalogSnapshot, ty: &DataType, need: Need) -> bool {
         let Some(own) = ty.user_type() else { return true };
         let id = ObjectId(own.oid);
         let element = ty.element().unwrap_or_else(|| ty.clone());
         let mut within = own.base().into_iter().chain(element.fields().iter().map(|field| &field.ty));
         // A table's row type is no object, and a dropped type has taken its columns along.
-        (next.object(id).is_none() || self.can_carry(next, id))
-            && within.all(|ty| self.can_carry_values(next, ty))
+        (next.object(id).is_none() || self.can_carry_object(next, id, need))
+            && within.all(|ty| self.can_carry_values(next, ty, need))
     }
 
     /// `true` if `next` asks more of the values of a domain, or of an array over it. The carry checks them again.

@@ -20,7 +20,7 @@ use meridian_types::{Key, Span, limits};
 use crate::context::Statement;
 use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
 use crate::ops::Merged;
-use crate::table::{Entries, IndexReader, IndexWriter};
+use crate::table::{Entries, IndexReader, IndexWriter, Occasion, all_entries};
 
 /// Entries that are checked together where each is compared with all of its kind.
 const UNORDERED_AT_ONCE: usize = 64;
@@ -236,8 +236,7 @@ impl Exclusion {
     /// # Errors
     /// 23P01 for the first that has another row beside it.
     pub(crate) async fn check(&self, stmt: &Statement, table: &TableDesc, rows: &[TableRow]) -> Result<()> {
-        // The index of a table's successor is not found again by the table, and is checked at once.
-        if self.excluded.timing() != Timing::Immediate && self.writer.successor().is_none() {
+        if self.excluded.timing() != Timing::Immediate {
             return self.suspect(stmt, table, rows).await;
         }
         for some in rows.chunks(self.at_once(stmt, rows.len())) {
@@ -378,23 +377,48 @@ impl Statement {
         while let Some(((table, oid, _), suspects)) = self.deferred.next_suspects(is_end) {
             // The table or the constraint may be gone by now.
             let Some(table) = self.catalog.table(table) else { continue };
-            let all = Exclusion::of_table(&self.catalog, table, &[])?;
-            let Some(exclusion) = all.iter().find(|exclusion| exclusion.oid == oid) else { continue };
-            let suspects: Vec<&Entry> = suspects.iter().flat_map(|some| some.iter()).collect();
-            for some in suspects.chunks(exclusion.at_once(self, suspects.len())) {
-                self.checkpoint().await?;
-                let keys: Vec<Key> = some.iter().map(|entry| entry.0.clone()).collect();
-                let stored = self.written(keys, Locking::SHARED).await?;
-                let entries: Vec<Entry> = some
-                    .iter()
-                    .zip(stored)
-                    .filter_map(|(entry, value)| value.map(|_| Entry::clone(entry)))
-                    .collect();
-                let rivals = exclusion.rivals(self, &entries).await?;
-                for ((_, values), rival) in entries.iter().zip(rivals) {
-                    if let Some((_, other)) = rival {
-                        return Err(exclusion.violation(self, table, false, values, &other));
-                    }
+            let successor = all_entries(&self.catalog, table, Occasion::Written)?;
+            let all = Exclusion::of_table(&self.catalog, table, &successor)?;
+            for exclusion in all.iter().filter(|exclusion| exclusion.oid == oid) {
+                // A constraint has an index in the table's successor too, with entries of its own.
+                let of_successor = table.successor.as_ref().map(|successor| {
+                    meridian_keys::table_span(meridian_keys::TableId::new(u64::from(
+                        successor.table.storage.0,
+                    )))
+                });
+                let is_own = |entry: &&Entry| {
+                    of_successor.as_ref().is_some_and(|span| span.contains(entry.0.as_bytes()))
+                        == exclusion.writer.successor().is_some()
+                };
+                let own: Vec<&Entry> = suspects.iter().flat_map(|some| some.iter()).filter(is_own).collect();
+                self.refuse_rivals(exclusion, table, own).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn refuse_rivals(
+        &self,
+        exclusion: &Exclusion,
+        table: &TableDesc,
+        suspects: Vec<&Entry>,
+    ) -> Result<()> {
+        if suspects.is_empty() {
+            return Ok(());
+        }
+        for some in suspects.chunks(exclusion.at_once(self, suspects.len())) {
+            self.checkpoint().await?;
+            let keys: Vec<Key> = some.iter().map(|entry| entry.0.clone()).collect();
+            let stored = self.written(keys, Locking::SHARED).await?;
+            let entries: Vec<Entry> = some
+                .iter()
+                .zip(stored)
+                .filter_map(|(entry, value)| value.map(|_| Entry::clone(entry)))
+                .collect();
+            let rivals = exclusion.rivals(self, &entries).await?;
+            for ((_, values), rival) in entries.iter().zip(rivals) {
+                if let Some((_, other)) = rival {
+                    return Err(exclusion.violation(self, table, false, values, &other));
                 }
             }
         }

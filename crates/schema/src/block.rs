@@ -101,6 +101,8 @@ impl DdlServices {
         if self.kv.geography().spans_regions() {
             // The statements may not have waited for their claims.
             self.lock_claims(txn, draft.claims()).await?;
+        } else if let Some(late) = Some(draft.claims().early_and_late().1).filter(|late| !late.is_empty()) {
+            self.lock_claims(txn, &late).await?;
         }
         let newest = self.stored_catalog(self.lock_version(txn).await?.version).await?;
         self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
@@ -289,7 +291,7 @@ impl DdlServices {
                 let _sent = claims.lock_at_once(&*statement.txn, LockWait::Wait).now_or_never();
                 self.catalog.latest()
             } else {
-                self.lock_claims(&*statement.txn, &claims).await?;
+                self.lock_claims(&*statement.txn, &claims.early_and_late().0).await?;
                 self.check_claims(&claims, committed).await?
             };
             let mut draft = block.lock();

@@ -11,30 +11,36 @@
 //! Invariant (M-2): a change that leaves a transaction's statements valid does not make it fail, except for the
 //! retries that [`can_carry`] and `meridian_exec::Carry` name.
 
+mod locks;
+
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, Object, ObjectId, TableDesc,
-    TableId,
+    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
 };
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::{Carry, Statement, outdated_plan, sql_error};
 use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
+use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::catalog_access::Lease;
 use crate::execute::write_placeholder;
 use crate::planted::{Bug, has};
 use crate::portal::Portal;
+use crate::routines::is_routine;
 use crate::session::Session;
+use crate::step_kind::copies_in;
 use crate::txn::Txn;
-use crate::txn::carry::{Origin, StatementMark};
+use crate::txn::carry::{Origin, Reading, StatementMark};
 use crate::txn::journal::{Call, is_transient};
+pub(crate) use locks::{
+    before_copy, before_sending, has_new_locks, hold_off_changes, secure_locks, secure_table_locks,
+};
 
 /// A commit waits for an activation that is nearer than this, because it might find no timestamp below it.
 const COMMIT_MARGIN: Duration = Duration::from_millis(100);
@@ -48,55 +54,54 @@ const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 /// The most catalog versions that are searched for a table's successor.
 const VERSIONS_MAX: usize = 16;
+/// The longest answer that is kept from the client because its statement may have to run again.
+const WITHHELD_BYTES_MAX: u64 = 8 << 20;
 
 /// A statement that can be run again.
 pub(crate) struct Redo {
     call: Call,
     /// The sequence values that earlier statements have drawn.
     drawn: usize,
-    /// The rows that earlier statements have locked without writing them.
-    held: usize,
 }
 
 impl Redo {
-    /// Prepares a client's statement for being undone. Commands and schema changes have effects beside their writes.
+    /// Prepares a client's statement for being undone. Its answer begins at `start`. Most commands and all schema
+    /// changes have effects beside their writes.
     pub(crate) fn prepare(
         session: &mut Session,
         plan: &Arc<CachedPlan>,
         (params, rows): (&[Datum], &Option<Arc<RowDescription>>),
-        describes: bool,
+        (describes, start): (bool, u64),
     ) -> Option<Redo> {
         let t = session.transaction.as_mut().filter(|t| t.may_be_carried() && !t.kv_read_only)?;
-        if plan.source.is_none()
-            || matches!(plan.planned.plan, StatementPlan::Session(_) | StatementPlan::Ddl(_))
-        {
+        let can_be_undone = match &plan.planned.plan {
+            StatementPlan::Ddl(_) => false,
+            StatementPlan::Session(command) if matches!(**command, SessionStatement::Copy(_)) => {
+                !copies_in(&plan.planned)
+            }
+            StatementPlan::Session(_) => is_routine(&plan.planned),
+            _ => true,
+        };
+        if plan.source.is_none() || !can_be_undone {
             return None;
         }
-        t.carry.wants_mark = true;
-        let held = if plan.planned.locks_rows { t.deferred.footprint(|f| f.held().len()) } else { 0 };
+        (t.carry.wants_mark, t.carry.answer_start) = (true, start);
         let call = Call { plan: plan.clone(), params: params.to_vec(), rows: rows.clone(), describes };
-        Some(Redo { call, held, drawn: session.begin_restartable() })
+        Some(Redo { call, drawn: session.begin_restartable() })
     }
+}
 
-    /// `true` if the statement has locked rows of a table that is being rewritten.
-    pub(crate) fn holds_moving_rows(&self, session: &Session) -> bool {
-        let planned = &self.call.plan.planned;
-        let is_moving = |lease: &Lease| {
-            let mut tables = planned.uses.iter().filter_map(|id| lease.committed().table(TableId(id.0)));
-            tables.any(|table| table.successor.is_some())
-        };
-        planned.locks_rows
-            && session
-                .transaction
-                .as_ref()
-                .is_some_and(|t| t.carry.is_on && t.lease.as_ref().is_some_and(is_moving))
-    }
-
-    /// Locks those rows in the new storage too, so that they stay locked when it becomes the table.
-    pub(crate) async fn lock_successors(&self, session: &mut Session) -> Result<(), SqlError> {
-        let statement = own_statement(session)?;
-        statement.lock_held_successors(&self.call.plan.planned.uses, self.held).await
-    }
+/// `true` if an activation has overtaken the running statement, whose answer has reached `position` and has not begun
+/// to leave. It stays in the buffer, so that the statement can run again.
+pub(crate) fn withholds_answer(session: &Session, position: u64) -> bool {
+    let Some(t) = &session.transaction else { return false };
+    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.mark.is_some() && !t.calls.has_sent_output) else {
+        return false;
+    };
+    t.reads == Reads::Statement
+        && position.saturating_sub(t.carry.answer_start) < WITHHELD_BYTES_MAX
+        && session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
+        && !has_read_in_time(t)
 }
 
 /// Ends a statement. Returns `false` if an activation may have overtaken it, which [`after_activation`] finds out.
@@ -128,7 +133,16 @@ pub(crate) fn end_statement(session: &mut Session) -> bool {
 /// [`end_statement`] for work that cannot be undone.
 pub(crate) async fn end_work(session: &mut Session) {
     if !end_statement(session) {
+        let late_before = session.transaction.as_ref().and_then(|t| t.carry.late_on);
         Box::pin(find_lateness(session)).await;
+        excuse_lateness(session, late_before);
+    }
+}
+
+/// Takes back what [`find_lateness`] has noted, if the statement has seen no row from after the activation.
+fn excuse_lateness(session: &mut Session, late_before: Option<u64>) {
+    if let Some(t) = session.transaction.as_mut().filter(|t| has_read_in_time(t)) {
+        t.carry.late_on = late_before;
     }
 }
 
@@ -175,16 +189,17 @@ pub(crate) fn after_activation<'a>(
             return None;
         }
         let newest = find_lateness(session).await?;
-        let (mark, Redo { mut call, drawn, .. }) = mark.zip(redo)?;
+        let Some((mark, Redo { mut call, drawn })) = mark.zip(redo) else {
+            excuse_lateness(session, late_before);
+            return None;
+        };
         let t = session.transaction.as_mut()?;
         let was_late = late_before.is_some() && late_before == t.carry.late_on;
         let is_worth_it = t.carry.refused != newest.snapshot().version() && can_carry(t, &newest, was_late);
         let is_worth_it =
             is_worth_it && !has(Bug::StatementIsNotUndone) && !session.view.has_outside_effects();
         if !is_worth_it || t.calls.has_effects || mark.kv.is_large() || !sink.rewind(start) {
-            if has_read_in_time(t, &call.plan.planned) {
-                t.carry.late_on = late_before;
-            }
+            excuse_lateness(session, late_before);
             return None;
         }
         t.carry.late_on = late_before;
@@ -198,14 +213,16 @@ pub(crate) fn after_activation<'a>(
     })
 }
 
-/// `true` for a query that has ended after an activation, but has read only a snapshot from before it. A function may
-/// have taken a later one.
-fn has_read_in_time(t: &Txn, planned: &PlannedStatement) -> bool {
+/// `true` if the last statement has read rows only on a snapshot from before the activation.
+fn has_read_in_time(t: &Txn) -> bool {
     let (Some(lease), Some(kv)) = (&t.lease, &t.kv) else { return false };
-    let is_function = |id: &ObjectId| matches!(lease.committed().object(*id), Some(Object::Routine(_)));
-    planned.is_read_only
-        && !planned.uses.iter().any(is_function)
-        && statement_snapshot(&**kv).is_some_and(|at| at <= lease.guard().limit())
+    let is_in_time = statement_snapshot(&**kv).map(|at| at <= lease.guard().limit());
+    !t.deferred.footprint(|footprint| footprint.has_later_snapshots)
+        && match t.carry.reading {
+            Reading::Newest => false,
+            Reading::Snapshot => is_in_time == Some(true),
+            Reading::Keys => is_in_time != Some(false),
+        }
 }
 
 /// The snapshot of the last statement, if it has made one.
@@ -271,24 +288,28 @@ async fn finish_cursors(session: &mut Session) -> Result<(), SqlError> {
     if !session.portals.any(Portal::has_pending_reads) {
         return Ok(());
     }
-    let was_running = session.transaction.as_ref().is_some_and(|t| t.carry.is_running);
+    let t = session.transaction.as_ref().expect("the transaction is open");
+    let (was_running, held) = (t.carry.is_running, t.deferred.footprint(|footprint| footprint.held().len()));
+    t.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
     session.materialize_cursors().await?;
     let t = session.transaction.as_mut().expect("the transaction is open");
     t.carry.is_running = was_running;
     let (Some(kv), Some(lease)) = (&t.kv, &t.lease) else { return Ok(()) };
     // At READ COMMITTED a cursor with rows to read has made the last statement's snapshot.
     let at = statement_snapshot(&**kv);
-    let locks_rows = t.deferred.footprint(|footprint| !footprint.locked().is_empty());
-    if locks_rows || at.is_none_or(|at| at > lease.guard().limit()) {
+    let has_read_newer = t.deferred.footprint(|footprint| {
+        footprint.held().len() > held || footprint.has_unlisted_locks || footprint.has_later_snapshots
+    });
+    if has_read_newer || at.is_none_or(|at| at > lease.guard().limit()) {
         t.carry.late_on = Some(lease.committed().version());
     }
     Ok(())
 }
 
-/// `true` if the transaction may have read, or may yet read, newer rows with its old descriptors.
+/// `true` if the transaction may have read newer rows with its old descriptors.
 fn is_late(t: &Txn) -> bool {
     let version = t.lease.as_ref().map(|lease| lease.committed().version());
-    t.carry.is_running || t.carry.late_on == version || t.deferred.has_cursors()
+    t.carry.is_running || t.carry.late_on == version
 }
 
 /// `false` if the transaction must be retried, whatever rows it has written.
@@ -302,11 +323,11 @@ fn can_carry(t: &Txn, newest: &CatalogGuard, is_late: bool) -> bool {
                 || ((!is_late || old.reads_rows_of(new)) && keeps_state(t, &**kv, old, new))
         })
     };
-    lease.used_objects().iter().all(|id| old.can_carry(new, *id) && fits_table(id))
+    lease.used_objects().iter().all(|id| old.can_carry(new, *id, is_late) && fits_table(id))
         && t.draft().is_none_or(|draft| draft.check(old, new).is_ok())
 }
 
-/// `true` if the transaction's reads, locks and deferred work still hold for the next version of a table.
+/// `true` if the transaction's reads, locks and cursors still hold for the next version of a table.
 fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> bool {
     let reads = kv.reads();
     // The commit cannot validate a read of an index that is no longer maintained. Nor is a look-up by key noted.
@@ -321,14 +342,13 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
             footprint.has_unlisted_locks && footprint.locked().contains(&old.id.into())
         })
     };
-    let has_other_columns =
-        || !old.columns.iter().map(|c| (c.id, &c.ty)).eq(new.columns.iter().map(|c| (c.id, &c.ty)));
+    let has_other_key =
+        || !old.primary.columns.iter().map(|c| c.column).eq(new.primary.columns.iter().map(|c| c.column));
     let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
-    let loses_locks =
-        has_moved && (is_locked() || t.guards.has_table_locks || !t.deferred.outlives_rewrite(old, new));
-    // Deferred triggers hold rows of the old columns.
-    let loses_calls = t.deferred.has_calls() && has_other_columns();
-    !(loses_snapshot || loses_locks || loses_calls || old.indexes_lost_in(new).any(was_read))
+    let loses_locks = has_moved && (is_locked() || t.guards.hold(old));
+    // A function's cursor has its rows already, and names them by their keys for WHERE CURRENT OF.
+    let loses_cursors = t.deferred.has_cursors() && has_other_key();
+    !(loses_snapshot || loses_locks || loses_cursors || old.indexes_lost_in(new).any(was_read))
 }
 
 /// Moves the transaction to `newest` with its rows. After an error it is as it was, but for more locks.
@@ -394,6 +414,7 @@ fn own_statement(session: &mut Session) -> Result<Statement, SqlError> {
     let planned = Arc::new(PlannedStatement { is_read_only: true, ..write_placeholder() });
     let statement = session.statement(&planned, Vec::new())?;
     statement.txn.set_batching(Batching::default());
+    session.transaction.iter_mut().for_each(|t| t.carry.reading = Reading::Newest);
     Ok(statement)
 }
 

@@ -483,6 +483,7 @@ impl Session {
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
+        crate::carry::secure_table_locks(self, tables, locking.wait).await?;
         self.transaction.iter_mut().for_each(|t| t.guards.note_lock_table(tables));
         Ok("LOCK TABLE")
     }

@@ -23,7 +23,6 @@ use crate::routines::is_routine;
 use crate::session::{CopyState, Session};
 use crate::settings::staleness::Staleness;
 use crate::transaction::read_only_violation;
-use crate::txn::held::Holding;
 
 /// The tag of a statement that sent `rows` and wrote `affected` rows.
 pub(crate) fn command_tag(tag: &Tag, rows: u64, affected: u64) -> CommandTag {
@@ -124,7 +123,8 @@ impl Session {
         let (mut params, mut rows) = (params, rows);
         self.note_commits_apart(&plan.planned);
         let is_outermost = self.begin_late_locks();
-        let redo = if is_outermost { Redo::prepare(self, plan, (&params, &rows), describes) } else { None };
+        let redo =
+            if is_outermost { Redo::prepare(self, plan, (&params, &rows), (describes, start)) } else { None };
         let mut outcome = loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
@@ -141,8 +141,9 @@ impl Session {
         };
         if is_outermost {
             outcome = self.end_late_locks(outcome, start, sink).await;
-            if let Some(redo) = redo.as_ref().filter(|redo| outcome.is_ok() && redo.holds_moving_rows(self))
-                && let Err(error) = Box::pin(redo.lock_successors(self)).await
+            if matches!(outcome, Ok(Flow::Done))
+                && carry::has_new_locks(self)
+                && let Err(error) = Box::pin(carry::secure_locks(self)).await
             {
                 self.withdraw_tag(sink);
                 outcome = Err(error);
@@ -408,12 +409,11 @@ impl Session {
             None => {}
         }
         if t.calls.command.is_none() && !t.kv_read_only {
-            t.begin_carried_statement();
+            t.begin_carried_statement(planned);
         }
         let mut txn = t.kv.clone().expect("the store's transaction has begun");
         if planned.locks_rows && t.carry.is_on {
-            t.deferred.footprint(|footprint| footprint.note_locked(&planned.uses));
-            txn = Arc::new(Holding { kv: txn, deferred: t.deferred.clone() });
+            txn = t.deferred.listing_locks(txn, &planned.uses);
         }
         t.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
         let environment = Environment {
@@ -531,6 +531,7 @@ impl Session {
         let SessionStatement::Copy(copy) = session.as_ref() else { panic!("COPY is copied") };
         match &copy.direction {
             CopyDirection::From { .. } => {
+                carry::before_copy(self, &statement).await?;
                 let input = CopyIn::new(statement.clone())?;
                 sink.copy_in(CopyHeader { columns: input.columns() as u16, is_binary: input.is_binary() });
                 self.copy = Some(CopyState { input, kept: None, rest: Vec::new(), is_simple: false });

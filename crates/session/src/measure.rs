@@ -127,7 +127,11 @@ impl Session {
         if !sink.is_full() {
             return Ok(());
         }
+        if crate::carry::withholds_answer(self, sink.position()) {
+            return Ok(());
+        }
         self.stop_late_locks().await?;
+        crate::carry::before_sending(self).await?;
         let begun = Instant::now();
         self.info.lock().awaits = Awaited::Client;
         let sent = crate::execute::drain(sink).await;

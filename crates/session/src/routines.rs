@@ -162,6 +162,12 @@ impl TopLevel<'_> {
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
         session.send_warnings(self.sink);
+        if !is_routine(planned)
+            && !matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::Show(_)))
+        {
+            // A savepoint of the store would not undo the command.
+            session.transaction.iter_mut().for_each(|t| t.carry.mark = None);
+        }
         // In PostgreSQL, a procedure that EXECUTE calls can't end transactions. Earlier releases let it, and their programs
         // run under 15.
         let is_atomic = query.is_dynamic && self.statement.eval.postgres_version().is_18();
@@ -237,6 +243,7 @@ impl Host for TopLevel<'_> {
         let follows_commit = t.follows_commit || commits || session.view.has_outside_effects();
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
+        session.transaction.iter_mut().for_each(|t| t.carry.mark = None);
         if commits {
             Box::pin(session.commit()).await?;
         } else {

@@ -35,6 +35,10 @@ enum Claim {
     Reshapes(u32),
     /// Writes more rows of a table than can be carried over such a change.
     Loads(u32),
+    /// Moves a table's rows, or takes away a part of it that older plans rely on.
+    Breaks(u32),
+    /// Has locks or a running statement that cannot be carried over such a change.
+    Relies(u32),
 }
 
 impl Claim {
@@ -47,6 +51,7 @@ impl Claim {
             Claim::Name(parent, name) => (3, *parent, name),
             Claim::Role(name) => (4, 0, name),
             Claim::Reshapes(id) | Claim::Loads(id) => (5, *id, ""),
+            Claim::Breaks(id) | Claim::Relies(id) => (6, *id, ""),
         };
         SystemKey::Name { parent: DescriptorId::new((space << 32) | u64::from(id)), name: name.to_owned() }
             .encode()
@@ -80,9 +85,23 @@ impl Claims {
         Claims(objects.iter().map(|id| Claim::Needs(id.0)).collect())
     }
 
+    /// The claims of a transaction for which drops, changes of type and rewrites of these tables must wait.
+    pub fn relying_on(tables: &[TableId]) -> Self {
+        Claims(tables.iter().map(|id| Claim::Relies(id.0)).collect())
+    }
+
+    /// The claims that a block locks at once, and those that it locks only to commit. Transactions that
+    /// [rely on](Self::relying_on) a table therefore do not wait for an open block.
+    pub fn early_and_late(&self) -> (Claims, Claims) {
+        let those = |is_late: bool| {
+            Claims(self.0.iter().filter(|c| matches!(c, Claim::Breaks(_)) == is_late).cloned().collect())
+        };
+        (those(false), those(true))
+    }
+
     /// `true` for the key that a claim locks.
     pub fn is_key(key: &Key) -> bool {
-        (Claim::Changes(0).key()..=Claim::Loads(u32::MAX).key()).contains(key)
+        (Claim::Changes(0).key()..=Claim::Relies(u32::MAX).key()).contains(key)
     }
 
     /// `true` if the changes can conflict with no other.
@@ -113,8 +132,9 @@ impl Claims {
     /// Locks the claims that take this kind of lock.
     async fn lock_those(&self, txn: &dyn KvTxn, locking: Locking) -> Result<(), CatalogError> {
         let is_shared = locking.lock == Locking::SHARED.lock;
-        let fits =
-            |c: &&Claim| matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_)) == is_shared;
+        let fits = |c: &&Claim| {
+            matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Relies(_)) == is_shared
+        };
         let keys: Vec<Key> = self.0.iter().filter(fits).map(Claim::key).collect();
         if !keys.is_empty() {
             txn.multi_get(keys, locking).await?;
@@ -142,7 +162,7 @@ impl Claims {
             Claim::Closes(id) => has(Claim::Enters(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
             Claim::Name(..) | Claim::Role(_) => has(other),
-            Claim::Reshapes(_) | Claim::Loads(_) => false,
+            Claim::Reshapes(_) | Claim::Loads(_) | Claim::Breaks(_) | Claim::Relies(_) => false,
         };
         let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref());
         let has_other_role = |claim: &Claim| matches!(claim, Claim::Role(name) if base.roles().named(name) != newest.roles().named(name));
@@ -203,6 +223,9 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
         && old.meaning() != new.meaning()
     {
         claims.push(Claim::Reshapes(id));
+        if !old.reads_rows_of(new) || (old.successor.is_none() && new.successor.is_some()) {
+            claims.push(Claim::Breaks(id));
+        }
     }
     if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
         claims.push(Claim::Closes(id));

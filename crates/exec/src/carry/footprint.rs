@@ -2,7 +2,7 @@
 
 use meridian_catalog::{CatalogStore, ObjectId, TableId};
 use meridian_datum::{Datum, Result};
-use meridian_kv_api::Locking;
+use meridian_kv_api::{Locking, ReadLock};
 use meridian_types::{Gate, Key, Span};
 use smallvec::SmallVec;
 
@@ -12,7 +12,7 @@ use crate::kv_error::sql_error;
 use crate::table::{TableWriter, outdated_plan};
 
 /// The most rows of locking reads that are listed.
-const HELD_MAX: usize = 4096;
+const HELD_MAX: usize = 100_000;
 
 /// The objects that a transaction has touched. A rollback to a savepoint takes nothing out.
 #[derive(Debug, Default)]
@@ -25,10 +25,12 @@ pub struct Footprint {
     pinned: usize,
     /// The objects of statements that lock rows without writing them.
     locked: Vec<ObjectId>,
-    /// The keys that those statements have locked exclusively.
-    held: Vec<Key>,
+    /// The keys that those statements have locked.
+    held: Vec<(Key, ReadLock)>,
     /// Locking reads hold locks that `held` lacks.
     pub has_unlisted_locks: bool,
+    /// A function of the running statement has run a statement on a snapshot of its own.
+    pub has_later_snapshots: bool,
 }
 
 impl Footprint {
@@ -48,20 +50,20 @@ impl Footprint {
         }
     }
 
-    /// Lists keys that a locking read has locked exclusively.
-    pub fn note_held(&mut self, mut keys: impl Iterator<Item = Key>) {
+    /// Lists keys that a locking read has locked.
+    pub(crate) fn note_held(&mut self, mut keys: impl Iterator<Item = Key>, lock: ReadLock) {
         let room = HELD_MAX - self.held.len();
-        self.held.extend(keys.by_ref().take(room));
+        self.held.extend(keys.by_ref().take(room).map(|key| (key, lock)));
         self.has_unlisted_locks |= keys.next().is_some();
     }
 
     /// The listed keys, in the order of their locks.
-    pub fn held(&self) -> &[Key] {
+    pub fn held(&self) -> &[(Key, ReadLock)] {
         &self.held
     }
 
     /// Notes the objects of a locking read.
-    pub fn note_locked(&mut self, objects: &[ObjectId]) {
+    pub(crate) fn note_locked(&mut self, objects: &[ObjectId]) {
         for id in objects {
             if !self.locked.contains(id) {
                 self.locked.push(*id);
@@ -104,14 +106,19 @@ impl Statement {
     }
 
     /// Locks the successors of committed rows, so that the rows stay locked when the successor becomes the table.
-    pub(crate) async fn lock_successors(&self, writer: &TableWriter, rows: Vec<&[Datum]>) -> Result<()> {
+    pub(crate) async fn lock_successors(
+        &self,
+        writer: &TableWriter,
+        rows: Vec<&[Datum]>,
+        locking: Locking,
+    ) -> Result<()> {
         let Some(primary) = writer.successor_primary() else { return Ok(()) };
         for rows in rows.chunks(WRITE_ROWS) {
             // A read of a key that the transaction has written takes no lock, but a scan does.
             let keys = rows.iter().filter_map(|row| primary.existing_constrained_key(row));
             let spans: Vec<Span> = keys.map(|key| Span::point(&key)).collect();
             if !spans.is_empty() {
-                self.wait(self.txn.scan_many(spans, Locking::EXCLUSIVE)).await?;
+                self.wait(self.txn.scan_many(spans, locking)).await?;
             }
         }
         Ok(())

@@ -10,6 +10,7 @@
 //! no write to an index or a storage that these lack.
 
 mod footprint;
+mod held;
 mod rows;
 
 use std::collections::HashSet;
@@ -19,7 +20,7 @@ use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexState, ObjectId, TableDesc, TableId, TableRef};
 use meridian_datum::Result;
 use meridian_keys as keys;
-use meridian_kv_api::Locking;
+use meridian_kv_api::{Locking, ReadLock};
 use meridian_plan::modify::Check;
 use meridian_plan::{plan_check, plan_domain_check, same_value};
 use meridian_types::{Key, Span, Timestamp};
@@ -59,8 +60,16 @@ impl Carry<'_> {
             let tables: Vec<(&TableRef, &TableRef)> = self.used.iter().filter_map(pair).collect();
             // A lock on an entry that is no longer maintained protects no foreign key.
             let has_lost_locks = tables.iter().any(|(old, new)| old.indexes_lost_in(new).next().is_some());
+            if has_lost_locks {
+                self.forget_retyped_keys()?;
+            }
             let (mut carried, mut has_missed) = (Vec::new(), false);
             for (old, new) in tables.into_iter().filter(|(_, new)| new.partitioning.is_none()) {
+                rows::carry_calls(self, old, new)?;
+                if old.storage != new.storage {
+                    // They name entries of the old storage. The check of the carried rows finds them again.
+                    self.statement.deferred.forget_suspects(old.id);
+                }
                 let watch = Watch::new(catalog, new)?;
                 let is_changed = old.meaning() != new.meaning();
                 let misses = self.old.adds_actions(catalog, new.id);
@@ -95,6 +104,33 @@ impl Carry<'_> {
         })
     }
 
+    /// Drops the deferred checks of foreign keys whose columns have other types now. The check of the carried rows
+    /// defers them again, with the new values.
+    fn forget_retyped_keys(&self) -> Result<()> {
+        let stmt = self.statement;
+        let shape = |catalog: &CatalogSnapshot, child: TableId, oid: u32| {
+            let child = catalog.table(child)?;
+            let key = child.foreign_keys.iter().find(|key| key.oid == oid)?;
+            let link = Link::new(catalog, child, key).ok()?;
+            let ends = [(link.child(), link.from()), (link.parent(), link.to())];
+            let types = ends.map(|(table, ordinals)| {
+                let columns = ordinals.iter().map(|at| &table.columns[*at]);
+                columns.map(|c| (c.ty.clone(), table.collation(c.id))).collect::<Vec<_>>()
+            });
+            Some((types, link.child().notes.skips_keys || link.parent().notes.skips_keys))
+        };
+        for (child, oid) in stmt.deferred.waiting_keys() {
+            let Some((types, is_skipped)) = shape(&stmt.catalog, child, oid) else { continue };
+            if shape(self.old, child, oid).is_some_and(|(known, _)| known != types) {
+                if is_skipped || stmt.session.is_replica() {
+                    return Err(outdated_plan());
+                }
+                stmt.deferred.forget_keys(child, oid);
+            }
+        }
+        Ok(())
+    }
+
     fn is_new(&self, link: &Link) -> bool {
         let child = self.old.table(link.child().id);
         child.is_none_or(|child| child.foreign_keys.iter().all(|key| key.oid != link.key().oid))
@@ -105,7 +141,8 @@ impl Carry<'_> {
         let has_moved = old.storage != new.storage;
         self.discard_unused(old, new)?;
         if has_moved {
-            rows::lock_moved(stmt, new, changes).await?;
+            let committed = changes.iter().filter_map(|change| change.before.as_ref()).collect();
+            rows::lock_moved(stmt, new, committed, ReadLock::Exclusive).await?;
         }
         let after: Vec<TableRow> = changes.iter().filter_map(|change| change.after.clone()).collect();
         self.check_rows(old, new, &after).await?;
@@ -131,7 +168,7 @@ impl Carry<'_> {
             }
         }
         let before = changes.iter().filter_map(|change| change.before.as_deref()).collect();
-        stmt.lock_successors(&writer, before).await?;
+        stmt.lock_successors(&writer, before, Locking::EXCLUSIVE).await?;
         for exclusion in writer.exclusions.iter().filter(|exclusion| is_unproven(exclusion.index())) {
             exclusion.check(stmt, new, &after).await?;
         }

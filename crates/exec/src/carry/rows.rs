@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, ColumnDesc, ObjectId, TableDesc, TableId};
-use meridian_datum::{Datum, Result};
-use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions};
+use meridian_catalog::{CatalogSnapshot, ColumnDesc, ObjectId, TableDesc, TableId, TableRef};
+use meridian_datum::{DataType, Datum, Result, decode_values, encode_values};
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadLock, ReadOnlyOptions};
 use meridian_plan::same_value;
 use meridian_types::{Key, Timestamp};
 
@@ -14,7 +14,10 @@ use super::{Carry, row_span};
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, WRITE_ROWS};
 use crate::large::{in_row, load_row};
-use crate::table::{IndexReader, IndexWriter, Occasion, TableWriter, all_entries, outdated_plan};
+use crate::table::{Entries, IndexReader, IndexWriter, Occasion, TableWriter, all_entries, outdated_plan};
+
+const LOCKS: [ReadLock; 4] =
+    [ReadLock::Exclusive, ReadLock::NoKeyExclusive, ReadLock::Shared, ReadLock::KeyShare];
 
 /// The net change at one primary key, in the columns of the new descriptor.
 pub(crate) struct RowChange {
@@ -100,65 +103,106 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
             changes.push(RowChange { before, after });
         }
     }
-    if rewrite.is_some() { convert(catalog, table, new, changes) } else { Ok(changes) }
+    if rewrite.is_none() {
+        return Ok(changes);
+    }
+    let rewrite = Rewrite::of(catalog, old, new)?;
+    let convert = |row: Option<TableRow>| row.map(|row| rewrite.convert(&row)).transpose();
+    changes
+        .into_iter()
+        .map(|RowChange { before, after }| Ok(RowChange { before: convert(before)?, after: convert(after)? }))
+        .collect()
 }
 
 fn missing(column: &ColumnDesc) -> Datum {
     column.missing.clone().unwrap_or(Datum::Null)
 }
 
-/// Turns rows into their successors, and adds the columns that `new` has got since.
-fn convert(
-    catalog: &CatalogSnapshot,
-    table: &TableDesc,
-    new: &TableDesc,
-    changes: Vec<RowChange>,
-) -> Result<Vec<RowChange>> {
-    let successor = all_entries(catalog, table, Occasion::Written)?.into_iter().next();
-    let successor =
-        successor.filter(|entries| entries.table.storage == new.storage).ok_or_else(outdated_plan)?;
-    let mut sources = Vec::with_capacity(new.columns.len());
-    for column in &new.columns {
-        let source = successor.table.columns.iter().position(|source| source.id == column.id);
-        if source.is_some_and(|at| successor.table.columns[at].ty != column.ty) {
-            return Err(outdated_plan());
+/// A row of one version of a table, as a later version of the same storage reads it.
+fn as_row_of(row: &[Datum], from: &TableDesc, to: &TableDesc) -> Result<TableRow> {
+    let value = |column: &ColumnDesc| match from.columns.iter().position(|known| known.id == column.id) {
+        None => Ok(missing(column)),
+        Some(at) if from.columns[at].ty == column.ty && column.ty.user_type().is_none() => {
+            Ok(row[at].clone())
         }
-        sources.push(source);
-    }
-    let convert = |row: TableRow| -> Result<TableRow> {
-        let row = successor.writer.convert(&row)?;
-        let value = |(source, column): (&Option<usize>, &ColumnDesc)| {
-            source.map_or_else(|| missing(column), |at| row[at].clone())
-        };
-        Ok(sources.iter().zip(&new.columns).map(value).collect())
+        Some(at) => as_value_of(&row[at], &column.ty),
     };
-    let mut converted = Vec::with_capacity(changes.len());
-    for RowChange { before, after } in changes {
-        // A deletion without a committed row cannot be checked against the new storage.
-        if before.is_none() && after.is_none() {
-            return Err(outdated_plan());
-        }
-        converted.push(RowChange {
-            before: before.map(convert).transpose()?,
-            after: after.map(convert).transpose()?,
-        });
+    to.columns.iter().map(value).collect()
+}
+
+/// A value of a type that is stored alike. A composite gets the attributes that its type has gained.
+fn as_value_of(value: &Datum, ty: &DataType) -> Result<Datum> {
+    if value.is_null() {
+        return Ok(Datum::Null);
     }
-    Ok(converted)
+    let mut stored = Vec::new();
+    encode_values(std::slice::from_ref(value), &mut stored);
+    Ok(decode_values(&stored, std::slice::from_ref(ty))?.pop().unwrap_or_default())
+}
+
+/// The way of rows from a table's old storage to its new one.
+struct Rewrite<'a> {
+    /// The last descriptor of the old storage.
+    table: &'a TableDesc,
+    successor: Entries<'a>,
+    new: &'a TableDesc,
+}
+
+impl<'a> Rewrite<'a> {
+    /// `catalog` has the successor that has become `new`.
+    fn of(catalog: &'a CatalogSnapshot, old: &TableDesc, new: &'a TableDesc) -> Result<Self> {
+        let table: &TableDesc =
+            catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
+        let successor = all_entries(catalog, table, Occasion::Written)?.into_iter().next();
+        let successor =
+            successor.filter(|entries| entries.table.storage == new.storage).ok_or_else(outdated_plan)?;
+        Ok(Rewrite { table, successor, new })
+    }
+
+    /// Turns a row into its successor, and adds the columns that the table has got since.
+    fn convert(&self, row: &[Datum]) -> Result<TableRow> {
+        as_row_of(&self.successor.writer.convert(row)?, self.successor.table, self.new)
+    }
+}
+
+/// Gives the rows of a table's deferred triggers the columns of its new descriptor.
+pub(super) fn carry_calls(carry: &Carry<'_>, old: &TableDesc, new: &TableRef) -> Result<()> {
+    let deferred = &carry.statement.deferred;
+    if !deferred.has_calls(old.id) {
+        return Ok(());
+    }
+    let catalog = carry.rewrites.iter().find(|(id, _)| *id == old.id).map(|(_, catalog)| catalog);
+    let rewrite = catalog.map(|catalog| Rewrite::of(catalog, old, new)).transpose()?;
+    deferred.carry_calls(new, &|row, from| match &rewrite {
+        // The pieces of a large value stay behind in the old storage.
+        Some(_) if in_row(row) => Err(outdated_plan()),
+        Some(rewrite) => rewrite.convert(&as_row_of(row, from, rewrite.table)?),
+        None if from.storage == new.storage => as_row_of(row, from, new),
+        None => Err(outdated_plan()),
+    })
 }
 
 /// Locks the committed rows in the storage that they have moved to.
 ///
 /// # Errors
 /// A conflict if one has changed there, which its lock in the old storage could not prevent.
-pub(super) async fn lock_moved(stmt: &Statement, table: &TableDesc, changes: &[RowChange]) -> Result<()> {
+pub(super) async fn lock_moved(
+    stmt: &Statement,
+    table: &TableDesc,
+    committed: Vec<&TableRow>,
+    lock: ReadLock,
+) -> Result<()> {
     let rows = Rows::of(&stmt.catalog, table)?;
     let primary = IndexWriter::new(&stmt.catalog, table, &table.primary)?;
-    let before: Vec<&TableRow> = changes.iter().filter_map(|change| change.before.as_ref()).collect();
-    for before in before.chunks(WRITE_ROWS) {
+    for before in committed.chunks(WRITE_ROWS) {
         let keys = before.iter().map(|row| primary.key(row)).collect::<Result<Vec<Key>>>()?;
-        let stored = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
-        stmt.deferred.footprint(|footprint| footprint.note_held(keys.iter().cloned()));
+        let stored = stmt.written(keys.clone(), Locking { lock, ..Locking::PLAIN }).await?;
+        stmt.deferred.footprint(|footprint| footprint.note_held(keys.iter().cloned(), lock));
         for ((expected, key), stored) in before.iter().zip(&keys).zip(&stored) {
+            // FOR KEY SHARE lets others change the row's values.
+            if lock == ReadLock::KeyShare && stored.is_some() {
+                continue;
+            }
             let found = rows.read(stmt, key, stored.as_ref()).await?;
             if !found.is_some_and(|found| found.iter().zip(expected.iter()).all(|(a, b)| same_value(a, b))) {
                 return Err(outdated_plan());
@@ -168,20 +212,26 @@ pub(super) async fn lock_moved(stmt: &Statement, table: &TableDesc, changes: &[R
     Ok(())
 }
 
-/// The committed rows that locking reads hold and that the transaction has not written, from the lock `first` on.
+/// The committed rows that locking reads hold with `lock` and that the transaction has not written, from the lock
+/// `first` on.
 async fn held_rows(
     stmt: &Statement,
     (catalog, table): (&CatalogSnapshot, &TableDesc),
-    first: usize,
+    (lock, first): (ReadLock, usize),
     at: Option<Timestamp>,
 ) -> Result<Vec<TableRow>> {
     let (span, rows) = (row_span(catalog, table)?, Rows::of(catalog, table)?);
-    let mut keys = stmt.deferred.footprint(|footprint| footprint.held()[first..].to_vec());
+    let mut keys: Vec<Key> = stmt.deferred.footprint(|footprint| {
+        let held = footprint.held()[first..].iter().filter(|(_, own)| *own == lock);
+        held.map(|(key, _)| key.clone()).collect()
+    });
     keys.retain(|key| {
         span.contains(key.as_bytes())
             && rows.reader.is_row(key.as_bytes()).unwrap_or(true)
             && stmt.txn.buffered(&meridian_types::Span::point(key)).is_none_or(|writes| writes.is_empty())
     });
+    keys.sort_unstable();
+    keys.dedup();
     let (committed, mut held) = (on_snapshot(stmt, at), Vec::with_capacity(keys.len()));
     for keys in keys.chunks(WRITE_ROWS) {
         let stored = stmt.wait(committed.txn.multi_get(keys.to_vec(), Locking::PLAIN)).await?;
@@ -199,11 +249,12 @@ pub(super) async fn keep_locks(carry: &Carry<'_>, old: &TableDesc, new: &TableDe
         return Ok(());
     }
     if let Some((_, catalog)) = carry.rewrites.iter().find(|(id, _)| *id == old.id) {
-        let table =
-            catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
-        let held = held_rows(stmt, (&**catalog, &**table), 0, Some(carry.old_at)).await?;
-        let changes = held.into_iter().map(|row| RowChange { before: Some(row), after: None }).collect();
-        lock_moved(stmt, new, &convert(catalog, table, new, changes)?).await?;
+        let rewrite = Rewrite::of(catalog, old, new)?;
+        for lock in LOCKS {
+            let held = held_rows(stmt, (&**catalog, rewrite.table), (lock, 0), Some(carry.old_at)).await?;
+            let moved = held.iter().map(|row| rewrite.convert(row)).collect::<Result<Vec<TableRow>>>()?;
+            lock_moved(stmt, new, moved.iter().collect(), lock).await?;
+        }
     }
     stmt.lock_held_successors(&[new.id.into()], 0).await
 }
@@ -224,9 +275,13 @@ impl Statement {
                 else {
                     continue;
                 };
-                let held = held_rows(self, (&*self.catalog, &**table), first, None).await?;
                 let writer = TableWriter::ignoring_lock(&self.catalog, table)?;
-                self.lock_successors(&writer, held.iter().map(Vec::as_slice).collect()).await?;
+                // Every update locks the successor exclusively, so FOR KEY SHARE would stop writers there.
+                for lock in LOCKS.into_iter().filter(|lock| *lock != ReadLock::KeyShare) {
+                    let held = held_rows(self, (&*self.catalog, &**table), (lock, first), None).await?;
+                    let rows = held.iter().map(Vec::as_slice).collect();
+                    self.lock_successors(&writer, rows, Locking { lock, ..Locking::PLAIN }).await?;
+                }
             }
             Ok(())
         })

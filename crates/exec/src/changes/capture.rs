@@ -78,7 +78,12 @@ impl Statement {
             Box::pin(self.pin_written_tables()).await?;
         }
         if let (Some(_), Written::Updated(old, _) | Written::Deleted(old)) = (&table.successor, rows) {
-            Box::pin(self.lock_successors(writer, old.iter().map(Vec::as_slice).collect())).await?;
+            Box::pin(self.lock_successors(
+                writer,
+                old.iter().map(Vec::as_slice).collect(),
+                meridian_kv_api::Locking::EXCLUSIVE,
+            ))
+            .await?;
         }
         if let Some(stamping) = &writer.stamping {
             // At its turn, a write may replace a row by one with any values.

@@ -56,7 +56,7 @@ pub(crate) use regional::check_regional;
 pub(crate) use returning::Returning;
 pub(crate) use span_pages::SpanPages;
 pub use triggers::Triggers;
-pub(crate) use triggers::{Fired, Trigger};
+pub(crate) use triggers::{Fired, RowMap, Trigger};
 pub(crate) use update::{assign, change, given_up, lock_rekeyed, write};
 
 /// Rows written by one call of the store.

@@ -9,7 +9,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{Object, TableRef, Timing, TriggerDesc, TriggerEvent, TriggerTime, trigger_function};
+use meridian_catalog::{
+    Object, TableDesc, TableId, TableRef, Timing, TriggerDesc, TriggerEvent, TriggerTime, trigger_function,
+};
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_plan::routine::Routine;
 use meridian_plan::{Expr, PlannedValue, generated_columns, plan_value, trigger_rows};
@@ -365,7 +367,31 @@ impl Triggers {
     }
 }
 
+/// Turns a row of the given version of a table into one of a later version.
+pub(crate) type RowMap<'a> = dyn Fn(&[Datum], &TableDesc) -> Result<TableRow> + 'a;
+
 impl Fired {
+    pub(crate) fn table(&self) -> TableId {
+        self.table.id
+    }
+
+    /// The same call for a later version of the table.
+    pub(crate) fn carried(&self, table: &TableRef, map: &RowMap<'_>) -> Result<Fired> {
+        let row = |row: &Option<TableRow>| row.as_ref().map(|row| map(row, &self.table)).transpose();
+        let Trigger { desc, routine, role, .. } = &*self.trigger;
+        // The variables have the old columns.
+        let variables = TriggerVariables::default();
+        let trigger = Trigger { desc: desc.clone(), routine: routine.clone(), variables, role: role.clone() };
+        Ok(Fired {
+            table: table.clone(),
+            trigger: Arc::new(trigger),
+            event: self.event,
+            old: row(&self.old)?,
+            new: row(&self.new)?,
+            written: self.written.clone(),
+        })
+    }
+
     /// The trigger as a constraint: its oid, and when it is looked at.
     pub(crate) fn constraint(&self) -> (u32, Timing) {
         let desc = &self.trigger.desc;

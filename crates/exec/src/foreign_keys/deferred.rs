@@ -6,7 +6,7 @@ use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{CatalogSnapshot, ColumnId, ObjectId, Stated, TableDesc, TableId, Timing};
+use meridian_catalog::{CatalogSnapshot, ObjectId, Stated, TableDesc, TableId, TableRef, Timing};
 use meridian_datum::{Datum, Result};
 use meridian_plan::session::Listening;
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use crate::carry::Footprint;
 use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::ddl_event::Firing;
-use crate::dml::Fired;
+use crate::dml::{Fired, RowMap};
 use crate::large_object::Descriptors;
 use crate::memory::MemoryAccount;
 use crate::notifications::PendingNotifications;
@@ -332,21 +332,29 @@ impl Deferred {
         state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
     }
 
-    /// `true` if the deferred work is still right after a rewrite of a table. Foreign keys are deferred by their values,
-    /// which must keep their types. Triggers and unique constraints name the old storage.
-    pub fn outlives_rewrite(&self, old: &TableDesc, new: &TableDesc) -> bool {
-        let keeps_type = |id: ColumnId| {
-            let type_in = |table: &TableDesc| table.columns.iter().find(|c| c.id == id).map(|c| c.ty.clone());
-            type_in(old) == type_in(new) && old.collation(id) == new.collation(id)
-        };
-        let referring = old.foreign_keys.iter().flat_map(|key| key.columns.iter().copied());
-        let unique = old.all_indexes().filter(|index| index.unique || index.excluded.is_some());
-        let mut in_keys =
-            referring.chain(unique.flat_map(|index| index.columns.iter().map(|part| part.column)));
-        let state = self.0.state.lock();
-        state.calls.is_empty()
-            && state.suspects.iter().all(|((table, ..), ..)| *table != old.id)
-            && (state.keys.is_empty() || in_keys.all(keeps_type))
+    /// The foreign keys with deferred checks, by table and oid.
+    pub(crate) fn waiting_keys(&self) -> BTreeSet<(TableId, u32)> {
+        self.0.state.lock().keys.keys().map(|(table, oid, _)| (*table, *oid)).collect()
+    }
+
+    /// Drops the deferred checks of a foreign key.
+    pub(crate) fn forget_keys(&self, table: TableId, oid: u32) {
+        Arc::make_mut(&mut self.0.state.lock()).keys.retain(|of, _| (of.0, of.1) != (table, oid));
+    }
+
+    /// Drops the deferred checks of a table's unique and exclusion constraints.
+    pub(crate) fn forget_suspects(&self, table: TableId) {
+        Arc::make_mut(&mut self.0.state.lock()).suspects.retain(|((own, ..), ..)| *own != table);
+    }
+
+    /// Moves the deferred triggers of a table to its next version.
+    pub(crate) fn carry_calls(&self, next: &TableRef, map: &RowMap<'_>) -> Result<()> {
+        let mut calls = self.0.state.lock().calls.clone();
+        for (fired, _) in calls.iter_mut().filter(|(fired, _)| fired.table() == next.id) {
+            *fired = Arc::new(fired.carried(next, map)?);
+        }
+        Arc::make_mut(&mut self.0.state.lock()).calls = calls;
+        Ok(())
     }
 
     /// `true` if a trigger or a check waits for the commit that did not at the mark.
@@ -376,9 +384,9 @@ impl Deferred {
         (keys + suspects + mark.0.calls.len() <= ITEMS_MAX).then_some(mark)
     }
 
-    /// `true` if constraint triggers wait to be called.
-    pub fn has_calls(&self) -> bool {
-        !self.0.state.lock().calls.is_empty()
+    /// `true` if constraint triggers of the table wait to be called.
+    pub(crate) fn has_calls(&self, table: TableId) -> bool {
+        self.0.state.lock().calls.iter().any(|(fired, _)| fired.table() == table)
     }
 
     /// Brings back how it was.

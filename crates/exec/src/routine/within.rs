@@ -197,13 +197,14 @@ impl Host for Within<'_> {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         stmt.deferred.note_used(&planned.uses);
+        let mut environment = stmt.within(params);
         if planned.locks_rows {
-            stmt.deferred.footprint(|footprint| {
-                footprint.note_locked(&planned.uses);
-                footprint.has_unlisted_locks = true;
-            });
+            environment.txn = stmt.deferred.listing_locks(environment.txn, &planned.uses);
         }
-        let statement = Arc::new(self.placed(stmt.nested(planned.clone(), stmt.within(params), stmt.depth)));
+        if !self.only_reads {
+            stmt.deferred.footprint(|footprint| footprint.has_later_snapshots = true);
+        }
+        let statement = Arc::new(self.placed(stmt.nested(planned.clone(), environment, stmt.depth)));
         if is_command {
             return stmt.deferred.commands().ask(name, Command::Run(text.clone(), statement)).await;
         }

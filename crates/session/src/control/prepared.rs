@@ -116,6 +116,12 @@ impl Session {
             crate::audit::end(self, audited, result.as_ref().err(), false);
             return result;
         }
+        // The prepared statement ends by itself, so that it can run again alone after a schema change.
+        if calls != ArgumentCalls::Absent {
+            self.take_late_locks().await?;
+            crate::carry::end_work(self).await;
+        }
+        self.transaction.iter_mut().for_each(|t| t.calls.takes_late_locks = false);
         Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
     }
 

@@ -163,7 +163,11 @@ impl Session {
             }
             _ => false,
         };
-        let calls = &mut self.transaction.as_mut().expect("a query is running").calls;
+        let t = self.transaction.as_mut().expect("a query is running");
+        if !is_repeatable {
+            t.carry.mark = None;
+        }
+        let calls = &mut t.calls;
         calls.has_effects |= !is_repeatable;
         let outer = calls.command.replace(command.clone());
         let (owner, last_tag) = (command.session.owner(), self.last_tag);

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogGuard, TableId};
 use meridian_exec::DeferredMark;
 use meridian_kv_api::{KvTxn, Savepoint};
+use meridian_plan::PlannedStatement;
 use meridian_types::Gate;
 use parking_lot::Mutex;
 
 use super::Txn;
+use crate::step_kind::copies_in;
 
 /// The written tables, each with the catalog version of its first write. The session lists them for other nodes.
 pub(crate) type Written = Mutex<Vec<(TableId, u64)>>;
@@ -34,6 +36,26 @@ pub(crate) struct CarryState {
     pub(crate) awaited: usize,
     /// Carried rows have missed a trigger or a default.
     pub(crate) has_missed: bool,
+    /// How the last statement reads rows.
+    pub(crate) reading: Reading,
+    /// The position at which the answer of the marked statement begins.
+    pub(crate) answer_start: u64,
+    /// So many of the listed row locks are [secured](crate::carry::secure_locks).
+    pub(crate) secured: usize,
+    /// The tables whose drops, changes of type and rewrites wait for the transaction.
+    pub(crate) relied_on: Vec<TableId>,
+}
+
+/// How a statement reads rows, apart from the statements of its functions.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Reading {
+    /// It locks rows, and so sees their newest versions.
+    #[default]
+    Newest,
+    /// It reads one snapshot.
+    Snapshot,
+    /// COPY FROM looks only for the keys of constraints, and the carry does that again.
+    Keys,
 }
 
 /// The state before a statement.
@@ -64,7 +86,7 @@ impl Txn {
     }
 
     /// Called when a statement of a read-write transaction begins.
-    pub(crate) fn begin_carried_statement(&mut self) {
+    pub(crate) fn begin_carried_statement(&mut self, planned: &PlannedStatement) {
         let wants_mark = std::mem::take(&mut self.carry.wants_mark);
         // Older nodes record no barriers, and wait for no carried rows.
         self.carry.is_on = self.carry.is_on
@@ -73,6 +95,14 @@ impl Txn {
                 && !self.deferred.is_tentative()
                 && !self.available.is_at_base());
         self.carry.is_running = self.carry.is_on;
+        if self.carry.is_on {
+            self.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
+            self.carry.reading = match planned.is_read_only {
+                true => Reading::Snapshot,
+                false if copies_in(planned) => Reading::Keys,
+                false => Reading::Newest,
+            };
+        }
         if let Some(kv) = self.kv.as_ref().filter(|kv| self.carry.is_on && wants_mark && !kv.is_large())
             && let Some(deferred) = self.deferred.cheap_mark()
         {

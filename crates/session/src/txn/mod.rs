@@ -18,7 +18,6 @@ pub(crate) mod carry;
 pub(crate) mod copied;
 pub(crate) mod digest;
 pub(crate) mod guards;
-pub(crate) mod held;
 pub(crate) mod journal;
 pub(crate) mod modes;
 pub(crate) mod retry;

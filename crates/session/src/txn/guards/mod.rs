@@ -158,7 +158,7 @@ impl Txn {
         self.guards.has_table_locks = false;
         self.guards.named.clear();
         let Some(guarded) = self.guards.current.take() else { return };
-        let claims = self.draft().map(|draft| draft.claims().clone());
+        let claims = self.draft().map(|draft| draft.claims().early_and_late().0);
         let earlier = self.guards.earlier.get_or_insert_default();
         claims.iter().for_each(|claims| earlier.claims.add(claims));
         for lock in std::mem::take(&mut guarded.state.lock().asked) {
@@ -182,6 +182,15 @@ impl Guards {
     /// The tables whose writers wait: for a guard, or for LOCK TABLE.
     pub(crate) fn locked_tables(&self) -> Vec<TableId> {
         [self.locked_guards(), self.named.clone()].concat()
+    }
+
+    /// `true` if the transaction has locked or guarded the table's storage.
+    pub(crate) fn hold(&self, table: &TableDesc) -> bool {
+        self.named.contains(&table.id)
+            || self.current.as_ref().is_some_and(|guarded| {
+                let (state, storage) = (guarded.state.lock(), storage_span(table));
+                state.guards.iter().any(|guard| guard.table.id == table.id) || state.small.contains(&storage)
+            })
     }
 
     /// Records a LOCK TABLE.

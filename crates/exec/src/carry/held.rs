@@ -1,29 +1,36 @@
-//! Lists the rows that SELECT ... FOR UPDATE locks, so that their locks can follow them through a rewrite of the table.
+//! Lists the rows that FOR UPDATE and FOR SHARE lock, so that their locks can follow them through a rewrite of the table.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use meridian_exec::Deferred;
+use meridian_catalog::ObjectId;
 use meridian_kv_api::{
     EarlierRead, FragmentPage, KvError, KvTxn, KvWrite, Loading, Locking, NewRows, ReadLock, ScanPage,
     ScanRequest, SpansRequest, forward,
 };
 use meridian_types::{Key, Span, Timestamp};
 
+use crate::foreign_keys::Deferred;
+
 /// The store's transaction as a statement with a locking clause sees it.
-pub(crate) struct Holding {
-    pub(crate) kv: Arc<dyn KvTxn>,
-    pub(crate) deferred: Deferred,
+struct Holding {
+    kv: Arc<dyn KvTxn>,
+    deferred: Deferred,
+}
+
+impl Deferred {
+    /// Wraps the store's transaction for a statement that locks rows of these objects.
+    pub fn listing_locks(&self, kv: Arc<dyn KvTxn>, objects: &[ObjectId]) -> Arc<dyn KvTxn> {
+        self.footprint(|footprint| footprint.note_locked(objects));
+        Arc::new(Holding { kv, deferred: self.clone() })
+    }
 }
 
 impl Holding {
     fn note(&self, locking: Locking, keys: impl Iterator<Item = Key>) {
-        match locking.lock {
-            ReadLock::None => {}
-            // The carry takes exclusive locks only.
-            ReadLock::KeyShare | ReadLock::Shared => self.deferred.footprint(|f| f.has_unlisted_locks = true),
-            ReadLock::NoKeyExclusive | ReadLock::Exclusive => self.deferred.footprint(|f| f.note_held(keys)),
+        if locking.lock != ReadLock::None {
+            self.deferred.footprint(|footprint| footprint.note_held(keys, locking.lock));
         }
     }
 
