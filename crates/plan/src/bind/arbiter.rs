@@ -144,7 +144,9 @@ impl Binder<'_> {
         if columns != wanted.columns || !wanted.collations.iter().all(has_collation) {
             return Ok(false);
         }
-        let expressions = partial::expressions(self.ctx.snapshot, row, index)?;
+        let mut expressions = partial::expressions(self.ctx.snapshot, row, index)?;
+        // A column that the key repeats is named once.
+        expressions.retain(|e| !columns.iter().any(|o| e.as_column() == Some(row.cols[*o])));
         let among = |e: &Expr, list: &[Expr]| list.iter().any(|other| same_expr(e, other));
         if !expressions.iter().all(|e| among(e, &wanted.expressions))
             || !wanted.expressions.iter().all(|e| among(e, &expressions))

@@ -169,7 +169,9 @@ impl Lowerer<'_> {
                 continue;
             }
             let own = get.table.index_ordinals(index);
-            let is_own = |(col, _): &&(ColId, Expr)| get.ordinal(*col).is_some_and(|o| own.contains(&o));
+            let is_part = |col: ColId| get.ordinal(col).is_some_and(|o| own.contains(&o));
+            // Conditions on a column that the key repeats belong to its first place.
+            let is_own = |(col, e): &&(ColId, Expr)| is_part(*col) && !e.as_column().is_some_and(is_part);
             let own: Vec<(ColId, Expr)> = virtuals.iter().filter(is_own).cloned().collect();
             let path = if index.is_inverted() {
                 self.inverted_path(get, (index, &own), conds, demand, total)
