@@ -23,6 +23,7 @@ mod session;
 mod signature;
 mod signed;
 mod size;
+mod table_aliases;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trigger;

@@ -10,6 +10,7 @@ use meridian_datum::{Datum, Result};
 
 use super::join_aliases::JoinAliases;
 use super::reg::stored_text;
+use super::table_aliases::TableAliases;
 use super::visible::{class, is_visible};
 use super::{CatalogFunction, Scope};
 
@@ -59,7 +60,8 @@ pub(crate) fn materialized_def(
 }
 
 fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
-    let text = shown(query, columns, scope, is_pretty);
+    let tables = TableAliases::of(query, &pieces(&query.text), scope.snapshot);
+    let text = shown_with(query, columns, &tables, scope, is_pretty);
     format!(
         "{};",
         if scope.session.postgres_version().is_18() { super::unqualified::unqualified(&text) } else { text }
@@ -68,6 +70,10 @@ fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool)
 
 /// A stored text without marks. `own` are the quoted names of its view's columns, or of its routine's parameters.
 pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
+    shown_with(sql, own, &TableAliases::default(), scope, is_pretty)
+}
+
+fn shown_with(sql: &Sql, own: &[String], tables: &TableAliases, scope: Scope<'_>, is_pretty: bool) -> String {
     let mut out = String::new();
     let (mut column, mut alias) = (0, 0);
     // Where this form has left out a parenthesis.
@@ -103,7 +109,9 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                 }
                 let with_aliases = match at.checked_sub(1).map(|before| pieces[before]) {
                     Some(Piece::Reference(number)) if sql.refs[number].1 == Part::Whole && !is_qualifier => {
-                        aliases.behind(sql.refs[number].0, text, scope.snapshot)
+                        let id = sql.refs[number].0;
+                        let named = tables.behind(id, text);
+                        aliases.behind(id, named.as_deref().unwrap_or(text), scope.snapshot).or(named)
                     }
                     _ => None,
                 };
@@ -120,10 +128,20 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                 let listed = renamed.iter().find(|(qualifier, (id, column), _)| {
                     sql.refs[*number] == (*id, Part::Column(*column)) && is_behind(qualifier)
                 });
-                out.push_str(&match listed {
-                    Some((.., name)) => quote_ident(name),
-                    None => reference(sql, *number, &aliases, scope, is_qualifier),
+                let (id, part) = sql.refs[*number];
+                let table_alias = tables.get(id).filter(|_| part == Part::Whole);
+                out.push_str(&match (listed, table_alias) {
+                    (Some((.., name)), _) => quote_ident(name),
+                    (None, Some(name)) if is_qualifier => name.to_owned(),
+                    _ => reference(sql, *number, &aliases, scope, is_qualifier),
                 });
+                // No text follows that could bring the alias.
+                if let Some(name) = table_alias
+                    && !is_qualifier
+                    && !matches!(pieces.get(at + 1), Some(Piece::Text(_)))
+                {
+                    out.push_str(&format!(" {name}"));
+                }
             }
             Piece::Constant(number) => {
                 let name = relation_name(sql.refs[*number].0, scope, false);

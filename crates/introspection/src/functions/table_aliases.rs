@@ -1,0 +1,137 @@
+//! Table aliases in the text of a view. A rename can give a table the name of another item of FROM, whose columns the
+//! text would then confuse with its own. Such a table is shown with an alias.
+
+use std::collections::BTreeMap;
+
+use meridian_catalog::{CatalogSnapshot, ObjectId, Part, Piece, Sql, objects, quote_ident};
+
+/// Stands for a name that is not a part of the stored text.
+const NAME: char = '\u{1}';
+
+/// The aliases of the relations that need one where the stored text gives them none.
+#[derive(Default)]
+pub(super) struct TableAliases(BTreeMap<ObjectId, String>);
+
+impl TableAliases {
+    pub(super) fn of(sql: &Sql, pieces: &[Piece<'_>], snapshot: &CatalogSnapshot) -> Self {
+        let mut text = String::new();
+        // The relations that stand in FROM without an alias, each with its place in `text`.
+        let mut items: Vec<(usize, ObjectId, &str)> = Vec::new();
+        for (at, piece) in pieces.iter().enumerate() {
+            match piece {
+                Piece::Text(own) => text.push_str(own),
+                Piece::Control(_) => {}
+                Piece::Reference(number) if sql.refs[*number].1 == Part::Whole => {
+                    let behind =
+                        if let Some(Piece::Text(behind)) = pieces.get(at + 1) { *behind } else { "" };
+                    let id = sql.refs[*number].0;
+                    if let Some(relation) = objects::relation(snapshot, id.0)
+                        && !(behind.starts_with('.') || text.ends_with(" OF ") || has_alias(behind))
+                    {
+                        items.push((text.len(), id, relation.name()));
+                    }
+                    text.push(NAME);
+                }
+                _ => text.push(NAME),
+            }
+        }
+        let (mut aliases, queries) = (TableAliases::default(), Queries::of(&text));
+        for (number, (at, id, name)) in items.iter().enumerate() {
+            let quoted = quote_ident(name);
+            let is_fixed = text.match_indices(&quoted).any(|(other, _)| {
+                queries.is_within(other, *at) && names_item(&text[..other], &text[other + quoted.len()..])
+            });
+            // Of two tables of one name, the first keeps it.
+            let is_taken = items[..number].iter().any(|(other, other_id, other_name)| {
+                other_name == name
+                    && other_id != id
+                    && (queries.is_within(*at, *other) || queries.is_within(*other, *at))
+            });
+            if (is_fixed || is_taken) && !aliases.0.contains_key(id) {
+                let is_free = |alias: &String| {
+                    !text.contains(alias.as_str())
+                        && items.iter().all(|(.., other)| quote_ident(other) != *alias)
+                        && aliases.0.values().all(|other| other != alias)
+                };
+                let alias = (1u32..).map(|n| quote_ident(&format!("{name}_{n}"))).find(is_free);
+                aliases.0.extend(alias.map(|alias| (*id, alias)));
+            }
+        }
+        aliases
+    }
+
+    /// The quoted alias that qualifies the relation's columns.
+    pub(super) fn get(&self, relation: ObjectId) -> Option<&str> {
+        self.0.get(&relation).map(String::as_str)
+    }
+
+    /// The text that follows a relation in FROM, with the alias before it; `None` where it needs none.
+    pub(super) fn behind(&self, relation: ObjectId, text: &str) -> Option<String> {
+        self.get(relation).filter(|_| !has_alias(text)).map(|alias| format!(" {alias}{text}"))
+    }
+}
+
+/// `true` if the text behind a relation begins with an alias. Key words are in upper case.
+fn has_alias(behind: &str) -> bool {
+    behind
+        .strip_prefix(' ')
+        .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_lowercase() || "_\"".contains(c)))
+}
+
+/// `true` if the name between these texts is the alias of a relation, or qualifies a column.
+fn names_item(before: &str, behind: &str) -> bool {
+    let is_part = |c: char| c.is_alphanumeric() || c == '_';
+    if before.ends_with(|c: char| is_part(c) || ".:".contains(c)) || behind.starts_with(is_part) {
+        return false;
+    }
+    match behind.strip_prefix('.') {
+        // The schema of a function is no item.
+        Some(rest) => !rest.trim_start_matches(is_part).starts_with('('),
+        None => before.strip_suffix(' ').is_some_and(|rest| rest.ends_with(NAME)),
+    }
+}
+
+/// The nesting of the queries of a text.
+struct Queries {
+    /// The number of the innermost query at each byte; `None` within quotes.
+    at: Vec<Option<usize>>,
+    /// The query around each query.
+    outer: Vec<Option<usize>>,
+}
+
+impl Queries {
+    fn of(text: &str) -> Self {
+        let mut queries = Queries { at: vec![Some(0); text.len()], outer: vec![None] };
+        for range in meridian_catalog::stored_oids::quoted(text) {
+            // A quoted name begins at its quote.
+            queries.at[range.start + 1..range.end].fill(None);
+        }
+        let (mut current, mut open) = (0, Vec::new());
+        for (at, c) in text.char_indices() {
+            if queries.at[at].is_none() {
+                continue;
+            }
+            let begins = |rest: &str, words: &[&str]| words.iter().any(|word| rest.starts_with(word));
+            if c == '(' {
+                open.push(current);
+                if begins(text[at + 1..].trim_start(), &["SELECT", "WITH", "VALUES"]) {
+                    queries.outer.push(Some(current));
+                    current = queries.outer.len() - 1;
+                }
+            } else if c == ')' {
+                current = open.pop().unwrap_or(0);
+            } else if begins(&text[at..], &["UNION", "INTERSECT", "EXCEPT"]) {
+                queries.outer.push(queries.outer[current]);
+                current = queries.outer.len() - 1;
+            }
+            queries.at[at] = Some(current);
+        }
+        queries
+    }
+
+    /// `true` if the first place lies in the query of the second, or in one of its subqueries.
+    fn is_within(&self, place: usize, other: usize) -> bool {
+        std::iter::successors(self.at[place], |query| self.outer[*query])
+            .any(|query| Some(query) == self.at[other])
+    }
+}
