@@ -251,7 +251,13 @@ impl DdlBinder<'_> {
         while let Some(&object) = gone.get(next) {
             next += 1;
             for user in snapshot.users(object) {
-                let (id, part) = user.from;
+                let (id, mut part) = user.from;
+                // A table can't do without a column of its partition key.
+                if let (Part::Column(column), Some(table)) = (part, snapshot.table(TableId(id.0)))
+                    && super::partition::is_in_key(table, column)
+                {
+                    part = Part::Whole;
+                }
                 // An extension's objects exist in all databases, but only dependents in this one count.
                 let is_elsewhere = object.0 < FIRST_USER_OID && !self.is_here(id);
                 if gone.contains(&id) || parts.contains(&user.from) || is_elsewhere {
@@ -264,7 +270,7 @@ impl DdlBinder<'_> {
                         "depends on"
                     };
                     // The message names the whole object, because all of it is dropped.
-                    let (user, object) = (self.describe(user.from), self.describe((object, Part::Whole)));
+                    let (user, object) = (self.describe((id, part)), self.describe((object, Part::Whole)));
                     needed.push((id, format!("{user} {verb} {object}")));
                 }
                 // CASCADE would drop one field, but stored composite values identify fields by position.
