@@ -1,12 +1,13 @@
 //! A constant that can't be computed, such as `1 / 0`, fails its query even if no row reaches it.
 //!
 //! The binder leaves such an expression unfolded, since it may stand in a branch that is never taken. This module looks
-//! only where no branch can guard it: at the calls in the conditions of the outermost WHERE.
+//! only where no branch can guard it: at the calls in the conditions of the outermost WHERE, and at the casts of
+//! inserted values. So an INSERT of a constant that is out of range takes no value from a sequence.
 
-use meridian_datum::{Datum, EvalContext, Result, Volatility};
+use meridian_datum::{Datum, EvalContext, Result, SqlState, Volatility, cast};
 
 use crate::expr::Expr;
-use crate::logical::Rel;
+use crate::logical::{LogicalAction, Rel};
 
 pub(crate) fn check(eval: &EvalContext, rel: &Rel) -> Result<()> {
     match rel {
@@ -24,6 +25,22 @@ pub(crate) fn check(eval: &EvalContext, rel: &Rel) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Checks the constants that an INSERT assigns to columns of another type.
+pub(crate) fn check_inserted(eval: &EvalContext, rel: &Rel) -> Result<()> {
+    let Rel::Modify(modify) = rel else { return Ok(()) };
+    let LogicalAction::Insert { input: Rel::Values { rows, .. }, .. } = &modify.action else { return Ok(()) };
+    for value in rows.iter().flatten() {
+        if let Expr::Cast { input, from, to, context } = value
+            && let Some(constant) = input.as_const()
+            && let Err(error) = meridian_datum::fold(|| cast(eval, constant.clone(), from, to, *context))
+            && error.state == SqlState::NUMERIC_VALUE_OUT_OF_RANGE
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 fn check_calls(eval: &EvalContext, e: &Expr) -> Result<()> {

@@ -303,6 +303,9 @@ fn query_statement(
         binder.describe_records(&mut bound)?;
     }
     failing_constants::check(ctx.eval, &bound.rel)?;
+    if !parsed.only_defines {
+        failing_constants::check_inserted(ctx.eval, &bound.rel)?;
+    }
     let wire_types = WireTypes::of_result(&bound, ctx.snapshot);
     let mut guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
     if parsed.is_batched {
