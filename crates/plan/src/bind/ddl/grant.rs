@@ -169,13 +169,7 @@ impl DdlBinder<'_> {
             self.subject(of, "GRANT and REVOKE on")?.0
         };
         let (_, found, _) = self.ctx.snapshot.owned(id).unwrap_or_default();
-        // A multirange is found as its range. Since PostgreSQL 17 only that can be named.
-        let is_multirange = || {
-            let Some(meridian_catalog::Object::Type(ty)) = self.ctx.snapshot.object(id) else { return false };
-            matches!(ty.kind, meridian_catalog::TypeKind::Range(_))
-                && of.name.parts.last().is_some_and(|name| name != found)
-        };
-        if self.postgres_version().is_18() && is_multirange() {
+        if self.governing_range(id).is_some() {
             return Err(invalid("cannot set privileges of multirange types".to_owned())
                 .with_hint("Set the privileges of the range type instead."));
         }

@@ -48,6 +48,11 @@ impl DdlBinder<'_> {
             }
             Err(e) => return Err(e),
         };
+        if self.governing_range(id).is_some() {
+            let message = format!("cannot alter multirange type {}", of.name.last());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("You can alter its range type, which will alter the multirange type as well."));
+        }
         let to = self.role(to)?;
         self.check_event_trigger_owner(id, &to)?;
         self.check_new_owner(id, &to)?;

@@ -31,7 +31,8 @@ impl DdlBinder<'_> {
             _ => return Ok(()),
         }
         types.retain(|id| matches!(self.ctx.snapshot.object(*id), Some(meridian_catalog::Object::Type(_))));
-        types.into_iter().try_for_each(|id| self.may_use(id, Privileges::USAGE))
+        let ranges: Vec<ObjectId> = types.iter().filter_map(|id| self.governing_range(*id)).collect();
+        types.into_iter().chain(ranges).try_for_each(|id| self.may_use(id, Privileges::USAGE))
     }
 
     pub(super) fn owner_of(&self, id: ObjectId) -> Result<()> {

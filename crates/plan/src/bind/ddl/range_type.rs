@@ -40,12 +40,27 @@ pub(super) fn refuse_multirange(snapshot: &meridian_catalog::CatalogSnapshot, ob
 }
 
 impl DdlBinder<'_> {
+    /// The range of a multirange type. Since PostgreSQL 17, only the range has an owner and privileges of its own.
+    pub(super) fn governing_range(&self, id: ObjectId) -> Option<ObjectId> {
+        let Object::Type(desc) = self.ctx.snapshot.object(id)? else { return None };
+        let TypeKind::Multirange(range) = desc.kind else { return None };
+        self.postgres_version().is_18().then_some(range)
+    }
+
     pub(super) fn create_range(&mut self, name: &TableName, options: &RangeOptions) -> Result<Ddl> {
         let (schema, own) = self.new_type_name(name)?;
         let subtype = self.subtype(options)?;
         let parts = options.multirange.clone().unwrap_or_else(|| {
             name.parts[..name.parts.len() - 1].iter().cloned().chain([multirange_name(&own)]).collect()
         });
+        // A key word such as `int` always means the built-in type, so nobody could name the new one.
+        if let [word] = parts.as_slice()
+            && quote_ident(word) != *word
+            && word.bytes().all(|b| b.is_ascii_lowercase())
+            && self.resolver.reg_literal(word, &DataType::RegType).is_ok()
+        {
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{word}\" already exists")));
+        }
         let multirange = self.new_type_name(&TableName { parts, ..name.clone() })?;
         if multirange == (schema, own.clone()) {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{own}\" already exists")));
