@@ -21,7 +21,7 @@ use crate::ddl::{AlterAction, Ddl, RenamedText};
 use crate::parse::ddl::{
     AlterTable, ColumnChange, ColumnDef, ColumnOption, Constraint, ConstraintKind, TableAction,
 };
-use crate::parse::{AlterSyntax, Category, TableName};
+use crate::parse::{AlterSyntax, Category, IdentityChange, TableName};
 
 impl DdlBinder<'_> {
     pub(super) fn alter_table(&mut self, a: &AlterTable) -> Result<Ddl> {
@@ -539,6 +539,9 @@ impl DdlBinder<'_> {
             ColumnChange::SetNotNull => self.refuse_null(column, d, out)?,
             ColumnChange::DropNotNull => self.allow_null(table, column, d, out)?,
             ColumnChange::SetExpression(value) => self.set_expression(table, column, value, d, out)?,
+            ColumnChange::Identity(change @ IdentityChange::Set { .. }) => {
+                self.change_identity(table, column, change, d, out)?
+            }
             ColumnChange::SetDefault(_) | ColumnChange::DropDefault | ColumnChange::Identity(_)
                 if out.iter().any(|action| action.gives_each_row_its_own(&d.columns[column].name)) =>
             {

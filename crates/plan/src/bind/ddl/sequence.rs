@@ -340,6 +340,22 @@ impl DdlBinder<'_> {
                 if !is_identity {
                     return Err(not_in_state(missing(false).expect_err("it is said to be an error")));
                 }
+                if let Some((identity, sequence)) =
+                    out.iter_mut().rev().find_map(|a| added_identity(a, column, &name))
+                {
+                    if let Some(always) = always {
+                        *identity = Some(if *always { Identity::Always } else { Identity::ByDefault });
+                        d.columns[column].identity = *identity;
+                    }
+                    let defined = define(sequence.clone(), false, options)?;
+                    if defined.restart.is_some() {
+                        return Err(SqlError::unsupported(
+                            "RESTART of an identity that the same statement adds",
+                        ));
+                    }
+                    *sequence = defined.sequence;
+                    return Ok(());
+                }
                 if let Some(always) = always {
                     let identity = if *always { Identity::Always } else { Identity::ByDefault };
                     d.columns[column].identity = Some(identity);
@@ -444,6 +460,23 @@ impl DdlBinder<'_> {
         let sequence = self.column_sequence(&name, &ty, Bond::Internal, options, d)?;
         d.columns[column].identity = Some(identity);
         Ok(AlterAction::SetIdentity { column, identity: Some(identity), sequence: Some(sequence) })
+    }
+}
+
+/// The identity that an action gives to this column, with its new sequence.
+fn added_identity<'a>(
+    action: &'a mut AlterAction,
+    ordinal: usize,
+    name: &str,
+) -> Option<(&'a mut Option<Identity>, &'a mut SequenceDesc)> {
+    match action {
+        AlterAction::AddColumn { column, .. } if column.name == name => {
+            Some((&mut column.identity, column.sequence.as_deref_mut()?))
+        }
+        AlterAction::SetIdentity { column, identity, sequence } if *column == ordinal => {
+            Some((identity, sequence.as_deref_mut()?))
+        }
+        _ => None,
     }
 }
 
