@@ -182,6 +182,11 @@ impl Binder<'_> {
     fn transition_table(&mut self, name: &str, alias: Option<&ast::TableAlias>) -> Result<Option<FromItem>> {
         let variables = self.ctx.variables;
         let Some(at) = transition_table_index(variables, name) else { return Ok(None) };
+        // Stored SQL outlives the trigger's call.
+        if self.findings.is_some() {
+            let message = format!("transition table \"{name}\" cannot be referenced in a persistent object");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let index = variables.0[..at].iter().map(|row| row.values.len()).sum();
         let Some((rows, own)) = variables.0[at].values.split_first() else { return Ok(None) };
         let cols = self.draft.new_cols(own.len());

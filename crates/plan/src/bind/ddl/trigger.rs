@@ -235,7 +235,18 @@ impl DdlBinder<'_> {
     }
 
     fn create_trigger(&mut self, new: &CreateTrigger, table: &TableRef) -> Result<Ddl> {
-        self.check_free_in_partitions(&new.name, new.is_of_rows, table)?;
+        let replaces_below = new.or_replace && new.is_of_rows;
+        self.check_free_in_partitions(&new.name, new.is_of_rows && !replaces_below, table)?;
+        // The partitions' own triggers of this name give way to the inherited one.
+        let mut changes = Vec::new();
+        for partition in self.ctx.snapshot.partition_tree(table.id).into_iter().filter(|_| replaces_below) {
+            let mut notes = partition.notes.clone();
+            let Some(at) = notes.triggers.iter().position(|t| t.name == new.name) else { continue };
+            if notes.triggers.remove(at).constraint.is_some() {
+                return Err(taken(&new.name, partition));
+            }
+            changes.push(changed(partition, notes));
+        }
         let function = self.called_by_trigger(new)?;
         let mut columns = Vec::with_capacity(new.columns.len());
         for name in &new.columns {
@@ -351,7 +362,12 @@ impl DdlBinder<'_> {
             sees_empty_actions: !new.is_of_rows && self.ctx.snapshot.has(meridian_types::Gate::Catalog4),
             memo: Memo::default(),
         });
-        Ok(changed(table, Notes { triggers, ..table.notes.clone() }))
+        let own = changed(table, Notes { triggers, ..table.notes.clone() });
+        if changes.is_empty() {
+            return Ok(own);
+        }
+        changes.push(own);
+        Ok(Ddl::Several(changes))
     }
 }
 
