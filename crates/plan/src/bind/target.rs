@@ -121,7 +121,14 @@ impl Binder<'_> {
     /// A default as written, coerced to the column's type.
     pub(super) fn default_expr(&mut self, ast: &ast::Expr, column: &ColumnDesc) -> Result<Expr> {
         let scope = Scope::default();
-        let bound = self.expr(ast, &mut Cx::new(&scope, Clause::Default))?;
+        let mut bound = self.expr(ast, &mut Cx::new(&scope, Clause::Default))?;
+        // As in PostgreSQL, a literal that is too long for its column fails only where the default is used.
+        if matches!(bound, Expr::Const(_, DataType::Unknown))
+            && matches!(column.ty, DataType::Varchar(Some(_)) | DataType::Char(Some(_)))
+            && self.assign(bound.clone(), &column.name, &column.ty, 0).is_err()
+        {
+            bound = self.coerce(bound, &column.ty.without_modifier(), CastContext::Assignment, 0)?;
+        }
         let from = bound.ty();
         self.assign(bound, &column.name, &column.ty, position(ast)).map_err(|e| {
             if e.state == SqlState::DATATYPE_MISMATCH {

@@ -327,7 +327,12 @@ impl Binder<'_> {
             w.layers.iter().find_map(|layer| layer.default(ordinal))
         });
         match of_view {
-            Some(text) => self.default_expr(&crate::parse::parse_expression(text)?, column),
+            Some(text) => {
+                if column.generated {
+                    super::insert::check_insertable(column, None)?;
+                }
+                self.default_expr(&crate::parse::parse_expression(text)?, column)
+            }
             None => self.default_of(column),
         }
     }

@@ -121,7 +121,7 @@ impl DdlBinder<'_> {
         self.put_routine(desc, or_replace)
     }
 
-    fn check_aggregate_options(&self, options: &[Setting]) -> Result<()> {
+    fn check_aggregate_options(&mut self, options: &[Setting]) -> Result<()> {
         for Setting { name, .. } in options {
             let plain = name.strip_suffix('1').unwrap_or(name);
             let is_known = PLANNING.contains(&plain)
@@ -131,7 +131,8 @@ impl DdlBinder<'_> {
                 return Err(SqlError::unsupported(format!("{} of an aggregate", plain.to_uppercase())));
             }
             if !is_known {
-                return Err(invalid(format!("aggregate attribute \"{name}\" not recognized")));
+                self.effects
+                    .tell(SqlState::SYNTAX_ERROR, format!("aggregate attribute \"{name}\" not recognized"));
             }
         }
         Ok(())

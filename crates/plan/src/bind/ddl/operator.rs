@@ -123,7 +123,10 @@ impl DdlBinder<'_> {
                 }
                 // Old definitions named the operators of a merge join.
                 "sort1" | "sort2" | "ltcmp" | "gtcmp" => planning.push(("merges".to_owned(), String::new())),
-                other => return Err(invalid(format!("operator attribute \"{other}\" not recognized"))),
+                other => {
+                    let message = format!("operator attribute \"{other}\" not recognized");
+                    self.effects.tell(SqlState::SYNTAX_ERROR, message);
+                }
             }
         }
         planning.dedup();

@@ -105,7 +105,11 @@ pub(super) fn index_parameters(
         let class = element.operator_class.as_ref().map_or("", TableName::last);
         for Parameter { name, value, .. } in &element.class_parameters {
             check_class_parameter(method, class, name, value)?;
-            out.push((format!("{at}.{name}"), value.clone()));
+            let stored = format!("{at}.{name}");
+            if out.iter().any(|(other, _)| *other == stored) {
+                return Err(repeated(name));
+            }
+            out.push((stored, value.clone()));
         }
     }
     Ok(out)

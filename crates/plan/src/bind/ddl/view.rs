@@ -22,14 +22,14 @@ impl DdlBinder<'_> {
         let (mut columns, query, collations) = self.view_query(v)?;
         let (parts, at) = (&v.name.parts, v.name.position);
         let shows_temporary = query.refs.iter().any(|(id, _)| id.is_temporary());
+        if shows_temporary && !v.is_temporary {
+            self.effects.notices.push(format!("view \"{}\" will be a temporary view", v.name.last()));
+        }
         let (schema, name) = if v.is_temporary || shows_temporary {
             self.temporary_relation(parts, at)?
         } else {
             self.place_of(parts).at(at)?
         };
-        if shows_temporary && !v.is_temporary {
-            self.effects.notices.push(format!("view \"{name}\" will be a temporary view"));
-        }
         let known = match self.ctx.snapshot.relation_in(schema, &name) {
             None => None,
             Some(_) if !v.or_replace => {
@@ -55,6 +55,14 @@ impl DdlBinder<'_> {
         let mut view = ViewDesc { head, columns, query, check_option, base, options };
         let Some(known) = known else { return Ok(Ddl::CreateObject(Object::View(Arc::new(view)))) };
         check_columns(&known.columns, &view.columns)?;
+        // Views of earlier releases may lack the collations of their columns, and get them in this way.
+        let differs = |at: &usize| {
+            known.head.field_collation(*at).is_some_and(|own| Some(own) != view.head.field_collation(*at))
+        };
+        if let Some(at) = (0..known.columns.len()).find(differs) {
+            let message = format!("cannot change collation of view column \"{}\"", known.columns[at].name);
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
         for (column, known) in view.columns.iter_mut().zip(&known.columns) {
             column.default.clone_from(&known.default);
         }
