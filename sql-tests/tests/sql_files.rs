@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "sql_files/carry.rs"]
+mod carry;
 #[path = "sql_files/conflicts.rs"]
 mod conflicts;
 #[path = "sql_files/console.rs"]

@@ -1,0 +1,358 @@
+//! Transactions at READ COMMITTED outlive drops and rewrites (docs/decisions/0118). Transparent retries are off, so a
+//! transaction that is not carried fails.
+
+use std::time::Duration;
+
+use futures::{SinkExt, TryStreamExt};
+use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, a int, spare int);
+    INSERT INTO t SELECT g, g, g FROM generate_series(1, 5) g";
+const REWRITE: &str = "ALTER TABLE t ALTER a TYPE numeric";
+const DROP: &str = "ALTER TABLE t DROP spare";
+/// Waits while the tool holds the advisory lock.
+const GATE: &str = "pg_advisory_xact_lock_shared(1)";
+
+/// The first value of the last row, or the SQLSTATE of the error.
+async fn ask(client: &Client, sql: &str) -> String {
+    match client.simple_query(sql).await {
+        Err(error) => error.code().unwrap().code().to_owned(),
+        Ok(messages) => {
+            let value = |message: &SimpleQueryMessage| match message {
+                SimpleQueryMessage::Row(row) => row.try_get(0).ok().flatten().map(str::to_owned),
+                _ => None,
+            };
+            messages.iter().rev().find_map(value).unwrap_or_default()
+        }
+    }
+}
+
+async fn run(client: &Client, sql: &str) {
+    client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+}
+
+/// Each case has a schema of its own. All cases of a test run, and then their faults are reported.
+struct Cases {
+    cluster: Cluster,
+    tool: Client,
+    app: Client,
+    other: Client,
+    count: usize,
+    case: String,
+    faults: Vec<String>,
+}
+
+impl Cases {
+    async fn start(name: &str) -> Cases {
+        let cluster = Cluster::start(ClusterKind::Demo, name).await;
+        let tool = connect(&cluster.url(0)).await.unwrap();
+        let app = connect(&cluster.url(1)).await.unwrap();
+        let other = connect(&cluster.url(2)).await.unwrap();
+        run(&tool, "SET CLUSTER SETTING schema_changes.small_table_rows = 0").await;
+        run(&app, "SET transparent_retries = off").await;
+        Cases { cluster, tool, app, other, count: 0, case: String::new(), faults: Vec::new() }
+    }
+
+    /// Creates `t` and the objects, and opens the application's transaction with the statements.
+    async fn begin(&mut self, objects: &str, statements: &str) {
+        self.count += 1;
+        self.case = format!("case {}, {statements}", self.count);
+        run(&self.app, "ROLLBACK").await;
+        run(&self.tool, &format!("CREATE SCHEMA s{}", self.count)).await;
+        for client in [&self.tool, &self.app, &self.other] {
+            run(client, &format!("SET search_path = s{}", self.count)).await;
+        }
+        run(&self.tool, &format!("{TABLE}; {objects}")).await;
+        run(&self.app, "BEGIN ISOLATION LEVEL READ COMMITTED").await;
+        run(&self.app, statements).await;
+    }
+
+    fn note(&mut self, what: &str, found: &str, wanted: &str) {
+        if found != wanted {
+            self.faults.push(format!("{}: {what}: {found:?} instead of {wanted:?}", self.case));
+        }
+    }
+
+    async fn app(&mut self, sql: &str, wanted: &str) {
+        let found = ask(&self.app, sql).await;
+        self.note(sql, &found, wanted);
+    }
+
+    async fn other(&mut self, sql: &str, wanted: &str) {
+        let found = ask(&self.other, sql).await;
+        self.note(sql, &found, wanted);
+    }
+
+    async fn commit(&mut self, query: &str, wanted: &str) {
+        self.app("COMMIT", "").await;
+        self.other(query, wanted).await;
+        self.other("SELECT meridian.check_table('t')", "t").await;
+    }
+
+    /// Makes the change while the statement waits at the [`GATE`].
+    async fn overtake<T>(&self, statement: impl Future<Output = T>, change: &str) -> T {
+        run(&self.tool, "SELECT pg_advisory_lock(1)").await;
+        let migrate = async {
+            self.until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").await;
+            run(&self.tool, change).await;
+            run(&self.tool, "SELECT pg_advisory_unlock(1)").await;
+        };
+        tokio::join!(statement, migrate).0
+    }
+
+    async fn until(&self, count: &str) {
+        eventually(count, Duration::from_secs(60), || async { ask(&self.other, count).await == "1" }).await;
+    }
+
+    /// The change must wait for the application's transaction, and other changes must not.
+    async fn holds_off(&mut self, change: &str) {
+        run(&self.tool, "ALTER TABLE t ADD more int").await;
+        let impatient = connect(&self.cluster.url(0)).await.unwrap();
+        run(&impatient, &format!("SET search_path = s{}; SET lock_timeout = '50ms'", self.count)).await;
+        let found = ask(&impatient, change).await;
+        self.note(change, &found, "55P03");
+        if found != "55P03" {
+            return;
+        }
+        let commit = async {
+            self.until("SELECT count(*) FROM meridian.schema_changes WHERE waits_for IS NOT NULL").await;
+            ask(&self.app, "UPDATE t SET a = 50 WHERE id = 5; COMMIT").await
+        };
+        let found = tokio::join!(commit, run(&self.tool, change)).0;
+        self.note("COMMIT", &found, "");
+        self.other("SELECT a FROM t WHERE id = 5", "50").await;
+    }
+
+    fn end(self) {
+        assert!(self.faults.is_empty(), "{}", self.faults.join("\n"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_and_locks_follow_a_rewrite() {
+    let mut cases = Cases::start("carry-locks").await;
+    for (statements, sum) in [
+        ("INSERT INTO t VALUES (6, 6); DELETE FROM t WHERE id = 6", "15"),
+        ("INSERT INTO t VALUES (6, 6); UPDATE t SET id = 7 WHERE id = 6", "22"),
+    ] {
+        cases.begin("CREATE INDEX ON t (a)", statements).await;
+        run(&cases.tool, REWRITE).await;
+        cases.other("INSERT INTO t VALUES (6, 0)", "").await;
+        cases.commit("SELECT sum(id) - 6 FROM t", sum).await;
+    }
+
+    let take = "CREATE FUNCTION take() RETURNS void LANGUAGE plpgsql
+        AS 'BEGIN PERFORM FROM t WHERE id = 1 FOR UPDATE; END'";
+    let many = "INSERT INTO t SELECT g, g FROM generate_series(6, 4200) g";
+    // The strongest lock that others can still take, and the weakest that they cannot.
+    for (objects, locks, free, refused) in [
+        ("", "SELECT FROM t WHERE id = 1 FOR SHARE", Some("SHARE"), "NO KEY UPDATE"),
+        ("", "SELECT FROM t WHERE a = 1 FOR KEY SHARE", Some("NO KEY UPDATE"), "UPDATE"),
+        (take, "SELECT take()", None, "SHARE"),
+        (many, "SELECT FROM t FOR UPDATE", None, "SHARE"),
+        ("CREATE TABLE u ()", "LOCK u; SELECT FROM t WHERE id = 1 FOR UPDATE", None, "SHARE"),
+    ] {
+        cases.begin(objects, &format!("UPDATE t SET a = 50 WHERE id = 5; {locks}")).await;
+        run(&cases.tool, REWRITE).await;
+        cases.app("SELECT pg_typeof(a) FROM t WHERE id = 5", "numeric").await;
+        if let Some(free) = free {
+            cases.other(&format!("SELECT a FROM t WHERE id = 1 FOR {free} NOWAIT"), "1").await;
+        }
+        cases.other(&format!("SELECT a FROM t WHERE id = 1 FOR {refused} NOWAIT"), "55P03").await;
+        cases.commit("SELECT a FROM t WHERE id = 5", "50").await;
+    }
+
+    // The transaction was idle, so its lock could not protect the row.
+    for (lock, change, ending) in [
+        ("SHARE", "UPDATE t SET a = 0", "40001"),
+        ("KEY SHARE", "UPDATE t SET a = 0", ""),
+        ("KEY SHARE", "DELETE FROM t", "40001"),
+    ] {
+        cases
+            .begin("", &format!("UPDATE t SET a = 50 WHERE id = 5; SELECT FROM t WHERE id = 1 FOR {lock}"))
+            .await;
+        run(&cases.tool, REWRITE).await;
+        run(&cases.other, &format!("{change} WHERE id = 1")).await;
+        cases.app("COMMIT", ending).await;
+    }
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deferred_work_follows_a_rewrite() {
+    let mut cases = Cases::start("carry-deferred").await;
+    let trigger = "CREATE TABLE log (line text);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO log VALUES (OLD::text || NEW::text); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER note AFTER UPDATE ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note()";
+    for (change, line) in [
+        ("ALTER TABLE t ALTER a TYPE numeric(4, 1)", "(1,1.0,1)(1,9.0,1)"),
+        ("ALTER TABLE t DROP spare, ADD b text DEFAULT 'b', ALTER a TYPE bigint", "(1,1,b)(1,9,b)"),
+    ] {
+        cases.begin(trigger, "UPDATE t SET a = 9 WHERE id = 1").await;
+        run(&cases.tool, change).await;
+        cases.commit("SELECT string_agg(line, ' ') FROM log", line).await;
+    }
+
+    let child =
+        "CREATE TABLE c (t int CONSTRAINT k REFERENCES t INITIALLY DEFERRED); INSERT INTO c VALUES (1)";
+    let unique = "ALTER TABLE t ADD UNIQUE (a) INITIALLY DEFERRED";
+    let exclusion = "ALTER TABLE t ADD EXCLUDE (a WITH =) INITIALLY DEFERRED";
+    let (duplicate, swap) = ("UPDATE t SET a = 2 WHERE id = 1", "UPDATE t SET a = 1 WHERE id = 2");
+    let rekey = "ALTER TABLE t ALTER id TYPE numeric";
+    for (objects, breaks, change, mends, violation) in [
+        (unique, duplicate, REWRITE, swap, "23505"),
+        (exclusion, duplicate, REWRITE, swap, "23P01"),
+        (child, "INSERT INTO c VALUES (9)", rekey, "INSERT INTO t VALUES (9)", "23503"),
+        (child, "DELETE FROM t WHERE id = 1", rekey, "DELETE FROM c", "23503"),
+    ] {
+        cases.begin(objects, breaks).await;
+        run(&cases.tool, change).await;
+        cases.app(mends, "").await;
+        cases.commit("SELECT count(a) - count(DISTINCT a) FROM t", "0").await;
+        cases.begin(objects, breaks).await;
+        run(&cases.tool, change).await;
+        cases.app("COMMIT", violation).await;
+    }
+
+    // The rows break the constraint while the table has a successor, and are mended before or after its activation.
+    for (before, after, ending) in [(swap, "", ""), ("", swap, ""), ("", "", "23505")] {
+        cases.begin(unique, "").await;
+        run(&cases.tool, &format!("BEGIN; {REWRITE}")).await;
+        cases.app(&format!("{duplicate}; {before}"), "").await;
+        if before.is_empty() {
+            run(&cases.tool, "COMMIT").await;
+        }
+        cases.app(&format!("{after}; COMMIT"), ending).await;
+        run(&cases.tool, "COMMIT").await;
+        cases.other("SELECT count(DISTINCT a) = 5 AND meridian.check_table('t') FROM t", "t").await;
+    }
+
+    // Only the new values are equal, and the transaction ends first. It must wait for the change, or be retried.
+    cases.begin(unique, "").await;
+    run(&cases.tool, "BEGIN; ALTER TABLE t ALTER a TYPE bigint USING a % 10").await;
+    cases.app("SET LOCAL lock_timeout = '50ms'; INSERT INTO t VALUES (6, 11)", "").await;
+    assert_ne!(ask(&cases.app, "COMMIT").await, "");
+    run(&cases.tool, "COMMIT").await;
+    cases.other("SELECT count(*) FROM t", "5").await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn running_statements_outlive_a_drop_and_a_rewrite() {
+    let mut cases = Cases::start("carry-running").await;
+    let body = format!(
+        "BEGIN UPDATE t SET a = a + 10 WHERE id = 1; PERFORM {GATE}; UPDATE t SET a = 0 WHERE id = 2; END"
+    );
+    let procedure = format!("CREATE PROCEDURE p() LANGUAGE plpgsql AS '{body}'");
+    let write = "UPDATE t SET a = 50 WHERE id = 5";
+    let wide = format!(
+        "SELECT repeat('x', 100), (CASE WHEN g = 1 THEN {GATE} END)::text FROM generate_series(1, 3000) g"
+    );
+    for change in [DROP, REWRITE] {
+        for (objects, statement, sum) in [
+            (&*procedure, "CALL p()".to_owned(), "68"),
+            ("", format!("DO '{body}'"), "68"),
+            ("", "EXECUTE w (10)".to_owned(), "70"),
+            ("", format!("WITH w AS (UPDATE t SET a = a + 10 WHERE id = 1) {wide}"), "70"),
+        ] {
+            let prepare =
+                format!("PREPARE w (int) AS UPDATE t SET a = a + $1 WHERE id = 1 AND {GATE}::text = ''");
+            cases.begin(objects, &format!("DEALLOCATE ALL; {prepare}; {write}")).await;
+            let found = cases.overtake(cases.app.batch_execute(&statement), change).await;
+            cases.note(&statement, &format!("{found:?}"), "Ok(())");
+            cases.commit("SELECT sum(a) FROM t", sum).await;
+        }
+
+        cases.begin("", write).await;
+        let copy = async {
+            let query = format!("COPY (SELECT id, {GATE}::text FROM t) TO STDOUT");
+            cases.app.copy_out(&query).await.unwrap().try_collect::<Vec<_>>().await.unwrap().len()
+        };
+        assert_eq!(cases.overtake(copy, change).await, 5);
+        cases.commit("SELECT sum(a) FROM t", "60").await;
+
+        cases.begin("CREATE UNIQUE INDEX ON t (a)", write).await;
+        let mut sink = Box::pin(cases.app.copy_in("COPY t (id, a) FROM STDIN").await.unwrap());
+        sink.send(&b"6\t6\n"[..]).await.unwrap();
+        run(&cases.tool, change).await;
+        sink.send(&b"7\t7\n"[..]).await.unwrap();
+        assert_eq!(sink.as_mut().finish().await.unwrap(), 2);
+        cases.commit("SELECT sum(a) FROM t", "73").await;
+
+        let open = "CREATE FUNCTION open() RETURNS void LANGUAGE plpgsql
+            AS 'DECLARE k refcursor := ''k''; BEGIN OPEN k FOR SELECT id FROM t ORDER BY id; END'";
+        let declare =
+            "SELECT FROM t WHERE id = 1 FOR UPDATE; DECLARE k CURSOR FOR SELECT id FROM t ORDER BY id";
+        let many = "INSERT INTO t SELECT g, 0 FROM generate_series(6, 2500) g";
+        for (objects, opens) in [(open, "SELECT open()"), (many, declare)] {
+            cases.begin(objects, &format!("{write}; {opens}; FETCH k")).await;
+            run(&cases.tool, change).await;
+            cases.app("FETCH 2 k", "3").await;
+            cases.commit("SELECT sum(a) FROM t", "60").await;
+        }
+    }
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_waits_for_what_cannot_be_carried() {
+    let mut cases = Cases::start("carry-waits").await;
+    let trigger = "CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TRIGGER same BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION same()";
+    for (statement, change) in [
+        ("LOCK t IN SHARE MODE", REWRITE),
+        ("DECLARE k CURSOR FOR SELECT id FROM t FOR UPDATE", "BEGIN; ALTER TABLE t DROP spare; COMMIT"),
+        ("UPDATE t SET a = 0 RETURNING repeat('x', 100000)", DROP),
+    ] {
+        cases.begin("", statement).await;
+        cases.holds_off(change).await;
+    }
+    cases.begin(trigger, "").await;
+    let mut sink = Box::pin(cases.app.copy_in("COPY t (id) FROM STDIN").await.unwrap());
+    sink.send(&b"6\n"[..]).await.unwrap();
+    sink.as_mut().finish().await.unwrap();
+    cases.holds_off(DROP).await;
+
+    // An open block holds up no LOCK TABLE, and waits for it at its commit.
+    cases.begin("", "").await;
+    run(&cases.tool, &format!("BEGIN; {REWRITE}")).await;
+    cases.app("LOCK t; UPDATE t SET a = 50 WHERE id = 5", "").await;
+    let commit = async {
+        cases.until("SELECT count(DISTINCT pid) FROM pg_locks WHERE NOT granted").await;
+        ask(&cases.app, "COMMIT").await
+    };
+    assert_eq!(tokio::join!(commit, run(&cases.tool, "COMMIT")).0, "");
+    cases.other("SELECT a FROM t WHERE id = 5", "50").await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_follow_changes_of_their_types() {
+    let mut cases = Cases::start("carry-types").await;
+    let types = "CREATE DOMAIN d AS int DEFAULT 1; CREATE TYPE pair AS (x int, y text);
+        ALTER TABLE t ADD d d, ADD p pair";
+    for (change, row) in [
+        ("ALTER DOMAIN d SET DEFAULT 2", "(6,,,1,\"(7,y)\")"),
+        ("ALTER TYPE pair ADD ATTRIBUTE z int", "(6,,,1,\"(7,y,)\")"),
+        ("ALTER TYPE pair DROP ATTRIBUTE x", "(6,,,1,\"(y)\")"),
+        ("ALTER TYPE pair DROP ATTRIBUTE x, ADD ATTRIBUTE z int", "(6,,,1,\"(y,)\")"),
+    ] {
+        cases.begin(types, "INSERT INTO t (id, p) VALUES (6, '(7,y)')").await;
+        run(&cases.tool, change).await;
+        cases.commit("SELECT t::text FROM t WHERE id = 6", row).await;
+    }
+
+    // A statement with the old type must not cut off an attribute that another session has written.
+    cases.begin(types, "UPDATE t SET a = 50 WHERE id = 5").await;
+    let statement = format!(
+        "DO 'BEGIN CREATE TEMP TABLE made (); PERFORM {GATE}; UPDATE t SET p.y = ''new'' WHERE id = 1; END'"
+    );
+    let change =
+        "BEGIN; ALTER TYPE pair ADD ATTRIBUTE z int; COMMIT; UPDATE t SET p = '(1,old,3)' WHERE id = 1";
+    cases.overtake(ask(&cases.app, &statement), change).await;
+    ask(&cases.app, "COMMIT").await;
+    cases.other("SELECT (p).z FROM t WHERE id = 1", "3").await;
+    cases.end();
+}
