@@ -47,6 +47,8 @@ enum Step {
     Member(Expr, bool),
     /// The text of a key.
     Pair(Expr),
+    /// A coordinate of a point: 0 or 1.
+    Coordinate(i64),
 }
 
 impl Place {
@@ -155,6 +157,16 @@ impl Binder<'_> {
         }
         if is_hstore(container) {
             return Ok((Step::Pair(self.hstore_key(chain, at, &mut cx)?), DataType::Text));
+        }
+        if container.part() == Some(DataType::Float8)
+            && container.info().name == "point"
+            && let [ast::AccessExpr::Subscript(ast::Subscript::Index { index })] = chain
+            && let Some(number) = self.subscript(index, &mut cx)?.as_const().and_then(Datum::as_int)
+        {
+            if !(0..=1).contains(&number) {
+                return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range"));
+            }
+            return Ok((Step::Coordinate(number), DataType::Float8));
         }
         if container.part().is_some() {
             return Err(SqlError::unsupported(format!("assignment to a part of a {container}")).at(at));
@@ -286,7 +298,15 @@ impl Binder<'_> {
                 Ok(call(&parts::WITH_MEMBER, vec![container, value, path.clone(), is_array], ty))
             }
             Step::Pair(key) if rest.is_empty() => self.with_pair(container, key.clone(), value, at),
-            Step::Slice(_) | Step::Member(..) | Step::Pair(_) => {
+            Step::Coordinate(assigned) if rest.is_empty() => {
+                let old = self.shared(container);
+                let other = Expr::Const(Datum::Int(1 - assigned), DataType::Int4);
+                let other = call(&parts::PART, vec![old.clone(), other], DataType::Float8);
+                let both = if *assigned == 0 { vec![value, other] } else { vec![other, value] };
+                // As in PostgreSQL, the point stays as it is if it or the value is NULL.
+                Ok(Expr::Coalesce { args: vec![self.call_named("point", both, at)?, old], ty })
+            }
+            Step::Slice(_) | Step::Member(..) | Step::Pair(_) | Step::Coordinate(_) => {
                 Err(SqlError::unsupported("an assignment to a part of a slice").at(at))
             }
         }

@@ -10,6 +10,7 @@ use super::not_null::{declare_not_null, imply_not_null};
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::{Definition, ROW_ID};
 use crate::bind::row::is_record;
+use crate::bind::system_column::is_system_column;
 use crate::bind::{At, name_of, names_of, pos};
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
@@ -27,6 +28,15 @@ pub(super) fn room_for_column(present: usize) -> Result<()> {
     }
     let message = format!("tables can have at most {TABLE_COLUMNS_MAX} columns");
     Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message))
+}
+
+/// `true` if an expression over a row of the table names one of its system columns.
+pub(super) fn reads_system_column(e: &ast::Expr, table: &meridian_catalog::TableDesc) -> bool {
+    crate::walk::any_expr(e, |e| {
+        let ast::Expr::Identifier(name) = e else { return false };
+        let name = name_of(name);
+        is_system_column(&name) && table.visible_column(&name).is_none()
+    })
 }
 
 impl DdlBinder<'_> {

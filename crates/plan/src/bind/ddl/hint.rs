@@ -209,7 +209,13 @@ pub(super) fn column_options(
 fn check_identity(table: &TableDesc, index: &IndexDesc) -> Result<()> {
     let name = &index.name;
     let is_key = index.unique || index.is_temporal() && index.timing() == meridian_catalog::Timing::Immediate;
-    let (state, message) = if !is_key {
+    let (state, message) = if index.is_shown_unique() && index.timing() != meridian_catalog::Timing::Immediate
+    {
+        (
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot use non-immediate index \"{name}\" as replica identity"),
+        )
+    } else if !is_key {
         (SqlState::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{name}\" as replica identity"))
     } else if !index.expressions.is_empty() {
         (

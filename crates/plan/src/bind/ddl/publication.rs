@@ -343,6 +343,8 @@ impl DdlBinder<'_> {
             Some(
                 "Only columns, constants, built-in operators, built-in data types, built-in collations, and immutable built-in functions are allowed.",
             )
+        } else if super::column::reads_system_column(filter, table) {
+            Some("System columns are not allowed.")
         } else if !is_immutable(&bound) || bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
             Some("User-defined or built-in mutable functions are not allowed.")
         } else if sql.refs.iter().any(|(id, _)| {

@@ -81,6 +81,9 @@ impl DdlBinder<'_> {
 
     /// An expression of a statistics object, as it is stored.
     fn statistics_expression(&mut self, e: &ast::Expr, table: &TableRef) -> Result<Sql> {
+        if super::column::reads_system_column(e, table) {
+            return Err(refused("system columns"));
+        }
         let cols = self.draft.new_cols(table.columns.len());
         let row = self.with_binder(|b| b.target_scope(table, None, &cols));
         let scope = Scope { from: row.clone(), ..Scope::default() };
