@@ -67,6 +67,8 @@ class Play:
                 writer.send(f"INSERT INTO done VALUES ('{writer.transactions[-1].name}')")
             elif self.random.random() < 0.15:
                 writer.send("ROLLBACK TO s" if "SAVEPOINT s" in sent else "SAVEPOINT s")
+            elif self.random.random() < 0.4 and (sequel := statements.sequel(self.random, sent[-1])):
+                writer.send(sequel)
             else:
                 writer.send(statements.request(self.random, owner))
         elif may_begin:

@@ -113,5 +113,14 @@ def request(random: Random, owner: int) -> str:
             f"INSERT INTO c (id, t) VALUES ({new}, {key(104, ROWS)})",
             f"DELETE FROM p WHERE id = {key(4, 12)} {ODD}" if is_odd else f"UPDATE p SET v = 1 WHERE id = {key(0, 12)}",
             f"SELECT * FROM t WHERE id = {old}",
+            expand(random, f"SELECT id FROM t WHERE id = {old} FOR {{UPDATE|SHARE|KEY SHARE}}"),
         ]
     )
+
+
+def sequel(random: Random, last: str) -> str | None:
+    """A statement that deletes the row which the last one has inserted, or changes its key."""
+    inserted = re.match(r"INSERT INTO t \(id, a, u, p, b\) VALUES \((\d+)", last)
+    if not inserted:
+        return None
+    return expand(random, f"{{DELETE FROM t|UPDATE t SET id = id + {OWNERS}}} WHERE id = {inserted[1]}")

@@ -437,8 +437,8 @@ async fn find_rewrites(
     let mut rewrites = Vec::new();
     for id in used.iter().map(|id| TableId(id.0)) {
         let (Some(from), Some(to)) = (old.table(id), newest.snapshot().table(id)) else { continue };
-        // The transaction's own changes are not in `newest`.
-        if from.storage == to.storage || from.version > to.version {
+        // The transaction's own changes are not in `newest`. A partitioned table has no rows, and so no successor.
+        if from.storage == to.storage || from.version > to.version || from.partitioning.is_some() {
             continue;
         }
         let (mut catalog, mut since) = (old.clone(), newest.valid_from());

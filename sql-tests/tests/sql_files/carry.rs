@@ -11,6 +11,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, a int, spare int);
     INSERT INTO t SELECT g, g, g FROM generate_series(1, 5) g";
 const REWRITE: &str = "ALTER TABLE t ALTER a TYPE numeric";
 const DROP: &str = "ALTER TABLE t DROP spare";
+const WAITING_CHANGES: &str = "SELECT count(*) FROM meridian.schema_changes WHERE waits_for IS NOT NULL";
 /// Waits while the tool holds the advisory lock.
 const GATE: &str = "pg_advisory_xact_lock_shared(1)";
 
@@ -116,7 +117,7 @@ impl Cases {
             return;
         }
         let commit = async {
-            self.until("SELECT count(*) FROM meridian.schema_changes WHERE waits_for IS NOT NULL").await;
+            self.until(WAITING_CHANGES).await;
             ask(&self.app, "UPDATE t SET a = 50 WHERE id = 5; COMMIT").await
         };
         let found = tokio::join!(commit, run(&self.tool, change)).0;
@@ -145,10 +146,16 @@ async fn rows_and_locks_follow_a_rewrite() {
     let take = "CREATE FUNCTION take() RETURNS void LANGUAGE plpgsql
         AS 'BEGIN PERFORM FROM t WHERE id = 1 FOR UPDATE; END'";
     let many = "INSERT INTO t SELECT g, g FROM generate_series(6, 4200) g";
+    let partitioned = "ALTER TABLE t RENAME TO plain;
+        CREATE TABLE t (id int CONSTRAINT own PRIMARY KEY, a int) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (3); CREATE TABLE high PARTITION OF t DEFAULT;
+        INSERT INTO t SELECT id, a FROM plain";
     // The strongest lock that others can still take, and the weakest that they cannot.
     for (objects, locks, free, refused) in [
         ("", "SELECT FROM t WHERE id = 1 FOR SHARE", Some("SHARE"), "NO KEY UPDATE"),
         ("", "SELECT FROM t WHERE a = 1 FOR KEY SHARE", Some("NO KEY UPDATE"), "UPDATE"),
+        (partitioned, "SELECT FROM t WHERE id = 1 FOR SHARE", Some("SHARE"), "NO KEY UPDATE"),
+        (partitioned, "SELECT FROM t WHERE id = (SELECT 1) FOR UPDATE", None, "SHARE"),
         (take, "SELECT take()", None, "SHARE"),
         (many, "SELECT FROM t FOR UPDATE", None, "SHARE"),
         ("CREATE TABLE u ()", "LOCK u; SELECT FROM t WHERE id = 1 FOR UPDATE", None, "SHARE"),
@@ -200,11 +207,12 @@ async fn deferred_work_follows_a_rewrite() {
     let unique = "ALTER TABLE t ADD UNIQUE (a) INITIALLY DEFERRED";
     let exclusion = "ALTER TABLE t ADD EXCLUDE (a WITH =) INITIALLY DEFERRED";
     let (duplicate, swap) = ("UPDATE t SET a = 2 WHERE id = 1", "UPDATE t SET a = 1 WHERE id = 2");
-    let rekey = "ALTER TABLE t ALTER id TYPE numeric";
+    let rekey = "ALTER TABLE t ALTER id TYPE smallint";
     for (objects, breaks, change, mends, violation) in [
         (unique, duplicate, REWRITE, swap, "23505"),
         (exclusion, duplicate, REWRITE, swap, "23P01"),
         (child, "INSERT INTO c VALUES (9)", rekey, "INSERT INTO t VALUES (9)", "23503"),
+        (child, "INSERT INTO c VALUES (9)", "ALTER TABLE c ALTER t TYPE smallint", "DELETE FROM c", "23503"),
         (child, "DELETE FROM t WHERE id = 1", rekey, "DELETE FROM c", "23503"),
     ] {
         cases.begin(objects, breaks).await;
@@ -309,6 +317,13 @@ async fn a_change_waits_for_what_cannot_be_carried() {
         cases.begin("", statement).await;
         cases.holds_off(change).await;
     }
+    cases
+        .begin(
+            "INSERT INTO t SELECT g FROM generate_series(6, 100001) g",
+            "SELECT count(*) FROM (SELECT FROM t FOR UPDATE) l",
+        )
+        .await;
+    cases.holds_off(DROP).await;
     cases.begin(trigger, "").await;
     let mut sink = Box::pin(cases.app.copy_in("COPY t (id) FROM STDIN").await.unwrap());
     sink.send(&b"6\n"[..]).await.unwrap();
@@ -320,7 +335,7 @@ async fn a_change_waits_for_what_cannot_be_carried() {
     run(&cases.tool, &format!("BEGIN; {REWRITE}")).await;
     cases.app("LOCK t; UPDATE t SET a = 50 WHERE id = 5", "").await;
     let commit = async {
-        cases.until("SELECT count(DISTINCT pid) FROM pg_locks WHERE NOT granted").await;
+        cases.until(WAITING_CHANGES).await;
         ask(&cases.app, "COMMIT").await
     };
     assert_eq!(tokio::join!(commit, run(&cases.tool, "COMMIT")).0, "");
