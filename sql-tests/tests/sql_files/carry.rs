@@ -237,6 +237,22 @@ async fn deferred_work_follows_a_rewrite() {
         cases.other("SELECT count(DISTINCT a) = 5 AND meridian.check_table('t') FROM t", "t").await;
     }
 
+    // The successor is undone, with entries that were suspects. The constraint must still be checked.
+    for (mends, ending) in [("UPDATE t SET a = 1 WHERE id = 1", ""), ("", "23505")] {
+        cases.begin(unique, "").await;
+        run(&cases.tool, &format!("BEGIN; {REWRITE}")).await;
+        cases
+            .app(
+                &format!(
+                    "{duplicate}; UPDATE t SET a = 1 WHERE id = 3; {mends}; UPDATE t SET a = 3 WHERE id = 3"
+                ),
+                "",
+            )
+            .await;
+        run(&cases.tool, "ROLLBACK").await;
+        cases.app("COMMIT", ending).await;
+    }
+
     // Only the new values are equal, and the transaction ends first. It must wait for the change, or be retried.
     cases.begin(unique, "").await;
     run(&cases.tool, "BEGIN; ALTER TABLE t ALTER a TYPE bigint USING a % 10").await;

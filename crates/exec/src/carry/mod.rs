@@ -66,9 +66,11 @@ impl Carry<'_> {
             let (mut carried, mut has_missed) = (Vec::new(), false);
             for (old, new) in tables.into_iter().filter(|(_, new)| new.partitioning.is_none()) {
                 rows::carry_calls(self, old, new)?;
-                if old.storage != new.storage {
-                    // They name entries of the old storage. The check of the carried rows finds them again.
-                    self.statement.deferred.forget_suspects(old.id);
+                // After a rewrite, the check of the carried rows finds the suspects again.
+                for (storage, _) in indexes(old) {
+                    if old.storage != new.storage || indexes(new).all(|(kept, _)| kept != storage) {
+                        self.statement.deferred.forget_suspects(storage);
+                    }
                 }
                 let watch = Watch::new(catalog, new)?;
                 let is_changed = old.meaning() != new.meaning();

@@ -342,9 +342,12 @@ impl Deferred {
         Arc::make_mut(&mut self.0.state.lock()).keys.retain(|of, _| (of.0, of.1) != (table, oid));
     }
 
-    /// Drops the deferred checks of a table's unique and exclusion constraints.
-    pub(crate) fn forget_suspects(&self, table: TableId) {
-        Arc::make_mut(&mut self.0.state.lock()).suspects.retain(|((own, ..), ..)| *own != table);
+    /// Drops the deferred unique and exclusion checks of the entries in a storage. A portion lies in one index.
+    pub(crate) fn forget_suspects(&self, storage: TableId) {
+        let span = meridian_keys::table_span(meridian_keys::TableId::new(u64::from(storage.0)));
+        for (_, portions, _) in &mut Arc::make_mut(&mut self.0.state.lock()).suspects {
+            portions.retain(|portion| portion.first().is_some_and(|(key, _)| !span.contains(key.as_bytes())));
+        }
     }
 
     /// Moves the deferred triggers of a table to its next version.
