@@ -307,13 +307,12 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
 
         let open = "CREATE FUNCTION open() RETURNS void LANGUAGE plpgsql
             AS 'DECLARE k refcursor := ''k''; BEGIN OPEN k FOR SELECT id FROM t ORDER BY id; END'";
-        let declare =
-            "SELECT FROM t WHERE id = 1 FOR UPDATE; DECLARE k CURSOR FOR SELECT id FROM t ORDER BY id";
+        let declare = "SELECT FROM t WHERE id = 1 FOR UPDATE; DECLARE k CURSOR FOR SELECT id FROM t ORDER BY id; FETCH k";
         let many = "INSERT INTO t SELECT g, 0 FROM generate_series(6, 2500) g";
-        for (objects, opens) in [(open, "SELECT open()"), (many, declare)] {
-            cases.begin(objects, &format!("{write}; {opens}; FETCH k")).await;
+        for (objects, opens, last) in [(open, "SELECT open()", "2"), (many, declare, "3")] {
+            cases.begin(objects, &format!("{write}; {opens}")).await;
             run(&cases.tool, change).await;
-            cases.app("FETCH 2 k", "3").await;
+            cases.app("FETCH 2 k", last).await;
             cases.commit("SELECT sum(a) FROM t", "60").await;
         }
     }
