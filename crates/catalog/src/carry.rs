@@ -48,19 +48,19 @@ impl TableDesc {
     }
 }
 
-/// What a transaction needs of the next version of a type.
+/// The fields that a transaction needs in the next version of a type.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Need {
+enum Fields {
     /// It may have read newer values with the old version.
-    SameFields,
+    Same,
     /// Its buffered values stay as they are. Attributes that they lack are NULL.
-    KeptFields,
+    Kept,
     /// It has no buffered values, or a rewrite converts them.
-    AnyFields,
+    Any,
 }
 
 /// `true` if values of one version of a type can become values of the next.
-fn keeps_values(old: &TypeKind, new: &TypeKind, need: Need) -> bool {
+fn keeps_values(old: &TypeKind, new: &TypeKind, need: Fields) -> bool {
     match (old, new) {
         // Rows hold a label's place, and not its name.
         (TypeKind::Enum(old), TypeKind::Enum(new)) => {
@@ -70,8 +70,8 @@ fn keeps_values(old: &TypeKind, new: &TypeKind, need: Need) -> bool {
         (TypeKind::Domain(_), TypeKind::Domain(_)) => true,
         (TypeKind::Composite(old), TypeKind::Composite(new)) => {
             let stored = |field: &Field| (field.ty.oid(), field.ty.type_modifier());
-            let compared = if need == Need::SameFields { new.fields.len() } else { old.fields.len() };
-            need == Need::AnyFields
+            let compared = if need == Fields::Same { new.fields.len() } else { old.fields.len() };
+            need == Fields::Any
                 || (old.dropped == new.dropped
                     && old.fields.iter().map(stored).eq(new.fields.iter().take(compared).map(stored)))
         }
@@ -83,10 +83,10 @@ impl CatalogSnapshot {
     /// `true` if statements that have used an object here may commit under `next`, once their rows are carried.
     /// With `is_late`, they may have read rows that were written under `next`.
     pub fn can_carry(&self, next: &CatalogSnapshot, id: ObjectId, is_late: bool) -> bool {
-        self.can_carry_object(next, id, if is_late { Need::SameFields } else { Need::AnyFields })
+        self.can_carry_object(next, id, if is_late { Fields::Same } else { Fields::Any })
     }
 
-    fn can_carry_object(&self, next: &CatalogSnapshot, id: ObjectId, need: Need) -> bool {
+    fn can_carry_object(&self, next: &CatalogSnapshot, id: ObjectId, need: Fields) -> bool {
         if self.means_the_same(next, id) {
             return true;
         }
@@ -105,9 +105,14 @@ impl CatalogSnapshot {
         }
     }
 
-    fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc, need: Need) -> bool {
-        let need =
-            if need == Need::AnyFields && old.storage == new.storage { Need::KeptFields } else { need };
+    fn can_carry_table(
+        &self,
+        next: &CatalogSnapshot,
+        old: &TableDesc,
+        new: &TableDesc,
+        need: Fields,
+    ) -> bool {
+        let need = if need == Fields::Any && old.storage == new.storage { Fields::Kept } else { need };
         self.keeps_rights(next, old.id.into())
             && self.logs_the_same(next, old.id)
             && self.has_same_row_regions(next, old)
@@ -118,7 +123,7 @@ impl CatalogSnapshot {
     }
 
     /// `true` if buffered values of a type, and of the types within it, are values under `next`.
-    fn can_carry_values(&self, next: &CatalogSnapshot, ty: &DataType, need: Need) -> bool {
+    fn can_carry_values(&self, next: &CatalogSnapshot, ty: &DataType, need: Fields) -> bool {
         let Some(own) = ty.user_type() else { return true };
         let id = ObjectId(own.oid);
         let element = ty.element().unwrap_or_else(|| ty.clone());

@@ -342,7 +342,7 @@ impl Binder<'_> {
                 ResolvedFunction { def: &UNIQUE_ROWID, arg_types: Vec::new(), result_type: DataType::Int8 };
             return self.call(function, args, at);
         }
-        if let ("age" | "mxid_age" | "pg_xact_commit_timestamp", [value]) = (name, args.as_slice()) {
+        if let ("age" | "mxid_age", [value]) = (name, args.as_slice()) {
             self.refuse_xmin(value, "the age of", at)?;
         }
         // As an overload of `age`, this would make `age('2000-01-01')` ambiguous.
