@@ -95,7 +95,7 @@ impl Redo {
 /// to leave. It stays in the buffer, so that the statement can run again.
 pub(crate) fn withholds_answer(session: &Session, position: u64) -> bool {
     let Some(t) = &session.transaction else { return false };
-    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.mark.is_some() && !t.calls.has_sent_output) else {
+    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.can_undo() && !t.calls.has_sent_output) else {
         return false;
     };
     t.reads == Reads::Statement
@@ -182,7 +182,7 @@ pub(crate) fn after_activation<'a>(
 ) -> BoxFuture<'a, Option<Result<Flow, SqlError>>> {
     Box::pin(async move {
         let t = session.transaction.as_mut()?;
-        let (mark, late_before) = (t.carry.mark.take(), t.carry.late_on);
+        let (mark, late_before) = (t.carry.mark.take().filter(|mark| mark.can_undo), t.carry.late_on);
         if error.is_some_and(is_transient) {
             // Only a rollback or a retry can follow, which undoes the statement.
             t.carry.is_running = false;

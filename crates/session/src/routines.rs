@@ -166,7 +166,7 @@ impl TopLevel<'_> {
             && !matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::Show(_)))
         {
             // A savepoint of the store would not undo the command.
-            session.transaction.iter_mut().for_each(|t| t.carry.mark = None);
+            session.transaction.iter_mut().for_each(|t| t.carry.forbid_undo());
         }
         // In PostgreSQL, a procedure that EXECUTE calls can't end transactions. Earlier releases let it, and their programs
         // run under 15.

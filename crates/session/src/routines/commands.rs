@@ -165,7 +165,7 @@ impl Session {
         };
         let t = self.transaction.as_mut().expect("a query is running");
         if !is_repeatable {
-            t.carry.mark = None;
+            t.carry.forbid_undo();
         }
         let calls = &mut t.calls;
         calls.has_effects |= !is_repeatable;

@@ -46,6 +46,18 @@ pub(crate) struct CarryState {
     pub(crate) relied_on: Vec<TableId>,
 }
 
+impl CarryState {
+    /// `true` if the running statement can be undone by its mark.
+    pub(crate) fn can_undo(&self) -> bool {
+        self.mark.as_ref().is_some_and(|mark| mark.can_undo)
+    }
+
+    /// Notes that the running statement has had an effect that its mark would not undo.
+    pub(crate) fn forbid_undo(&mut self) {
+        self.mark.iter_mut().for_each(|mark| mark.can_undo = false);
+    }
+}
+
 /// How a statement reads rows, apart from the statements of its functions.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Reading {
@@ -64,6 +76,9 @@ pub(crate) struct StatementMark {
     pub(crate) kv: Arc<dyn KvTxn>,
     pub(crate) savepoint: Savepoint,
     pub(crate) deferred: DeferredMark,
+    /// `false` after a command that the savepoint would not undo. The mark stays until the statement ends, because
+    /// its release also releases the savepoints of open exception blocks.
+    pub(crate) can_undo: bool,
 }
 
 impl Drop for StatementMark {
@@ -106,7 +121,8 @@ impl Txn {
         if let Some(kv) = self.kv.as_ref().filter(|kv| self.carry.is_on && wants_mark && !kv.is_large())
             && let Some(deferred) = self.deferred.cheap_mark()
         {
-            self.carry.mark = Some(StatementMark { kv: kv.clone(), savepoint: kv.savepoint(), deferred });
+            self.carry.mark =
+                Some(StatementMark { kv: kv.clone(), savepoint: kv.savepoint(), deferred, can_undo: true });
         }
     }
 
