@@ -4,6 +4,9 @@
 //! PostgreSQL's planner, caches and background work are remembered and shown: drivers, poolers and dump tools send them
 //! before their first statement, and no answer depends on them.
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
 use meridian_datum::PostgresVersion;
 
 use super::available::BY_TABLE;
@@ -458,17 +461,18 @@ pub(crate) fn find_in(name: &str, version: PostgresVersion) -> Option<&'static S
         _ if name.eq_ignore_ascii_case(PostgresVersion::STORED_SETTING) => POSTGRES_VERSION,
         name => name,
     };
-    let is_named = |setting: &&Setting| setting.name.eq_ignore_ascii_case(name);
-    match declared_in_15().find(is_named) {
-        Some(setting) => setting.in_version(version),
-        None if version.is_18() => ADDED.iter().find(is_named),
-        None => None,
-    }
+    // Each login and each SET looks up a hundred settings.
+    static BY_NAME: LazyLock<[HashMap<String, &'static Setting>; 2]> = LazyLock::new(|| {
+        let entry = |setting: &'static Setting| (setting.name.to_ascii_lowercase(), setting);
+        PostgresVersion::ALL.map(|version| all(version).map(entry).collect())
+    });
+    let by_name = &BY_NAME[version as usize];
+    by_name.get(name).or_else(|| by_name.get(&name.to_ascii_lowercase())).copied()
 }
 
 /// The settings that clients of a version are told of.
 pub(crate) fn reported_in(version: PostgresVersion) -> &'static [&'static Setting] {
-    static REPORTED: std::sync::LazyLock<[Vec<&'static Setting>; 2]> = std::sync::LazyLock::new(|| {
+    static REPORTED: LazyLock<[Vec<&'static Setting>; 2]> = LazyLock::new(|| {
         PostgresVersion::ALL.map(|version| all(version).filter(|setting| setting.reported).collect())
     });
     &REPORTED[version as usize]
