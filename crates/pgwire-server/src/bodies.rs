@@ -1,8 +1,8 @@
-//! The insides of messages, checked before they are decoded.
+//! The insides of messages, decoded in one pass. A message borrows its texts and values from its frame.
 //!
 //! PostgreSQL reads a message field by field and answers what does not fit with an ordinary error; the stream stays in
-//! step, since the frame's length was right. The `pgwire` decoders take the fields for granted, so each body is walked
-//! here first, with PostgreSQL's messages:
+//! step, since the frame's length was right. The decoders of the `pgwire` crate take the fields for granted, and copy
+//! them. These give PostgreSQL's messages:
 //!
 //! | what is wrong | message |
 //! |---|---|
@@ -13,47 +13,94 @@
 //!
 //! Parameter values of Bind are not texts yet: their format says what they are, and the session checks them.
 
+use std::ffi::CStr;
+
 use meridian_datum::{SqlError, client_text};
 
 use crate::errors::protocol_violation;
+use crate::function_call;
 
-/// Checks the body of a message of this type. A type that clients do not send is nothing to check.
-pub(crate) fn check(tag: u8, body: &[u8]) -> Result<(), SqlError> {
+/// A message of a client after start-up.
+pub(crate) enum Message<'a> {
+    Query(&'a str),
+    Parse(Parse<'a>),
+    Bind(Bind<'a>),
+    /// The function's oid, and its arguments as the parameters of [`function_call::NAME`].
+    FunctionCall(u32, Bind<'a>),
+    Describe(Target<'a>),
+    Execute {
+        portal: &'a str,
+        max_rows: i32,
+    },
+    Close(Target<'a>),
+    Flush,
+    Sync,
+    Terminate,
+    CopyData(&'a [u8]),
+    CopyDone,
+    CopyFail(&'a str),
+}
+
+pub(crate) struct Parse<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) query: &'a str,
+    pub(crate) type_oids: Vec<u32>,
+}
+
+pub(crate) struct Bind<'a> {
+    pub(crate) portal: &'a str,
+    pub(crate) statement: &'a str,
+    pub(crate) parameter_formats: &'a [[u8; 2]],
+    pub(crate) parameters: Vec<Option<&'a [u8]>>,
+    pub(crate) result_formats: &'a [[u8; 2]],
+}
+
+/// A statement (`S`) or a portal (`P`).
+pub(crate) struct Target<'a> {
+    pub(crate) kind: u8,
+    pub(crate) name: &'a str,
+}
+
+/// Decodes the body of a message of this type; `None` if clients do not send that type.
+pub(crate) fn decode(tag: u8, body: &[u8]) -> Result<Option<Message<'_>>, SqlError> {
     let mut fields = Fields { rest: body };
-    match tag {
-        b'Q' | b'f' => fields.string()?,
-        b'P' => {
-            fields.string()?;
-            fields.string()?;
-            let types = fields.count()?;
-            fields.skip(4 * types)?;
-        }
-        b'B' => {
-            fields.string()?;
-            fields.string()?;
-            let formats = fields.count()?;
-            fields.skip(2 * formats)?;
-            for _ in 0..fields.count()? {
-                match i32::from_be_bytes(fields.take()?) {
-                    -1 => {}
-                    length => fields.skip(usize::try_from(length).map_err(|_| insufficient())?)?,
-                }
-            }
-            let formats = fields.count()?;
-            fields.skip(2 * formats)?;
-        }
-        b'E' => {
-            fields.string()?;
-            fields.skip(4)?;
-        }
-        b'D' | b'C' => {
-            fields.skip(1)?;
-            fields.string()?;
-        }
-        b'H' | b'S' => {}
-        _ => return Ok(()),
-    }
-    if fields.rest.is_empty() { Ok(()) } else { Err(protocol_violation("invalid message format")) }
+    let message = match tag {
+        b'Q' => Message::Query(fields.string()?),
+        b'P' => Message::Parse(Parse {
+            name: fields.string()?,
+            query: fields.string()?,
+            type_oids: fields.list()?.iter().map(|oid| u32::from_be_bytes(*oid)).collect(),
+        }),
+        b'B' => Message::Bind(Bind {
+            portal: fields.string()?,
+            statement: fields.string()?,
+            parameter_formats: fields.list()?,
+            parameters: fields.values()?,
+            result_formats: fields.list()?,
+        }),
+        b'F' => Message::FunctionCall(
+            u32::from_be_bytes(*fields.take()?),
+            Bind {
+                portal: function_call::NAME,
+                statement: function_call::NAME,
+                parameter_formats: fields.list()?,
+                parameters: fields.values()?,
+                result_formats: std::slice::from_ref(fields.take()?),
+            },
+        ),
+        b'E' => Message::Execute { portal: fields.string()?, max_rows: i32::from_be_bytes(*fields.take()?) },
+        b'D' => Message::Describe(fields.target()?),
+        b'C' => Message::Close(fields.target()?),
+        b'H' => Message::Flush,
+        b'S' => Message::Sync,
+        b'f' => Message::CopyFail(fields.string()?),
+        b'd' => return Ok(Some(Message::CopyData(body))),
+        // PostgreSQL does not look at these bodies.
+        b'c' => return Ok(Some(Message::CopyDone)),
+        b'X' => return Ok(Some(Message::Terminate)),
+        _ => return Ok(None),
+    };
+    if fields.rest.is_empty() { Ok(Some(message)) } else { Err(protocol_violation("invalid message format")) }
 }
 
 /// What is left of a body.
@@ -61,28 +108,52 @@ struct Fields<'a> {
     rest: &'a [u8],
 }
 
-impl Fields<'_> {
-    fn string(&mut self) -> Result<(), SqlError> {
-        let end = self.rest.iter().position(|b| *b == 0);
-        let end = end.ok_or_else(|| protocol_violation("invalid string in message"))?;
-        client_text(&self.rest[..end])?;
-        self.rest = &self.rest[end + 1..];
-        Ok(())
+impl<'a> Fields<'a> {
+    fn string(&mut self) -> Result<&'a str, SqlError> {
+        let string = CStr::from_bytes_until_nul(self.rest);
+        let string = string.map_err(|_| protocol_violation("invalid string in message"))?.to_bytes();
+        self.rest = &self.rest[string.len() + 1..];
+        std::str::from_utf8(string).or_else(|_| client_text(string))
+    }
+
+    fn target(&mut self) -> Result<Target<'a>, SqlError> {
+        let [kind] = *self.take()?;
+        Ok(Target { kind, name: self.string()? })
+    }
+
+    /// A count, and as many fields of `N` bytes.
+    fn list<const N: usize>(&mut self) -> Result<&'a [[u8; N]], SqlError> {
+        let count = self.count()?;
+        Ok(self.bytes(N * count)?.as_chunks().0)
+    }
+
+    /// A count, and as many values behind their lengths.
+    fn values(&mut self) -> Result<Vec<Option<&'a [u8]>>, SqlError> {
+        let count = self.count()?;
+        let mut values = Vec::with_capacity(count.min(self.rest.len()));
+        for _ in 0..count {
+            values.push(match i32::from_be_bytes(*self.take()?) {
+                -1 => None,
+                length => Some(self.bytes(usize::try_from(length).map_err(|_| insufficient())?)?),
+            });
+        }
+        Ok(values)
     }
 
     fn count(&mut self) -> Result<usize, SqlError> {
-        Ok(usize::from(u16::from_be_bytes(self.take()?)))
+        Ok(usize::from(u16::from_be_bytes(*self.take()?)))
     }
 
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
-        let (field, rest) = self.rest.split_first_chunk::<N>().ok_or_else(insufficient)?;
+    fn take<const N: usize>(&mut self) -> Result<&'a [u8; N], SqlError> {
+        let (field, rest) = self.rest.split_first_chunk().ok_or_else(insufficient)?;
         self.rest = rest;
-        Ok(*field)
+        Ok(field)
     }
 
-    fn skip(&mut self, bytes: usize) -> Result<(), SqlError> {
-        self.rest = self.rest.get(bytes..).ok_or_else(insufficient)?;
-        Ok(())
+    fn bytes(&mut self, length: usize) -> Result<&'a [u8], SqlError> {
+        let (field, rest) = self.rest.split_at_checked(length).ok_or_else(insufficient)?;
+        self.rest = rest;
+        Ok(field)
     }
 }
 
@@ -100,21 +171,12 @@ mod tests {
 
     #[track_caller]
     fn assert_check(tag: u8, body: &[u8], expected: &str) {
-        let got = match check(tag, body) {
-            Ok(()) => "ok".to_owned(),
+        let got = match decode(tag, body) {
+            Ok(Some(_)) => "ok".to_owned(),
+            Ok(None) => "unknown".to_owned(),
             Err(e) => format!("{} {}", e.state.code(), e.message),
         };
         assert_eq!(got, expected, "{} {body:?}", tag.escape_ascii());
-        // What passes is decoded without a panic, whole.
-        if expected == "ok" {
-            let mut frame = bytes::BytesMut::new();
-            frame.extend_from_slice(&[tag]);
-            frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
-            frame.extend_from_slice(body);
-            let decoded = crate::frames::Frames::new().next(&mut frame);
-            assert!(matches!(decoded, Ok(Some(_))), "{} {body:?}", tag.escape_ascii());
-            assert!(frame.is_empty(), "{} {body:?}", tag.escape_ascii());
-        }
     }
 
     /// Every prefix of a well-formed body is refused, and so is the body with a byte more.
@@ -122,7 +184,7 @@ mod tests {
     fn assert_whole(tag: u8, body: &[u8]) {
         assert_check(tag, body, "ok");
         for end in 0..body.len() {
-            let e = check(tag, &body[..end]).unwrap_err();
+            let e = decode(tag, &body[..end]).err().unwrap();
             assert_eq!(e.state.code(), "08P01", "{end} bytes of {body:?}");
         }
         assert_check(tag, &[body, b"\0"].concat(), TOO_LONG);
@@ -155,6 +217,9 @@ mod tests {
     fn bind_has_the_values_that_it_says() {
         let whole = b"p\0s\0\0\x01\0\x01\0\x02\0\0\0\x02ab\xff\xff\xff\xff\0\x01\0\0";
         assert_whole(b'B', whole);
+        let Ok(Some(Message::Bind(bind))) = decode(b'B', whole) else { panic!("it is a Bind") };
+        assert_eq!((bind.portal, bind.statement, bind.parameters), ("p", "s", vec![Some(&b"ab"[..]), None]));
+        assert_eq!([bind.parameter_formats, bind.result_formats], [[[0, 1]], [[0, 0]]]);
         assert_check(b'B', b"", NO_END);
         assert_check(b'B', b"\0\0\x75\x30", SHORT);
         assert_check(b'B', b"\0\0\0\0\0\x01\0\0\x03\xe8x", SHORT);
@@ -163,6 +228,19 @@ mod tests {
         assert_check(b'B', b"\0\0\0\0\0\x01\x7f\xff\xff\xff\0\0", SHORT);
         // Result formats beyond the message.
         assert_check(b'B', b"\0\0\0\0\0\0\xff\xff\0\0", SHORT);
+    }
+
+    #[test]
+    fn a_function_call_has_one_format_for_its_result() {
+        let whole = b"\0\0\x03\xb8\0\0\0\x01\0\0\0\x017\0\x01";
+        assert_whole(b'F', whole);
+        let Ok(Some(Message::FunctionCall(952, call))) = decode(b'F', whole) else { panic!("it is a call") };
+        assert_eq!((call.parameters, call.result_formats), (vec![Some(&b"7"[..])], &[[0, 1]][..]));
+    }
+
+    #[test]
+    fn nobody_is_asked_for_a_password_after_start_up() {
+        assert_check(b'p', b"secret\0", "unknown");
     }
 
     #[test]

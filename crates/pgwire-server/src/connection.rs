@@ -1,19 +1,20 @@
 //! The message loop of one connection: decodes each message and calls the session (life of a write, step 1).
 
+use std::borrow::Cow;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
 use meridian_session::{
     BindParams, CancelHandle, Flow, Format, NetworkSettings, ResultSink, Session, TransactionStatus,
 };
-use pgwire::messages::PgWireFrontendMessage as Message;
-use pgwire::messages::extendedquery::{Bind, Close, Describe, Execute, Parse};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
+use crate::bodies::{Bind, Message, Parse, Target};
 use crate::encode;
 use crate::errors::protocol_violation;
 use crate::frames::FrameError;
@@ -79,7 +80,8 @@ where
             }
         }
         input.set_page(exchange.sink.page());
-        let message = match input.next() {
+        let mut frame = BytesMut::new();
+        let message = match input.next(&mut frame) {
             Ok(Some(message)) => message,
             Ok(None) => {
                 // No complete message is buffered. Wait for input, termination, the idle timeout or a notification.
@@ -291,13 +293,13 @@ where
 
     /// Handles one message. This future is moved for each message, so paths that prepared statements do not take are
     /// boxed to keep it small.
-    async fn handle(&mut self, message: Message) -> Next {
+    async fn handle(&mut self, message: Message<'_>) -> Next {
         match (self.mode, message) {
-            (_, Message::Terminate(_)) => return Next::Close,
+            (_, Message::Terminate) => return Next::Close,
             (Mode::CopySimple | Mode::CopyExtended, message) => {
                 return Box::pin(self.handle_copy(message)).await;
             }
-            (_, Message::Sync(_)) => {
+            (_, Message::Sync) => {
                 self.mode = Mode::Normal;
                 if let Err(error) = self.session.sync(&mut self.sink).await {
                     self.error(&error);
@@ -307,15 +309,15 @@ where
             (Mode::Streaming, _) => unreachable!("a stream hears its client itself"),
             (Mode::SkipToSync, _) => {}
             // The client sent these before it learned that its COPY had failed.
-            (Mode::Normal, Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) => {}
+            (Mode::Normal, Message::CopyData(_) | Message::CopyDone | Message::CopyFail(_)) => {}
             (Mode::Normal, Message::Query(query)) => {
-                let result = Box::pin(self.session.simple_query(&query.query, &mut self.sink)).await;
+                let result = Box::pin(self.session.simple_query(query, &mut self.sink)).await;
                 return self.after_simple(result).await;
             }
-            (Mode::Normal, Message::Bind(call)) if function_call::function_of(&call).is_some() => {
-                return Box::pin(self.function_call(call)).await;
+            (Mode::Normal, Message::FunctionCall(function, call)) => {
+                return Box::pin(self.function_call(function, call)).await;
             }
-            (Mode::Normal, Message::Flush(_)) => {
+            (Mode::Normal, Message::Flush) => {
                 if self.flush_failed().await {
                     return Next::Close;
                 }
@@ -338,10 +340,9 @@ where
     }
 
     /// Handles FunctionCall as Parse, Bind, Execute and Sync.
-    async fn function_call(&mut self, mut call: Bind) -> Next {
-        use function_call::{NAME, function_of, respond};
-        let (function, from) = (function_of(&call).unwrap_or_default(), self.sink.buffer().len());
-        call.statement_name = Some(NAME.to_owned());
+    async fn function_call(&mut self, function: u32, call: Bind<'_>) -> Next {
+        use function_call::{NAME, respond};
+        let from = self.sink.buffer().len();
         self.sink.is_held = true;
         let run = async {
             self.session.parse_call(NAME, function).await?;
@@ -360,55 +361,45 @@ where
     }
 
     /// Handles the messages of the extended protocol, except Flush and Sync.
-    async fn extended(&mut self, message: Message) -> Result<(), SqlError> {
+    async fn extended(&mut self, message: Message<'_>) -> Result<(), SqlError> {
         match message {
             Message::Parse(parse) => Box::pin(self.parse(parse)).await,
             Message::Bind(bind) => self.bind(bind).await,
             Message::Describe(describe) => self.describe(&describe),
-            Message::Execute(execute) => self.execute(&execute).await,
+            Message::Execute { portal, max_rows } => self.execute(portal, max_rows).await,
             Message::Close(close) => self.close(&close),
             Message::Query(_)
-            | Message::Flush(_)
-            | Message::Sync(_)
-            | Message::Terminate(_)
+            | Message::FunctionCall(..)
+            | Message::Flush
+            | Message::Sync
+            | Message::Terminate
             | Message::CopyData(_)
-            | Message::CopyDone(_)
+            | Message::CopyDone
             | Message::CopyFail(_) => unreachable!("handled by the caller"),
-            Message::SslNegotiation(_)
-            | Message::Startup(_)
-            | Message::CancelRequest(_)
-            | Message::PasswordMessageFamily(_)
-            | Message::PortalSuspended(_) => Err(protocol_violation("unexpected message after startup")),
         }
     }
 
-    async fn parse(&mut self, parse: Parse) -> Result<(), SqlError> {
-        let name = parse.name.as_deref().unwrap_or("");
-        self.session.parse(name, &parse.query, &parse.type_oids).await?;
+    async fn parse(&mut self, parse: Parse<'_>) -> Result<(), SqlError> {
+        self.session.parse(parse.name, parse.query, &parse.type_oids).await?;
         encode::empty(self.sink.buffer(), b'1');
         Ok(())
     }
 
-    async fn bind(&mut self, bind: Bind) -> Result<(), SqlError> {
-        let parameter_formats = formats(&bind.parameter_format_codes)?;
-        let result_formats = formats(&bind.result_column_format_codes)?;
-        let parameters: Vec<Option<&[u8]>> = bind.parameters.iter().map(|p| p.as_deref()).collect();
+    async fn bind(&mut self, bind: Bind<'_>) -> Result<(), SqlError> {
         let params = BindParams {
-            parameter_formats: &parameter_formats,
-            parameters: &parameters,
-            result_formats: &result_formats,
+            parameter_formats: &formats(bind.parameter_formats)?,
+            parameters: &bind.parameters,
+            result_formats: &formats(bind.result_formats)?,
         };
-        let portal = bind.portal_name.as_deref().unwrap_or("");
-        let statement = bind.statement_name.as_deref().unwrap_or("");
-        self.session.bind(portal, statement, params).await?;
+        self.session.bind(bind.portal, bind.statement, params).await?;
         encode::empty(self.sink.buffer(), b'2');
         Ok(())
     }
 
-    fn describe(&mut self, describe: &Describe) -> Result<(), SqlError> {
+    fn describe(&mut self, describe: &Target<'_>) -> Result<(), SqlError> {
         use bytes::BufMut;
-        let name = describe.name.as_deref().unwrap_or("");
-        let rows = match describe.target_type {
+        let name = describe.name;
+        let rows = match describe.kind {
             b'S' => {
                 let description = self.session.describe_statement(name)?;
                 let out = self.sink.buffer();
@@ -430,10 +421,9 @@ where
         Ok(())
     }
 
-    async fn execute(&mut self, execute: &Execute) -> Result<(), SqlError> {
-        let portal = execute.name.as_deref().unwrap_or("");
+    async fn execute(&mut self, portal: &str, max_rows: i32) -> Result<(), SqlError> {
         // Zero and negative counts mean "all rows".
-        let max_rows = u32::try_from(execute.max_rows).unwrap_or(0);
+        let max_rows = u32::try_from(max_rows).unwrap_or(0);
         self.session.expect_sync(self.sync_follows);
         match self.session.execute(portal, max_rows, &mut self.sink).await? {
             Flow::Done => {}
@@ -447,9 +437,9 @@ where
         Ok(())
     }
 
-    fn close(&mut self, close: &Close) -> Result<(), SqlError> {
-        let name = close.name.as_deref().unwrap_or("");
-        match close.target_type {
+    fn close(&mut self, close: &Target<'_>) -> Result<(), SqlError> {
+        let name = close.name;
+        match close.kind {
             b'S' => self.session.close_statement(name),
             b'P' => self.session.close_portal(name),
             other => return Err(protocol_violation(format!("invalid CLOSE message subtype {other}"))),
@@ -458,16 +448,16 @@ where
         Ok(())
     }
 
-    async fn handle_copy(&mut self, message: Message) -> Next {
+    async fn handle_copy(&mut self, message: Message<'_>) -> Next {
         let result = match message {
-            Message::CopyData(data) => match self.session.copy_data(&data.data, &mut self.sink).await {
+            Message::CopyData(data) => match self.session.copy_data(data, &mut self.sink).await {
                 Ok(()) => return Next::Continue,
                 Err(error) => Err(error),
             },
-            Message::CopyDone(_) => self.session.copy_done(&mut self.sink).await,
-            Message::CopyFail(fail) => self.session.copy_fail(&fail.message, &mut self.sink).await,
+            Message::CopyDone => self.session.copy_done(&mut self.sink).await,
+            Message::CopyFail(reason) => self.session.copy_fail(reason, &mut self.sink).await,
             // The protocol has the server ignore these while it copies.
-            Message::Flush(_) | Message::Sync(_) => return Next::Continue,
+            Message::Flush | Message::Sync => return Next::Continue,
             _ => {
                 let error = protocol_violation("unexpected message type during COPY from stdin");
                 self.session.refuse().await;
@@ -559,13 +549,19 @@ async fn silent_until(end: Option<Instant>) {
     }
 }
 
-fn formats(codes: &[i16]) -> Result<Vec<Format>, SqlError> {
-    let format = |code: &i16| match code {
+fn formats(codes: &[[u8; 2]]) -> Result<Cow<'static, [Format]>, SqlError> {
+    let format = |code: &[u8; 2]| match i16::from_be_bytes(*code) {
         0 => Ok(Format::Text),
         1 => Ok(Format::Binary),
         other => {
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("unsupported format code: {other}")))
         }
     };
-    codes.iter().map(format).collect()
+    Ok(match codes {
+        // Most clients name one format for all values, which needs no allocation.
+        [] => Cow::Borrowed(&[]),
+        [[0, 0]] => Cow::Borrowed(&[Format::Text]),
+        [[0, 1]] => Cow::Borrowed(&[Format::Binary]),
+        _ => Cow::Owned(codes.iter().map(format).collect::<Result<_, _>>()?),
+    })
 }

@@ -1,15 +1,14 @@
 //! Messages from the client: framing, limits, decoding.
 //!
-//! A frame is taken from the stream only when it is complete, after its announced length was checked. Its inside is
-//! checked by [`bodies`]; the `pgwire` decoders then see that frame alone. A frame whose inside is wrong fails as a
-//! statement does, since the stream is still in step; one whose length or type is wrong ends the connection.
+//! A frame is taken from the stream only when it is complete, after its announced length was checked. [`bodies`] decodes
+//! its inside. A frame whose inside is wrong fails as a statement does, since the stream is still in step; one whose
+//! length or type is wrong ends the connection.
 
 use bytes::{Buf, BytesMut};
 use meridian_datum::{SqlError, SqlState};
-use pgwire::messages::{DecodeContext, PgWireFrontendMessage, startup};
 
+use crate::bodies::{self, Message};
 use crate::errors::protocol_violation;
-use crate::{bodies, function_call};
 
 /// Bytes of one message. PostgreSQL takes up to 1 GiB; a statement beyond this is refused with 54000,
 /// so that one client can't take the node's memory.
@@ -35,7 +34,6 @@ pub(crate) enum FrameError {
 
 /// The decoding state of a connection after start-up.
 pub(crate) struct Frames {
-    context: DecodeContext,
     /// Bytes that are still to come of a message that was refused as too large.
     refused: usize,
     /// The client's encoding.
@@ -44,18 +42,15 @@ pub(crate) struct Frames {
 
 impl Frames {
     pub(crate) fn new() -> Self {
-        let mut context = DecodeContext::default();
-        context.protocol_version = pgwire::messages::ProtocolVersion::PROTOCOL3_0;
-        context.awaiting_frontend_ssl = false;
-        context.awaiting_frontend_startup = false;
-        Frames { context, refused: 0, page: None }
+        Frames { refused: 0, page: None }
     }
 
-    /// The next message of `buffer`, or `None` until more bytes arrive.
-    pub(crate) fn next(
+    /// The next message of `buffer`, or `None` until more bytes arrive. Its bytes move to `frame`.
+    pub(crate) fn next<'f>(
         &mut self,
         buffer: &mut BytesMut,
-    ) -> Result<Option<PgWireFrontendMessage>, FrameError> {
+        frame: &'f mut BytesMut,
+    ) -> Result<Option<Message<'f>>, FrameError> {
         self.skip(buffer);
         if buffer.len() < 5 {
             return Ok(None);
@@ -79,33 +74,16 @@ impl Frames {
             return Ok(None);
         }
         let tag = buffer[0];
-        let mut frame = buffer.split_to(1 + length);
-        // After start-up nobody is asked for a password.
-        if tag == startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY {
-            return Err(FrameError::Broken(unknown_type(tag)));
-        }
+        let bad_body = |error| FrameError::BadBody { tag, error };
+        *frame = buffer.split_to(1 + length);
         if let Some(page) = self.page {
-            frame =
-                crate::recode::incoming(page, frame).map_err(|error| FrameError::BadBody { tag, error })?;
+            *frame = crate::recode::incoming(page, std::mem::take(frame)).map_err(bad_body)?;
         }
-        if tag == b'F' {
-            frame =
-                function_call::as_bind(&frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
-        }
-        bodies::check(frame[0], &frame[5..]).map_err(|error| FrameError::BadBody { tag, error })?;
-        match PgWireFrontendMessage::decode(&mut frame, &self.context) {
-            Ok(Some(PgWireFrontendMessage::Bind(mut call))) if tag == b'F' => {
-                call.portal_name = Some(function_call::NAME.to_owned());
-                Ok(Some(PgWireFrontendMessage::Bind(call)))
+        match bodies::decode(tag, &frame[5..]).map_err(bad_body)? {
+            None => {
+                Err(FrameError::Broken(protocol_violation(format!("invalid frontend message type {tag}"))))
             }
-            Ok(Some(message)) if !frame.has_remaining() => Ok(Some(message)),
-            Err(pgwire::error::PgWireError::InvalidMessageType(tag)) => {
-                Err(FrameError::Broken(unknown_type(tag)))
-            }
-            _ => {
-                let message = format!("malformed message of type '{}'", tag.escape_ascii());
-                Err(FrameError::Broken(protocol_violation(message)))
-            }
+            message => Ok(message),
         }
     }
 
@@ -118,21 +96,17 @@ impl Frames {
     }
 }
 
-fn unknown_type(tag: u8) -> SqlError {
-    protocol_violation(format!("invalid frontend message type {tag}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_message_that_is_too_large_is_refused_and_skipped() {
-        let mut frames = Frames::new();
+        let (mut frames, mut frame) = (Frames::new(), BytesMut::new());
         let length = MESSAGE_BYTES_MAX + 1;
         let mut buffer = BytesMut::from(&b"Q"[..]);
         buffer.extend_from_slice(&(length as u32).to_be_bytes());
-        let Err(FrameError::BadBody { tag: b'Q', error }) = frames.next(&mut buffer) else {
+        let Err(FrameError::BadBody { tag: b'Q', error }) = frames.next(&mut buffer, &mut frame) else {
             panic!("it is no message");
         };
         assert_eq!(error.state, SqlState::PROGRAM_LIMIT_EXCEEDED);
@@ -144,8 +118,8 @@ mod tests {
             if rest == 0 {
                 buffer.extend_from_slice(b"S\0\0\0\x04");
             }
-            let next = frames.next(&mut buffer);
-            assert_eq!(matches!(next, Ok(Some(PgWireFrontendMessage::Sync(_)))), rest == 0);
+            let next = frames.next(&mut buffer, &mut frame);
+            assert_eq!(matches!(next, Ok(Some(Message::Sync))), rest == 0);
             assert!(next.is_ok() && buffer.is_empty(), "nothing of it is kept");
         }
     }
@@ -155,7 +129,10 @@ mod tests {
         for length in [3_u32, 1 << 30, u32::MAX] {
             let mut buffer = BytesMut::from(&b"Q"[..]);
             buffer.extend_from_slice(&length.to_be_bytes());
-            assert!(matches!(Frames::new().next(&mut buffer), Err(FrameError::Broken(_))));
+            assert!(matches!(
+                Frames::new().next(&mut buffer, &mut BytesMut::new()),
+                Err(FrameError::Broken(_))
+            ));
         }
     }
 }

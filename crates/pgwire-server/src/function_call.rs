@@ -4,34 +4,11 @@
 //! so it has the privileges, timeouts and retries of any statement.
 
 use bytes::{BufMut, BytesMut};
-use meridian_datum::SqlError;
-use pgwire::messages::extendedquery::Bind;
 
 use crate::encode::{begin, end};
-use crate::errors::protocol_violation;
 
 /// The name of the statement and of the portal. No client can send it.
 pub(crate) const NAME: &str = "\0call";
-
-/// The frame of a Bind with the same arguments and formats. Its statement is the function's oid.
-pub(crate) fn as_bind(body: &[u8]) -> Result<BytesMut, SqlError> {
-    let short = || protocol_violation("insufficient data left in message");
-    let (oid, rest) = body.split_first_chunk::<4>().ok_or_else(short)?;
-    let (arguments, format) = rest.split_last_chunk::<2>().ok_or_else(short)?;
-    let mut frame = BytesMut::with_capacity(body.len() + 16);
-    let start = begin(&mut frame, b'B');
-    frame.put_slice(format!("\0{}\0", u32::from_be_bytes(*oid)).as_bytes());
-    frame.put_slice(arguments);
-    frame.put_u16(1);
-    frame.put_slice(format);
-    end(&mut frame, start);
-    Ok(frame)
-}
-
-/// The function, if the Bind stands for a call.
-pub(crate) fn function_of(bind: &Bind) -> Option<u32> {
-    bind.statement_name.as_deref().filter(|_| bind.portal_name.as_deref() == Some(NAME))?.parse().ok()
-}
 
 /// Turns the statement's answer, which begins at `from`, into a FunctionCallResponse. Notices stay.
 pub(crate) fn respond(buffer: &mut BytesMut, from: usize, is_done: bool) {

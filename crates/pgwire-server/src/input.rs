@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use pgwire::messages::PgWireFrontendMessage as Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
+use crate::bodies::Message;
 use crate::frames::{FrameError, Frames};
 
 /// Bytes that are taken from a client while its statement runs, only to see whether it is still there.
@@ -36,9 +36,9 @@ impl<R: AsyncRead + Unpin> Input<R> {
         self.frames.page = page;
     }
 
-    /// The next message, or `None` until [`Input::more`] has arrived.
-    pub(crate) fn next(&mut self) -> Result<Option<Message>, FrameError> {
-        self.frames.next(&mut self.buffer)
+    /// The next message, or `None` until [`Input::more`] has arrived. Its bytes move to `frame`.
+    pub(crate) fn next<'f>(&mut self, frame: &'f mut BytesMut) -> Result<Option<Message<'f>>, FrameError> {
+        self.frames.next(&mut self.buffer, frame)
     }
 
     /// A message of this type has arrived already, and is the next one.

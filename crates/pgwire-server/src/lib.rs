@@ -1,7 +1,7 @@
 //! The server side of the PostgreSQL wire protocol.
 //!
 //! The crate accepts connections, speaks protocol v3 and drives one [`meridian_session::Session`] per connection. It
-//! knows nothing of SQL, transactions or storage. Message formats are the `pgwire` crate's; buffering and flushing are
+//! knows nothing of SQL, transactions or storage. SCRAM is the `pgwire` crate's. Messages, buffering and flushing are
 //! ours, because its stock handlers flush after every message: here everything up to Sync (or the end of a simple
 //! query) goes out in one packet.
 //!

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures::FutureExt;
 use meridian_datum::SqlError;
-use pgwire::messages::PgWireFrontendMessage as Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::bodies::Message;
 use crate::connection::{Ending, Exchange, STOP_WITHIN};
 use crate::errors::protocol_violation;
 use crate::frames::FrameError;
@@ -101,12 +102,12 @@ where
     W: AsyncWrite + Unpin + Send,
 {
     loop {
-        match input.next() {
+        match input.next(&mut BytesMut::new()) {
             Ok(None) => return Ok(ClientRequest::Nothing),
-            Ok(Some(Message::CopyData(data))) => exchange.heed_subscriber(&data.data)?,
-            Ok(Some(Message::CopyDone(_) | Message::CopyFail(_))) => return Ok(ClientRequest::Done),
-            Ok(Some(Message::Terminate(_))) => return Ok(ClientRequest::Farewell),
-            Ok(Some(Message::Flush(_) | Message::Sync(_))) => {}
+            Ok(Some(Message::CopyData(data))) => exchange.heed_subscriber(data)?,
+            Ok(Some(Message::CopyDone | Message::CopyFail(_))) => return Ok(ClientRequest::Done),
+            Ok(Some(Message::Terminate)) => return Ok(ClientRequest::Farewell),
+            Ok(Some(Message::Flush | Message::Sync)) => {}
             Ok(Some(_)) => {
                 return Err(protocol_violation("unexpected message type during a stream of changes"));
             }
