@@ -248,7 +248,10 @@ impl Session {
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
         // No statement has begun yet, so `'now'` is the start of the transaction or else the present.
-        let clock = self.volatile.clock(self.now(), self.transaction.as_ref().map(|t| t.started));
+        // Numbers and strings can't name the time, so they spare a reading of the clock.
+        let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
+        let now = if is_timeless { self.clock.started } else { self.now() };
+        let clock = self.volatile.clock(now, self.transaction.as_ref().map(|t| t.started));
         let profile = self.settings.lock().effective().profile.clone();
         let eval = meridian_exec::RunContext { profile, clock }.eval(0);
         let mut out = Vec::with_capacity(types.len());
