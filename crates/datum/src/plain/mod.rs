@@ -50,9 +50,10 @@ pub use tid::check_binary_tids;
 pub use time_tz::{TIMETZ_DISTANCE, TIMETZ_PLACE};
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::cast::CastContext;
 use crate::context::EvalContext;
@@ -389,7 +390,12 @@ impl Plain {
 
 /// The cast between two types of which one is of this kind.
 fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
-    // Every cast of every row asks, and the list is long.
+    // Every cast of every row asks, and so does each candidate of an overloaded call.
+    static BY_OIDS: LazyLock<BTreeMap<(u32, u32), &Cast>> = LazyLock::new(|| {
+        let oid = |ty: Ty| Some(ty.data_type()?.oid());
+        let casts = CASTS.iter().flat_map(|casts| casts.iter());
+        casts.filter_map(|cast| Some(((oid(cast.from)?, oid(cast.to)?), cast))).collect()
+    });
     let may_be_one = |ty: &DataType| {
         matches!(ty, DataType::Plain(_) | DataType::User(_) | DataType::Rounded(..))
             && !ty.is_composite()
@@ -398,9 +404,8 @@ fn listed(from: &DataType, to: &DataType) -> Option<&'static Cast> {
     if !may_be_one(from) && !may_be_one(to) {
         return None;
     }
-    let matches = |ty: Ty, data_type: &DataType| ty.data_type().is_some_and(|t| t.same_type(data_type));
-    let mut casts = CASTS.iter().flat_map(|casts| casts.iter());
-    casts.find(|cast| matches(cast.from, from) && matches(cast.to, to)).or_else(|| range::user_cast(from, to))
+    let listed = BY_OIDS.get(&(from.of_values().oid(), to.of_values().oid()));
+    listed.copied().or_else(|| range::user_cast(from, to))
 }
 
 /// The weakest context of a cast that `pg_cast` lists for such types.
