@@ -5,6 +5,7 @@ use meridian_catalog::{Direction, IndexDesc, IndexState, TableDesc};
 use meridian_datum::{DataType, Result};
 
 use super::collated;
+use super::dominance::{is_dominated, prefer_partial};
 use super::inverted::{self, Search};
 use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans};
@@ -158,10 +159,18 @@ impl Lowerer<'_> {
     pub(super) fn paths<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
         let virtuals = partial::virtuals(self.snapshot, get)?;
-        let mut paths = Vec::new();
+        let mut paths: Vec<Path<'t>> = Vec::new();
+        let mut named = ColSet::default();
+        conds.iter().for_each(|cond| cond.collect_cols(&mut named));
         for index in get.table.all_indexes().filter(|i| i.state == IndexState::Public) {
             let is_walked = self.est.guide.walked.contains(&get.table.id);
             if index.id != get.table.primary.id && (is_walked || !collated::is_searchable(get, index)) {
+                continue;
+            }
+            if let Some(primary) = paths.first()
+                && primary.rows <= total.max(1.0)
+                && is_dominated(get, index, primary, (&named, &demand.order))
+            {
                 continue;
             }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
@@ -582,23 +591,6 @@ fn needed_after(demand: &Demand, residual: &[Expr]) -> ColSet {
 
 fn read_ordinals(get: &Get, read: &ColSet) -> Vec<usize> {
     (0..get.cols.len() + get.virtuals.len()).filter(|o| read.contains(get.col(*o))).collect()
-}
-
-/// Drops the ordered scans that hope for an early match, if a partial index has the same order and only the matches.
-/// The finished jobs of a queue are its first rows, and no statistics tell that.
-fn prefer_partial(paths: &mut Vec<Path<'_>>) {
-    let is_sure = |path: &&Path<'_>| {
-        path.index.predicate.is_some()
-            && path.order.is_some()
-            && path.read <= FEW_ROWS
-            && path.cost < cost::SHUNNED
-    };
-    let Some(sure) = paths.iter().filter(is_sure).min_by(|a, b| a.cost.total_cmp(&b.cost)) else { return };
-    let (narrowing, abroad) = ([sure.used(), sure.spans.consumed.as_slice()].concat(), sure.abroad);
-    paths.retain(|path| {
-        let hopes = path.index.predicate.is_none() && path.order.is_some() && path.read < path.rows;
-        !(hopes && path.abroad >= abroad && path.used().iter().all(|cond| narrowing.contains(cond)))
-    });
 }
 
 /// The ordinals of the columns stored in a secondary index entry.

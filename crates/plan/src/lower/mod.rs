@@ -8,6 +8,7 @@ mod access;
 mod aggregate;
 mod append;
 mod collated;
+mod dominance;
 mod ends;
 mod expr;
 mod facts;
