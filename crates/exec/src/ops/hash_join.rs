@@ -127,13 +127,22 @@ fn rows_to_narrow(plan: &Plan) -> f64 {
     }
 }
 
+/// `false` if no table lies beneath a plan, so that a filter would be made in vain.
+fn can_narrow(plan: &Plan) -> bool {
+    match &plan.op {
+        Operator::Project { input, .. } | Operator::Filter { input, .. } => can_narrow(input),
+        Operator::TableFunction { .. } | Operator::VirtualScan { .. } | Operator::Values { .. } => false,
+        _ => true,
+    }
+}
+
 /// An equi-join.
 pub(super) struct HashJoinOp;
 
 impl HashJoinOp {
     #[allow(clippy::new_ret_no_self)]
     pub(super) fn new<'a>(ctx: Ctx<'a>, join: &'a HashJoin) -> Result<JoinOp<'a>> {
-        let filters = join.filters && ctx.stmt.planned.is_read_only;
+        let filters = join.filters && ctx.stmt.planned.is_read_only && can_narrow(&join.left);
         let keys = HashKeys {
             left_exprs: &join.left_keys,
             right_exprs: &join.right_keys,

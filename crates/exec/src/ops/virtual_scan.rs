@@ -10,7 +10,7 @@ mod whole;
 use std::sync::{Arc, OnceLock};
 
 use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID, VIRTUAL_SCHEMAS, VirtualSource, VirtualTable};
-use meridian_datum::{Batch, Column, Datum, Result, SqlError};
+use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_introspection::{Rows, has_permanent_rows, virtual_rows_with};
 use meridian_plan::Expr;
 use parking_lot::Mutex;
@@ -266,27 +266,16 @@ impl<'a> VirtualScanOp<'a> {
         Ok(parts.map(|part| (part.rows.clone(), part.matches(&fixed).into_iter())).collect())
     }
 
-    fn next_batch(&mut self) -> Result<Option<Batch>> {
-        let Some((rows, positions)) =
-            self.rows.iter_mut().flatten().find(|(_, positions)| !positions.as_slice().is_empty())
-        else {
-            return Ok(None);
+    fn next_batch(&mut self) -> Option<Batch> {
+        let (rows, positions) =
+            self.rows.iter_mut().flatten().find(|(_, positions)| !positions.as_slice().is_empty())?;
+        let taken: Vec<usize> = positions.take(BATCH_ROWS).collect();
+        let column = |&at: &usize| {
+            let mut column = Column::with_capacity(&self.table.columns[at].ty, taken.len());
+            taken.iter().for_each(|row| column.push_ref(&rows[*row][at]));
+            column
         };
-        let types = self.columns.iter().map(|&c| &self.table.columns[c].ty);
-        let mut batch = Batch::with_capacity(types, positions.len().min(BATCH_ROWS));
-        for row in positions.take(BATCH_ROWS).map(|at| &rows[at]) {
-            if self.columns.is_empty() {
-                batch.push_empty_row();
-                continue;
-            }
-            batch.push_with(|out: &mut [Column]| {
-                for (c, &at) in out.iter_mut().zip(self.columns) {
-                    c.push_ref(&row[at]);
-                }
-                Ok::<(), SqlError>(())
-            })?;
-        }
-        Ok(Some(batch))
+        Some(Batch::new(self.columns.iter().map(column).collect(), taken.len()))
     }
 }
 
@@ -296,7 +285,7 @@ impl Operator for VirtualScanOp<'_> {
             if self.rows.is_none() {
                 self.rows = Some(self.candidates().await?);
             }
-            while let Some(mut batch) = self.next_batch()? {
+            while let Some(mut batch) = self.next_batch() {
                 self.ctx.stmt.checkpoint().await?;
                 if let Some(filter) = self.filter {
                     batch = keep(self.ctx, filter, batch).await?;
