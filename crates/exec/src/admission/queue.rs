@@ -23,12 +23,14 @@ const SHED_FOR: Duration = Duration::from_secs(10);
 /// A crowd is a mere burst until its oldest has waited for so many targets.
 const BURST_TARGETS: u32 = 20;
 
-/// The longest wait in an overload, in targets.
+/// The same for a crowd that has gathered again after the queue has shed.
 pub(super) const WAIT_TARGETS: u32 = 5;
 
-/// While the queue sheds, each waiter adds so much to the wait of all, divided by the cores. So clients that retry at
-/// once get a thousand refusals a second for each core, which cost little beside the work.
+/// The time between two refusals, times the cores. Refusals cost processor time, and clients may retry at once.
 const REFUSAL_PACE: Duration = Duration::from_millis(1);
+
+/// The refusals of so much time may come together. More would make the loops late, and so close the [`Window`].
+const REFUSAL_BURST: Duration = Duration::from_millis(10);
 
 /// The busy tasks for each processor under overload. One would leave it idle while its place passes on.
 const PLACES_PER_CORE: usize = 4;
@@ -68,13 +70,15 @@ pub(super) struct Queue<T> {
     starting: usize,
     window: Option<Window>,
     sheds_until: Duration,
+    /// The time from which the pace allows a refusal.
+    next_refusal: Duration,
     is_narrow: bool,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        let (waiting, sheds_until) = (VecDeque::new(), Duration::ZERO);
-        Queue { waiting, busy: 0, starting: 0, window: None, sheds_until, is_narrow: false }
+        let (waiting, sheds_until, next_refusal) = (VecDeque::new(), Duration::ZERO, Duration::ZERO);
+        Queue { waiting, busy: 0, starting: 0, window: None, sheds_until, next_refusal, is_narrow: false }
     }
 }
 
@@ -105,7 +109,7 @@ impl<T> Queue<T> {
     /// Takes the time for which a new transaction has waited for its thread.
     pub(super) fn note_round(&mut self, now: Duration, round: Duration, bounds: Bounds) {
         match &mut self.window {
-            Some(window) if round >= bounds.late => window.note_late(now, round, bounds.cores),
+            Some(window) if round >= bounds.late => window.note_late(now, round, bounds.places()),
             None if round >= bounds.late => self.window = Some(Window::new(now, bounds.places())),
             // A window that is not what holds the queue back has not been tried.
             Some(window) if !self.waiting.is_empty() && self.starting >= window.size() => {
@@ -136,10 +140,16 @@ impl<T> Queue<T> {
         self.waiting.len() >= bounds.crowd && now >= self.sheds_until.max(*arrived) + bounds.target * targets
     }
 
-    /// The wait after which a shedding queue refuses its oldest.
-    fn patience(&self, bounds: Bounds) -> Duration {
-        let paced = REFUSAL_PACE * (self.waiting.len() / bounds.cores) as u32;
-        paced.clamp(bounds.target, bounds.target * WAIT_TARGETS)
+    /// Takes the oldest ticket of a shedding queue, if its refusal is due. None waits longer than a burst lasts.
+    fn take_refused(&mut self, now: Duration, bounds: Bounds) -> Option<T> {
+        let waited = now.saturating_sub(self.waiting.front()?.0);
+        if waited >= bounds.target && now >= self.next_refusal {
+            let unused = self.next_refusal.max(now.saturating_sub(REFUSAL_BURST));
+            self.next_refusal = unused + REFUSAL_PACE / bounds.cores as u32;
+        } else if waited < bounds.target * BURST_TARGETS {
+            return None;
+        }
+        self.waiting.pop_front().map(|(_, ticket)| ticket)
     }
 
     /// Decides on the tickets whose time has come. It follows every other change.
@@ -161,10 +171,8 @@ impl<T> Queue<T> {
             self.starting += 1;
             verdicts.push((ticket, Verdict::Admitted));
         }
-        while sheds
-            && self.waiting.front().is_some_and(|(arrived, _)| now >= *arrived + self.patience(bounds))
-        {
-            verdicts.extend(self.waiting.pop_front().map(|(_, ticket)| (ticket, Verdict::Refused)));
+        while sheds && let Some(ticket) = self.take_refused(now, bounds) {
+            verdicts.push((ticket, Verdict::Refused));
         }
         verdicts
     }
@@ -325,13 +333,25 @@ mod tests {
             let (served, refused) = (&node.served[served..], &node.refused[refused..]);
             let best = 30_000 * CORES / node.cost as usize;
             assert!(served.len() * 10 >= best * 9, "seed {seed}: {} of {best}", served.len());
-            assert!(refused.len() > 4 * served.len(), "seed {seed}: {} refusals", refused.len());
-            for times in [served, refused] {
-                let quick = times.iter().filter(|time| **time <= 500).count();
+            assert!(refused.len() > 2 * served.len(), "seed {seed}: {} refusals", refused.len());
+            for (times, most) in [(served, 500), (refused, 1_100)] {
+                let quick = times.iter().filter(|time| **time <= most).count();
                 assert!(quick * 10 >= times.len() * 8, "seed {seed}: {quick} of {}", times.len());
                 assert!(times.iter().all(|time| *time < 2_500), "seed {seed}");
             }
         }
+    }
+
+    #[test]
+    fn a_crowd_that_arrives_at_once_is_refused_at_an_even_pace() {
+        let ms = Duration::from_millis;
+        let mut queue = Queue { sheds_until: SHED_FOR, busy: BOUNDS.crowd, ..Queue::default() };
+        (0..5_000).for_each(|ticket| queue.arrive(Duration::ZERO, ticket));
+        let refusals: Vec<usize> = (0..=2_000).map(|now| queue.settle(ms(now), BOUNDS).len()).collect();
+        assert_eq!(refusals[..100], [0; 100], "none comes before the target");
+        assert!((1..=11 * CORES).contains(&refusals[100]), "{} come together", refusals[100]);
+        assert_eq!(refusals[101..2_000], [CORES; 1_899]);
+        assert!(queue.waiting.is_empty(), "none waits beyond twenty targets");
     }
 
     #[test]

@@ -237,7 +237,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: OVERLOAD_TARGET,
         default: "100ms",
         range: Range::Durations(Duration::from_millis(1), Duration::from_secs(3_600)),
-        description: "An overloaded node refuses a new transaction that has waited so long, or up to five times as long.",
+        description: "An overloaded node refuses a new transaction that has waited so long, or up to twenty times as long.",
     },
     Definition {
         name: LOW_PERCENT,
