@@ -19,6 +19,8 @@ pub struct ArrayValue {
     element_type: DataType,
     dimensions: Vec<Dimension>,
     elements: Vec<Datum>,
+    /// The sum of the elements' [`Datum::heap_size`]. A join repeats one array for many rows, and each copy is measured.
+    element_bytes: usize,
 }
 
 /// One dimension of an array.
@@ -41,13 +43,19 @@ pub fn check_dimensions(count: usize) -> Result<()> {
 }
 
 impl ArrayValue {
+    fn of(element_type: DataType, dimensions: Vec<Dimension>, elements: Vec<Datum>) -> Self {
+        let element_bytes = elements.iter().map(Datum::heap_size).sum();
+        ArrayValue { element_type, dimensions, elements, element_bytes }
+    }
+
+    /// Bytes on the heap, approximately, in constant time.
+    pub(crate) fn heap_size(&self) -> usize {
+        self.element_bytes + 24 * self.elements.len() + 64
+    }
+
     /// An array of the same shape with other elements.
     pub fn mapped(&self, element_type: DataType, f: impl Fn(&Datum) -> Datum) -> ArrayValue {
-        ArrayValue {
-            element_type,
-            dimensions: self.dimensions.clone(),
-            elements: self.elements.iter().map(f).collect(),
-        }
+        Self::of(element_type, self.dimensions.clone(), self.elements.iter().map(f).collect())
     }
 
     /// A one-dimensional array that counts from 1.
@@ -66,7 +74,7 @@ impl ArrayValue {
         } else {
             vec![Dimension { len: i32::try_from(elements.len()).expect("arrays fit in memory"), lower }]
         };
-        ArrayValue { element_type, dimensions, elements }
+        Self::of(element_type, dimensions, elements)
     }
 
     /// An array of several dimensions.
@@ -75,12 +83,12 @@ impl ArrayValue {
     /// When the dimensions do not match the number of elements.
     pub fn with_dimensions(element_type: DataType, dimensions: Vec<Dimension>, elements: Vec<Datum>) -> Self {
         if elements.is_empty() {
-            return ArrayValue { element_type, dimensions: Vec::new(), elements };
+            return Self::of(element_type, Vec::new(), elements);
         }
         let product: i64 = dimensions.iter().map(|d| i64::from(d.len)).product();
         assert_eq!(product, elements.len() as i64, "an array's dimensions must count its elements");
         assert!(dimensions.len() <= MAX_DIMENSIONS, "an array has at most six dimensions");
-        ArrayValue { element_type, dimensions, elements }
+        Self::of(element_type, dimensions, elements)
     }
 
     /// The type of the elements.
@@ -118,6 +126,7 @@ impl ArrayValue {
         let fits = self.lengthen(more.len());
         if fits {
             self.elements.extend_from_slice(more);
+            self.element_bytes += more.iter().map(Datum::heap_size).sum::<usize>();
         }
         fits
     }
@@ -126,6 +135,7 @@ impl ArrayValue {
     /// nothing, for other subscripts.
     pub fn try_set(&mut self, subscripts: &[i64], value: &Datum) -> bool {
         if let Some(at) = self.offset(subscripts) {
+            self.element_bytes = self.element_bytes - self.elements[at].heap_size() + value.heap_size();
             self.elements[at] = value.clone();
             return true;
         }
@@ -135,6 +145,7 @@ impl ArrayValue {
         if fits {
             self.elements.resize(at, Datum::Null);
             self.elements.push(value.clone());
+            self.element_bytes += value.heap_size();
         }
         fits
     }
@@ -167,5 +178,21 @@ impl ArrayValue {
             at = at * i64::from(d.len) + offset;
         }
         usize::try_from(at).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_follows_changes_in_place() {
+        let text = |length: usize| Datum::from("x".repeat(length));
+        let mut array = ArrayValue::new(DataType::Text, vec![text(100), Datum::Null]);
+        assert!(array.try_extend(&[text(7), text(9)]) && array.try_set(&[9], &text(50)));
+        assert!(array.try_set(&[1], &text(3)) && array.try_set(&[2], &text(30)));
+        assert!(!array.try_set(&[0], &text(1_000)));
+        let measured: usize = array.elements().iter().map(|element| element.heap_size() + 24).sum();
+        assert_eq!(array.heap_size(), measured + 64);
     }
 }

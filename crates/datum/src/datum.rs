@@ -149,7 +149,7 @@ impl Datum {
             Datum::Numeric(d) => d.heap_size(),
             Datum::Jsonb(v) => v.bytes().len() + 16,
             Datum::Plain(v) => v.bytes().len() + 16,
-            Datum::Array(a) => a.elements().iter().map(|e| e.heap_size() + 24).sum::<usize>() + 64,
+            Datum::Array(a) => a.heap_size(),
             Datum::Record(r) => r.iter().map(|e| e.heap_size() + 24).sum::<usize>() + 16,
             _ => 0,
         }

@@ -374,11 +374,7 @@ impl Column {
             Column::Float8(v) => v.values.len() * 8,
             Column::Numeric(v) => v.len() * 8,
             Column::Text(v) | Column::Char(v) => v.heap_size(),
-            // A join repeats one array for many rows. Measuring each copy would take quadratic time.
-            Column::Datum(v) => v
-                .chunk_by(|a, b| matches!((a, b), (Datum::Array(a), Datum::Array(b)) if std::sync::Arc::ptr_eq(a, b)))
-                .map(|copies| copies.len() * (copies[0].heap_size() + size_of::<Datum>()))
-                .sum(),
+            Column::Datum(v) => v.iter().map(|d| d.heap_size() + size_of::<Datum>()).sum(),
         }
     }
 }
