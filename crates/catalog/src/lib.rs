@@ -78,6 +78,7 @@ mod temporary;
 mod transfer;
 mod trigger;
 mod trigger_function;
+mod update_mark;
 mod ttl;
 pub mod types;
 mod virtual_table;

@@ -26,11 +26,13 @@
 //! It is self-describing to the extent that a reader can skip every field it does not want; what a value means beyond
 //! its tag is the schema's to know. NULLs are absent, unless what is absent reads as another value: that which the column
 //! was added with, in rows that are older than the column ([`RowDecoder::with_missing`]). The ordinals are persisted and frozen.
+//! A row that was updated begins with an [`update_mark`].
 
 mod append;
 mod decode;
 mod encode;
 pub mod large;
+pub mod update_mark;
 
 use crate::error::SqlError;
 use crate::state::SqlState;

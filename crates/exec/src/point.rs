@@ -244,7 +244,7 @@ impl CompiledPoint {
             Box::pin(self.check_unique(ctx, p, std::slice::from_ref(&old), &new)).await?;
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
-        self.writer.update(&old, &new[0], &self.changed, &stmt.large, &mut writes)?;
+        self.writer.update(stmt, &old, &new[0], &self.changed, &mut writes)?;
         let old = [old];
         stmt.note_rows(&p.table, &self.writer, Written::Updated(&old, &new)).await?;
         stmt.write(writes).await?;

@@ -191,7 +191,7 @@ pub enum ConflictAction {
     Nothing,
     /// The existing row is changed. A second change of one row by the statement is 21000.
     Update {
-        /// Values over the existing row followed by the proposed row (`excluded`), for ordinals.
+        /// Values over the existing row, the proposed row (`excluded`) and the existing row's update mark, for ordinals.
         assignments: Vec<(usize, Expr)>,
         /// Over the same; the row is left alone unless true.
         filter: Option<Expr>,

@@ -4,11 +4,11 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::func::digest::md5;
-use crate::func::registry::Ty::{Any, Oid, Text};
+use crate::func::registry::Ty::{Any, Int4, Oid, Text};
 use crate::func::registry::{FunctionDef, def};
 use crate::plain::signature::TID;
 use crate::plain::tid;
-use crate::row::encode_values;
+use crate::row::{encode_values, update_mark};
 
 fn digest(values: &[Datum]) -> u128 {
     let mut bytes = Vec::new();
@@ -21,6 +21,11 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
     let is_there = row.first().is_some_and(|key| !key.is_null());
     // Zero means that there is none.
     Ok(if is_there { Datum::Int(i64::from((digest(row) as u32).max(1))) } else { Datum::Null })
+}
+
+/// `meridian_marked_version(version, mark)`: another number whenever the row has another update mark.
+fn marked_version(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    if args[1].is_null() { Ok(args[0].clone()) } else { version(ctx, args) }
 }
 
 /// `meridian_computed_ctid(columns...)`: a `ctid` of six bytes for a row of a system catalog, which has no key.
@@ -48,4 +53,6 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_computed_ctid", &[Any], TID, computed_ctid).variadic().on_null(),
     def("meridian_row_id", &[Any], Text, id).variadic().on_null(),
     def("meridian_row_version", &[Any], Oid, version).variadic().on_null(),
+    def("meridian_marked_version", &[Oid, Int4], Oid, marked_version).on_null(),
+    def("meridian_update_mark", &[], Int4, |ctx, _| Ok(update_mark::at(ctx.now()))).stable(),
 ];

@@ -303,14 +303,25 @@ async fn new_entries_with_parents(
 
 /// Inserts rows, and fails on a duplicate key.
 pub(crate) async fn insert_new(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
-    insert_without_events(target, rows).await?;
+    insert_without_events(target, rows, false).await?;
     target.added(rows).await
 }
 
-/// Like [`insert_new`], but leaves foreign keys and AFTER triggers to the caller.
-pub(super) async fn insert_without_events(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
+/// Like [`insert_new`], but leaves foreign keys and AFTER triggers to the caller. `are_moved`: an update brings
+/// the rows from another partition.
+pub(super) async fn insert_without_events(
+    target: &Target<'_>,
+    rows: &[TableRow],
+    are_moved: bool,
+) -> Result<()> {
     for rows in rows.chunks(WRITE_ROWS) {
-        let writes = new_entries(target, rows).await.map_err(|(_, e)| e)?;
+        let mut writes = new_entries(target, rows).await.map_err(|(_, e)| e)?;
+        if are_moved {
+            let keys: HashSet<Key> = rows.iter().map(|row| target.key(row)).collect::<Result<_>>()?;
+            for write in writes.iter_mut().filter(|write| keys.contains(&write.key)) {
+                target.writer.mark_updated(target.ctx.stmt, write.value.as_mut());
+            }
+        }
         target.ctx.stmt.write(writes).await?;
         target.note_rows(Written::Inserted(rows)).await?;
         target.check_excluded(rows, |_| true).await?;

@@ -321,7 +321,7 @@ pub(super) async fn change(
     for ((&(_, to), (_, new, _)), moves) in moving.iter().zip(moves) {
         let target = parts.target(to)?;
         target.constraints.check(target.ctx, new).await.map_err(|(_, e)| e)?;
-        insert_without_events(target, new).await?;
+        insert_without_events(target, new, true).await?;
         moves.arrive(target.ctx.stmt, &target.writer.primary, new).await?;
     }
     for (&(from, to), (old, there, here)) in &moving {

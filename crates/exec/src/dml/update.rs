@@ -317,7 +317,7 @@ pub(crate) async fn write(
         stmt.checkpoint().await?;
         let mut writes = Vec::with_capacity(old.len());
         for (old, new) in old.iter().zip(new) {
-            target.writer.update(old, new, changed, &stmt.large, &mut writes)?;
+            target.writer.update(stmt, old, new, changed, &mut writes)?;
         }
         if moves && stmt.session.has_planted(ClaimBug::MoveKeepsClaim) {
             for claim in new.iter().filter_map(|row| target.writer.primary.new_claim(None, row).transpose()) {

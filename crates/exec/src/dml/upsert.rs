@@ -5,6 +5,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 use meridian_catalog::{IndexId, IndexState, TriggerEvent};
+use meridian_datum::row::update_mark;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
@@ -144,12 +145,12 @@ async fn resolve(
                         // Rows added so far must be seen by the triggers and checks of the one that changes.
                         unwritten.flush(target).await?;
                     }
-                    let mut old = stored.row(target, conflict).await?;
+                    let (mut old, mark) = stored.row(target, conflict).await?;
                     if large::in_row(&old) {
                         large::load_conflicting(target, on_conflict, &mut old).await?;
                     }
                     let changed =
-                        change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
+                        change(target, on_conflict, (&old, mark), &row, assignments, filter.as_ref()).await?;
                     if let Some((new, changed)) = changed {
                         if !keys_stay(target, &changed) {
                             for index in target.writer.unique_indexes() {
@@ -342,7 +343,8 @@ impl StoredRows {
         Ok(())
     }
 
-    async fn row(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<TableRow> {
+    /// The existing row, and its update mark.
+    async fn row(&mut self, target: &Target<'_>, conflict: &Conflict<'_>) -> Result<(TableRow, Datum)> {
         let is_primary = conflict.index.id == IndexId::PRIMARY;
         let key = if is_primary { conflict.key.clone() } else { self.key_in(target, conflict)? };
         let value = match self.ahead.remove(&key) {
@@ -354,7 +356,7 @@ impl StoredRows {
             let message = format!("index \"{}\" has an entry without row", conflict.index.name);
             return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message));
         };
-        self.decode(target, IndexId::PRIMARY, &key, &value)
+        Ok((self.decode(target, IndexId::PRIMARY, &key, &value)?, update_mark::of(&value)?))
     }
 }
 
@@ -362,12 +364,12 @@ impl StoredRows {
 async fn change(
     target: &Target<'_>,
     on_conflict: &OnConflict,
-    old: &TableRow,
+    (old, mark): (&TableRow, Datum),
     proposed: &TableRow,
     assignments: &[(usize, Expr)],
     filter: Option<&Expr>,
 ) -> Result<Option<(TableRow, Vec<usize>)>> {
-    let both: Vec<Datum> = old.iter().chain(proposed).cloned().collect();
+    let both: Vec<Datum> = old.iter().chain(proposed).cloned().chain([mark]).collect();
     let row = Row::Values(&both);
     if let Some(filter) = filter
         && !is_true(target, filter, row).await?

@@ -119,7 +119,7 @@ impl IndexReader {
             // Only primary rows can lack a column. Secondary entries hold the actual value.
             let stored = table.columns.get(ordinal).filter(|_| is_primary);
             (
-                table.part_id(ordinal).0,
+                table.part_id(ordinal).field(),
                 table.part_type(ordinal).clone(),
                 stored.and_then(|c| c.missing.clone()),
             )

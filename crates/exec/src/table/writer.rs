@@ -11,6 +11,7 @@ use meridian_budget::unchecked;
 use meridian_catalog::{CatalogSnapshot, Direction, Hint, IndexDesc, IndexId, IndexState, Part, TableDesc};
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
+use meridian_datum::row::update_mark;
 use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
@@ -30,7 +31,6 @@ use crate::available::Stamping;
 use crate::changes::TableLog;
 use crate::context::Statement;
 use crate::exclusion::Exclusion;
-use crate::large::LargeValues;
 
 /// A column that is stored in an entry's value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -508,6 +508,8 @@ pub struct TableWriter {
     pub secondary: Vec<IndexWriter>,
     pub(crate) exclusions: Vec<Exclusion>,
     generated: Generated,
+    /// Updated rows get a mark. Older nodes would compute `xmin` without it.
+    marks_updates: bool,
     /// `None` unless the table is available.
     pub(crate) stamping: Option<Arc<Stamping>>,
     /// `None` unless the table is published.
@@ -544,6 +546,7 @@ impl TableWriter {
             secondary,
             exclusions,
             generated,
+            marks_updates: table.has_update_marks() && catalog.has(Gate::Sql4),
             stamping: Stamping::of(table),
             log: None,
         })
@@ -619,13 +622,13 @@ impl TableWriter {
         self.secondary.iter().try_for_each(|index| index.removals(row, out))
     }
 
-    /// Appends the writes that update a row. Indexes that use none of the `changed` ordinals are skipped.
+    /// Appends the writes that update a row. Secondary indexes that use none of the `changed` ordinals are skipped.
     pub(crate) fn update(
         &self,
+        stmt: &Statement,
         old: &[Datum],
         new: &[Datum],
         changed: &[usize],
-        known: &LargeValues,
         out: &mut Vec<KvWrite>,
     ) -> Result<()> {
         let has_large = self.primary.has_large(old);
@@ -633,20 +636,33 @@ impl TableWriter {
             self.check_read(old, Some(changed))?;
         }
         for index in std::iter::once(&self.primary).chain(&self.secondary) {
-            if index.is_untouched_by(changed) || index.keeps_entries(old, new, changed) {
+            let is_row = index.is_table_primary();
+            if !is_row && (index.is_untouched_by(changed) || index.keeps_entries(old, new, changed)) {
                 continue;
             }
             if index.has_claims() && index.is_constrained_by(changed) {
                 out.extend(index.new_claim(Some(old), new)?);
             }
+            let from = out.len();
             if index.is_primary && (has_large || index.is_of_successor()) {
-                index.change_row(old, new, known, out)?;
-            } else if index.is_table_primary() && !index.is_constrained_by(changed) {
+                index.change_row(old, new, &stmt.large, out)?;
+            } else if is_row && !index.is_constrained_by(changed) {
                 index.entries(new, out)?;
             } else {
                 index.change(old, new, out)?;
             }
+            if is_row {
+                // The row comes before its pieces.
+                self.mark_updated(stmt, out[from..].iter_mut().find_map(|write| write.value.as_mut()));
+            }
         }
         Ok(())
+    }
+
+    /// Adds the transaction's update mark to the value of a row.
+    pub(crate) fn mark_updated(&self, stmt: &Statement, row: Option<&mut Bytes>) {
+        if let Some(row) = row.filter(|_| self.marks_updates) {
+            *row = update_mark::add(row, &stmt.eval).into();
+        }
     }
 }

@@ -22,6 +22,7 @@ pub(crate) struct PlanDraft {
     pub(super) collations: super::collation::Collations,
     pub(super) domains: super::declared::Domains,
     pub(super) xmins: super::xmin::Xmins,
+    pub(super) marks: super::update_mark::UpdateMarks,
 }
 
 impl PlanDraft {

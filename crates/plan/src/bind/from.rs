@@ -268,20 +268,26 @@ impl Binder<'_> {
     pub(super) fn table_item(
         &mut self,
         table: &TableRef,
-        get: Get,
+        mut get: Get,
         schema: Option<Arc<str>>,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
         let cols = get.cols.clone();
+        if self.reads_marks(table) {
+            self.add_mark(&mut get);
+        }
+        let mark = self.draft.marks.column(&cols);
         let rel = self.guarded(table, Rel::Get(Box::new(get)), &cols)?;
         let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
         if table.has_virtual_columns() {
             self.partitioned.push((table.clone(), cols.clone()));
+            self.let_mark_follow_key(table, &cols, mark.as_ref());
         }
         let mut columns = table_columns(table, &cols);
         let key = table.key_ordinals();
         let witness = key.first().map(|o| columns[*o].expr.clone());
         columns.push(tableoid(table.id.oid(), witness));
+        columns.extend(mark);
         match alias {
             Some(a) => named(rel, columns, None, a),
             None => {

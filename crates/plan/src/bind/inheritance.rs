@@ -98,6 +98,7 @@ impl Binder<'_> {
             if let Some(key) = row_id(root) {
                 exprs[key] = exprs[root.columns.len() + 1].clone();
             }
+            exprs.extend(self.reads_marks(root).then(|| self.add_mark(&mut get)));
             let cols = self.draft.new_cols(exprs.len());
             let exprs = cols.iter().copied().zip(exprs).collect();
             (Rel::Project { input: Box::new(Rel::Get(Box::new(get))), exprs }, cols)

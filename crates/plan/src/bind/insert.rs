@@ -63,7 +63,8 @@ impl Binder<'_> {
         let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
         let changes = if updates { Changes::Upserts } else { Changes::Inserts };
         let others = FromScope::default();
-        let rows = Returned { changes, table: &table, alias, reached: target, cols: &new_cols, others };
+        let rows =
+            Returned { changes, table: &table, alias, reached: target, cols: &new_cols, read: &[], others };
         let Returning { exprs: returning, change, columns: out } =
             self.returning(i.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(target);
@@ -380,6 +381,10 @@ impl Binder<'_> {
     ) -> Result<LogicalConflictUpdate> {
         let old_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
         let excluded_cols: Vec<ColId> = self.draft.new_cols(table.columns.len());
+        let mark_col = self.draft.new_col();
+        if self.reads_marks(table) {
+            self.draft.marks.note_column(&old_cols, mark_col);
+        }
         self.note_collations(table, &excluded_cols);
         // An unqualified name is ambiguous, since both rows have it.
         let mut excluded = FromScope::of_table(ScopeTable {
@@ -406,6 +411,7 @@ impl Binder<'_> {
         Ok(LogicalConflictUpdate {
             old_cols,
             excluded_cols,
+            mark_col,
             assignments,
             filter,
             allowed: Vec::new(),

@@ -182,8 +182,15 @@ impl Binder<'_> {
                 table.columns.push(witness_column(witness.clone()));
             }
         }
-        let rows =
-            Returned { changes: Changes::Merges, table: &table, alias, reached, cols: &new_cols, others };
+        let rows = Returned {
+            changes: Changes::Merges,
+            table: &table,
+            alias,
+            reached,
+            cols: &new_cols,
+            read: &old_cols,
+            others,
+        };
         let Returning { exprs: returning, change, columns } = self.returning(of_merge(m), rows, parent)?;
         let checks = self.checks(&table, &new_cols, routed)?;
         let view_checks = self.view_checks(&table, &new_cols)?;

@@ -111,6 +111,7 @@ mod target;
 mod text;
 mod types;
 mod update;
+mod update_mark;
 mod update_sizes;
 mod user_type;
 mod variable_type;

@@ -56,12 +56,15 @@ impl Binder<'_> {
         };
         self.reach_table(table, &cols);
         self.note_collations(table, &cols);
+        let mark = self.draft.marks.column(&cols);
 
         let rel = self.guarded(table, rel, &cols)?;
         let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
         self.partitioned.push((table.clone(), cols.clone()));
+        self.let_mark_follow_key(table, &cols, mark.as_ref());
         let mut columns = table_columns(table, &cols);
         columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));
+        columns.extend(mark);
 
         if let Some(alias) = alias {
             return named(rel, columns, None, alias);
@@ -87,16 +90,18 @@ impl Binder<'_> {
         } else {
             inputs = self.family_rows(table, locking, for_update);
         }
-        Ok(match inputs.len() {
+        let rows = match inputs.len() {
             0 => self.no_rows(table),
             _ => self.append(inputs),
-        })
+        };
+        Ok(self.split_mark(table, rows))
     }
 
     pub(super) fn no_rows(&mut self, table: &TableRef) -> Rows {
-        let cols = self.draft.new_cols(table.columns.len() + EXTRA_COLUMNS);
+        let mark = self.reads_marks(table).then_some(DataType::Int4);
+        let cols = self.draft.new_cols(table.columns.len() + EXTRA_COLUMNS + usize::from(mark.is_some()));
         let types = table.columns.iter().map(|c| c.ty.of_values());
-        let types = types.chain([DataType::Oid, DataType::Int8]);
+        let types = types.chain([DataType::Oid, DataType::Int8]).chain(mark);
         let exprs = cols.iter().copied().zip(types.map(Expr::null)).collect();
         (Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs }, cols)
     }
@@ -174,6 +179,7 @@ impl Binder<'_> {
         exprs.push(Expr::Const(Datum::Int(i64::from(leaf.id.oid())), DataType::Oid));
         let row_id = row_id(leaf).map(|own| Expr::column(get.cols[own], DataType::Int8));
         exprs.push(row_id.unwrap_or_else(|| Expr::null(DataType::Int8)));
+        exprs.extend(self.reads_marks(root).then(|| self.add_mark(&mut get)));
         let cols = self.draft.new_cols(exprs.len());
         let exprs = cols.iter().copied().zip(exprs).collect();
         (Rel::Project { input: Box::new(Rel::Get(Box::new(get))), exprs }, cols)

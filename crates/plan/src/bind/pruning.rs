@@ -73,7 +73,7 @@ impl Binder<'_> {
             for_update,
             places: None,
         });
-        Ok((rel, cols))
+        Ok(self.split_mark(table, (rel, cols)))
     }
 
     /// Replaces the stand-ins in `rel` by the partitions that may have rows for `conds`.

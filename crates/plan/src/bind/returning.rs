@@ -49,6 +49,8 @@ pub(super) struct Returned<'r> {
     pub(super) reached: usize,
     /// The new row, or the old one if it is deleted.
     pub(super) cols: &'r [ColId],
+    /// The old row in the write's input. Empty for INSERT.
+    pub(super) read: &'r [ColId],
     /// The tables of FROM or USING.
     pub(super) others: FromScope,
 }
@@ -75,6 +77,9 @@ impl Binder<'_> {
             has_new: self.draft.new_col(),
             old_cols: self.draft.new_cols(rows.cols.len()),
         });
+        if let Some(change) = &change {
+            self.note_returned_marks(&rows, change)?;
+        }
         let mut own = self.written_scope(rows.table, rows.alias.clone(), rows.cols)?.0;
         if let Some(change) = change.as_ref().filter(|_| rows.changes == Changes::Upserts) {
             own.expose_existed(flag(change.has_old));
@@ -242,7 +247,7 @@ impl Binder<'_> {
     }
 }
 
-fn flag(col: ColId) -> Expr {
+pub(super) fn flag(col: ColId) -> Expr {
     Expr::column(col, DataType::Bool)
 }
 

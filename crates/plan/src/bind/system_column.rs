@@ -3,7 +3,7 @@
 //! | column | use | what it is here |
 //! |---|---|---|
 //! | `ctid` | names a row: `DELETE ... WHERE ctid IN (SELECT ctid ... LIMIT 1000)` | made of the primary key or the row id |
-//! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the row's values |
+//! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the row's values and its [update mark](super::update_mark) |
 //! | `xmax` | tells what `INSERT ... ON CONFLICT ... RETURNING xmax = 0` has inserted | not 0 for a row that was there |
 //!
 //! `xmin` is no transaction's number, so [some uses](super::xmin) of it are refused.
@@ -18,11 +18,13 @@ use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_f
 
 use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::update_mark::mark_of;
 use crate::expr::Expr;
 
 const CTID: &str = "meridian_ctid";
 const ROW_CTID: &str = "meridian_row_ctid";
 pub(super) const ROW_VERSION: &str = "meridian_row_version";
+pub(super) const MARKED_VERSION: &str = "meridian_marked_version";
 const XMAX: &str = "xmax";
 
 /// For a function that makes a `ctid` of an integer, the function that gives that integer back.
@@ -43,7 +45,7 @@ fn built_in(name: &str) -> DataType {
     DataType::from_name(name).expect("a built-in type")
 }
 
-fn call(function: &str, args: Vec<Expr>) -> Result<Expr> {
+pub(super) fn call(function: &str, args: Vec<Expr>) -> Result<Expr> {
     let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
     Ok(Expr::Call { function: Arc::new(lookup_function(function, &types)?), args })
 }
@@ -153,7 +155,9 @@ impl Binder<'_> {
                 let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
                 args.extend(values.map(|(c, _)| c.expr.clone()));
                 self.draft.xmins.note_named();
-                ROW_VERSION
+                let Some(mark) = mark_of(table)? else { return call(ROW_VERSION, args).map(Some) };
+                args = vec![call(ROW_VERSION, args)?, mark];
+                MARKED_VERSION
             }
             XMAX => return zero(first, DataType::Oid).map(Some),
             _ => return zero(first, built_in("cid")).map(Some),

@@ -79,6 +79,7 @@ impl Binder<'_> {
         let oid = || Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid);
         let known = cols.get(table.columns.len()).map(|c| Expr::column(*c, DataType::Oid));
         columns.push(tableoid_column(known.unwrap_or_else(oid)));
+        columns.extend(self.draft.marks.column(cols));
         FromScope::of_table(ScopeTable {
             alias: alias.unwrap_or_else(|| table.name.clone()).into(),
             schema,

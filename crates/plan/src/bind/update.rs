@@ -48,8 +48,15 @@ impl Binder<'_> {
         let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols, routed)?;
-        let rows =
-            Returned { changes: Changes::Updates, table: &table, alias, reached, cols: &new_cols, others };
+        let rows = Returned {
+            changes: Changes::Updates,
+            table: &table,
+            alias,
+            reached,
+            cols: &new_cols,
+            read: &old_cols,
+            others,
+        };
         let Returning { exprs: returning, change, columns: out } =
             self.returning(u.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
@@ -88,8 +95,15 @@ impl Binder<'_> {
         scope.from = target.join(others.clone())?;
         let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
         self.bind_postponed(&mut rel, postponed, &selected)?;
-        let rows =
-            Returned { changes: Changes::Deletes, table: &table, alias, reached, cols: &old_cols, others };
+        let rows = Returned {
+            changes: Changes::Deletes,
+            table: &table,
+            alias,
+            reached,
+            cols: &old_cols,
+            read: &old_cols,
+            others,
+        };
         let Returning { exprs: returning, change, columns: out } =
             self.returning(d.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
@@ -151,6 +165,9 @@ impl Binder<'_> {
         let mut get = self.get(table, locking);
         get.for_update = true;
         let cols = get.cols.clone();
+        if self.reads_marks(table) {
+            self.add_mark(&mut get);
+        }
         Ok((Rel::Get(Box::new(get)), cols))
     }
 

@@ -1,6 +1,6 @@
 //! Refuses the uses of `xmin` that take it for the number of a transaction.
 //!
-//! A stored row's `xmin` is a hash of its values. It tells whether the row has changed, but has no order and no age. A
+//! A stored row's `xmin` is a hash of its values and its update mark. It tells whether the row has changed, but has no order and no age. A
 //! column that is computed from it keeps that property through subqueries, views and set operations.
 
 use std::cell::{Cell, RefCell};
@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use meridian_datum::{DataType, Result, SqlError};
 use meridian_introspection::CatalogFunction;
 
-use super::system_column::ROW_VERSION;
+use super::system_column::{MARKED_VERSION, ROW_VERSION};
 use super::{At, Binder};
 use crate::collated::as_label;
 use crate::expr::Expr;
@@ -52,7 +52,7 @@ impl Xmins {
             // A catalog's `xmin` has this cast. Tools that describe a schema must not fail on it.
             Expr::Cast { from: DataType::Oid, to: DataType::Plain(_), .. } => false,
             Expr::Cast { input, .. } => self.is_xmin(input),
-            Expr::Call { function, .. } if function.def.name == ROW_VERSION => true,
+            Expr::Call { function, .. } if matches!(function.def.name, ROW_VERSION | MARKED_VERSION) => true,
             Expr::Column { index, .. } => self.columns.borrow().contains(*index),
             Expr::Unplanned(query) => {
                 query.kind == UnplannedKind::Scalar && self.columns.borrow().contains(query.cols[0])
@@ -92,7 +92,7 @@ impl Binder<'_> {
             return Ok(());
         }
         Err(SqlError::unsupported(format!("{usage} xmin"))
-            .with_detail("xmin is a hash of the row's values, and not the number of a transaction.")
+            .with_detail("xmin is a hash of the row's version, and not the number of a transaction.")
             .with_hint("Store txid_current() or a time in a column, or follow a change stream.")
             .at(at))
     }

@@ -259,6 +259,8 @@ pub(crate) struct LogicalConflict {
 pub(crate) struct LogicalConflictUpdate {
     pub(crate) old_cols: Vec<ColId>,
     pub(crate) excluded_cols: Vec<ColId>,
+    /// The update mark of the existing row.
+    pub(crate) mark_col: ColId,
     pub(crate) assignments: Vec<(usize, Expr)>,
     pub(crate) filter: Option<Expr>,
     /// The policies' USING conditions on the existing row, over `old_cols`.

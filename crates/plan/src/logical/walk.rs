@@ -306,7 +306,7 @@ impl Rel {
                 on_conflict: Some(LogicalConflict { update: Some(u), .. }), ..
             } = &m.action
             {
-                made.extend(u.old_cols.iter().chain(&u.excluded_cols).copied());
+                made.extend(u.old_cols.iter().chain(&u.excluded_cols).copied().chain([u.mark_col]));
             }
         }
         self.for_each_input(&mut |r| r.gather(used, made));
@@ -483,6 +483,7 @@ impl Rel {
                         if let Some(u) = on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
                             many(&mut u.old_cols, map);
                             many(&mut u.excluded_cols, map);
+                            many(std::slice::from_mut(&mut u.mark_col), map);
                         }
                     }
                 }

@@ -174,6 +174,7 @@ impl Lowerer<'_> {
         let update = c.update.as_ref().map(|u| LogicalConflictUpdate {
             old_cols: own(&u.old_cols),
             excluded_cols: own(&u.excluded_cols),
+            mark_col: u.mark_col,
             assignments: u
                 .assignments
                 .iter()
@@ -240,13 +241,14 @@ impl Lowerer<'_> {
         let action = match &c.update {
             None => ConflictAction::Nothing,
             Some(u) => {
-                let cols: Vec<ColId> = u.old_cols.iter().chain(&u.excluded_cols).copied().collect();
+                let cols: Vec<ColId> =
+                    u.old_cols.iter().chain(&u.excluded_cols).copied().chain([u.mark_col]).collect();
                 let mut assignments = Vec::with_capacity(u.assignments.len());
                 for (o, e) in &u.assignments {
                     assignments.push((*o, self.expr(e, &cols)?));
                 }
                 let filter = u.filter.as_ref().map(|f| self.expr(f, &cols)).transpose()?;
-                allowed = self.exprs(&u.allowed, &u.old_cols)?;
+                allowed = self.exprs(&u.allowed, &cols)?;
                 update_checks = self.checks(&u.checks, &u.old_cols, false)?;
                 ConflictAction::Update { assignments, filter, keeps_old: returns_old(m).is_some() }
             }

@@ -1,0 +1,131 @@
+//! Brings the update marks of rows to `xmin` (docs/decisions/0164).
+//!
+//! A mark is no column of its table. Only a statement that names `xmin` reads it, as one more column of its scans.
+//! The mark of a row that the statement writes is not read, but follows from what happens to that row.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_catalog::TableRef;
+use meridian_datum::{DataType, Result, SqlError};
+use meridian_types::Gate;
+
+use super::Binder;
+use super::partition::Rows;
+use super::returning::{Changes, Returned, flag};
+use super::scope::{ScopeColumn, ScopeTable};
+use super::system_column::call;
+use crate::expr::Expr;
+use crate::logical::{ChangeCols, ColId, Get};
+
+/// The hidden column of a scope's table that has its rows' marks.
+const MARK: &str = "\0update mark";
+/// The same where the executor does not keep the mark.
+const LOST_MARK: &str = "\0lost update mark";
+
+/// The marks of a statement's rows.
+#[derive(Debug, Default)]
+pub(super) struct UpdateMarks {
+    /// A view that the statement writes through names `xmin`.
+    pub(super) are_in_view: bool,
+    /// By the id of a row's first column.
+    of_rows: BTreeMap<ColId, ScopeColumn>,
+}
+
+impl UpdateMarks {
+    fn note(&mut self, row: &[ColId], name: &str, expr: Expr) {
+        let column = ScopeColumn { name: name.into(), expr, hidden: true, origin: (0, 0) };
+        self.of_rows.extend(row.first().map(|first| (*first, column)));
+    }
+
+    /// Notes that `col` has the marks of these rows.
+    pub(super) fn note_column(&mut self, row: &[ColId], col: ColId) {
+        self.note(row, MARK, Expr::column(col, DataType::Int4));
+    }
+
+    /// The column that a scope of these rows gets beside the table's.
+    pub(super) fn column(&self, row: &[ColId]) -> Option<ScopeColumn> {
+        self.of_rows.get(row.first()?).cloned()
+    }
+}
+
+/// The mark of a row that has none.
+pub(super) fn no_mark() -> Expr {
+    Expr::null(DataType::Int4)
+}
+
+/// The mark of a table in a scope; `None` if its rows have none.
+pub(super) fn mark_of(table: &ScopeTable) -> Result<Option<Expr>> {
+    let named = |name: &str| table.columns.iter().find(|column| column.hidden && *column.name == *name);
+    match named(LOST_MARK) {
+        Some(_) => Err(SqlError::unsupported("xmin of the old row in RETURNING of ON CONFLICT")),
+        None => Ok(named(MARK).map(|column| column.expr.clone())),
+    }
+}
+
+impl Binder<'_> {
+    /// `true` if reads of the table, and of those below it, have the mark behind all other columns.
+    pub(super) fn reads_marks(&self, table: &TableRef) -> bool {
+        (self.clauses.names_xmin || self.draft.marks.are_in_view)
+            && table.has_update_marks()
+            && self.ctx.snapshot.has(Gate::Sql4)
+    }
+
+    /// Makes a read of a table give the mark too.
+    pub(super) fn add_mark(&mut self, get: &mut Get) -> Expr {
+        if !get.table.has_update_marks() {
+            return no_mark();
+        }
+        let col = self.draft.new_col();
+        self.draft.marks.note_column(&get.cols, col);
+        get.table = Arc::new(get.table.with_update_mark());
+        get.cols.push(col);
+        Expr::column(col, DataType::Int4)
+    }
+
+    /// Takes the mark off the columns of the rows below a table, and notes it.
+    pub(super) fn split_mark(&mut self, table: &TableRef, (rel, mut cols): Rows) -> Rows {
+        if let Some(col) = cols.pop_if(|_| self.reads_marks(table)) {
+            self.draft.marks.note_column(&cols, col);
+        }
+        (rel, cols)
+    }
+
+    /// Tells GROUP BY that the mark depends on the table's key, where the plan does not show the table itself.
+    pub(super) fn let_mark_follow_key(
+        &mut self,
+        table: &TableRef,
+        cols: &[ColId],
+        mark: Option<&ScopeColumn>,
+    ) {
+        if let Some(col) = mark.and_then(|mark| mark.expr.as_column()) {
+            let cols = cols[..table.columns.len()].iter().copied().chain([col]).collect();
+            self.partitioned.push((Arc::new(table.with_update_mark()), cols));
+        }
+    }
+
+    /// Notes the marks of the rows that RETURNING sees.
+    pub(super) fn note_returned_marks(&mut self, rows: &Returned<'_>, change: &ChangeCols) -> Result<()> {
+        if !self.reads_marks(rows.table) {
+            return Ok(());
+        }
+        let marks = &mut self.draft.marks;
+        let old = marks.column(rows.read).map(|column| column.expr);
+        let updated = call("meridian_update_mark", Vec::new())?;
+        let new = match rows.changes {
+            Changes::Updates => updated,
+            _ => {
+                let is_updated = Expr::And(vec![flag(change.has_old), flag(change.has_new)]);
+                // MERGE returns the old row if it deletes. An inserted row has no mark.
+                let otherwise = Box::new(old.clone().unwrap_or_else(no_mark));
+                Expr::Case { branches: vec![(is_updated, updated)], otherwise, ty: DataType::Int4 }
+            }
+        };
+        marks.note(rows.cols, MARK, new);
+        match rows.changes {
+            Changes::Upserts => marks.note(&change.old_cols, LOST_MARK, no_mark()),
+            _ => marks.note(&change.old_cols, MARK, old.unwrap_or_else(no_mark)),
+        }
+        Ok(())
+    }
+}
