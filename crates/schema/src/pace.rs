@@ -65,6 +65,8 @@ struct Shared {
     absent_regions: Mutex<BTreeSet<String>>,
     /// A catalog version at which no job was changing a table. Such a job begins with a new version.
     jobless_version: AtomicU64,
+    /// The catalog version at the last search for jobs to adopt.
+    searched_version: AtomicU64,
     /// A table with fewer rows is changed in one step.
     small_table_rows: AtomicUsize,
     /// Where jobs run; `None` beside the statements.
@@ -124,6 +126,7 @@ impl Pace {
             announcements: Mutex::default(),
             absent_regions: Mutex::default(),
             jobless_version: AtomicU64::new(u64::MAX),
+            searched_version: AtomicU64::new(0),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
         }))
@@ -188,6 +191,11 @@ impl Pace {
         if self.is_jobless(version - 1) {
             self.note_jobless(version);
         }
+    }
+
+    /// Notes a search for jobs to adopt. Returns `true` if the catalog has changed since the one before.
+    pub(crate) fn has_new_version(&self, version: u64) -> bool {
+        self.0.searched_version.swap(version, Ordering::Relaxed) != version
     }
 
     /// `true` if an operator has slowed jobs down.

@@ -33,7 +33,10 @@ pub(crate) async fn remove_later(
     let is_lost = |c: &&ColumnDesc| c.ty.can_be_large() && new.columns.iter().all(|kept| kept.id != c.id);
     let lost: Vec<IndexId> =
         old.columns.iter().filter(is_lost).map(|c| IndexId(PIECES.get() + c.id.0)).collect();
-    let mut rest = (!lost.is_empty() && old.storage == new.storage).then(|| pieces_span(old));
+    // The search sees only committed rows, and may cost a round trip. A table that a block is making has none.
+    let is_committed = || services.catalog.latest().table(old.id).is_some();
+    let mut rest =
+        (!lost.is_empty() && old.storage == new.storage && is_committed()).then(|| pieces_span(old));
     let mut jobs = Vec::new();
     while let Some(span) = rest {
         let found = page(services, span, 1).await?;

@@ -28,6 +28,9 @@ const KEEP: Duration = Duration::from_secs(24 * 3600);
 const KEEP_MAX: usize = 256;
 /// So many replaced storages and dropped indexes count as one dropped table, whose clean-up also changes the catalog.
 const STORAGES_PER_DROP: usize = 8;
+/// Between far regions a clean-up waits so long for a pause in the schema changes. Each of its commits would cost the
+/// next change a round trip.
+const CLEAN_DEFERRAL_MAX: Duration = Duration::from_secs(30);
 
 impl DdlServices {
     /// A new job without a runner. It is not stored yet.
@@ -402,13 +405,15 @@ impl DdlServices {
         }
         let mut adopted = Vec::new();
         let mut cleans = 0;
+        let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
         for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
             let weight = match job.work {
                 JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
                 JobWork::Clean { .. } => 1,
                 _ => 0,
             };
-            if cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
+            let is_deferred = is_migrating && weight > 0 && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
+            if is_deferred || cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
                 continue;
             }
             cleans += weight;

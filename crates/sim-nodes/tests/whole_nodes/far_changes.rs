@@ -51,12 +51,13 @@ fn a_change_takes_one_announcement_and_one_commit() {
         globe.run(&america, "SELECT meridian.transfer_leader(1, 1)")?;
         globe.run(&america, "CREATE TABLE old (id int PRIMARY KEY)")?;
         globe.pass(4_000);
-        for sql in
-            ["CREATE TABLE tag (id int PRIMARY KEY)", "ALTER TABLE tag ADD COLUMN a int", "DROP TABLE tag"]
-        {
+        let steps =
+            ["CREATE TABLE tag (id int PRIMARY KEY)", "ALTER TABLE tag ADD COLUMN a int", "DROP TABLE tag"];
+        // The removal of the dropped tables must not get in the way of the later rounds.
+        for sql in steps.repeat(6) {
             takes(globe, &america, &[sql], FAR + NEAR)?;
         }
-        globe.pass(4_000);
+        globe.pass(20_000);
         let block = [
             "BEGIN",
             "CREATE TABLE team (id serial PRIMARY KEY, name text)",
@@ -64,6 +65,8 @@ fn a_change_takes_one_announcement_and_one_commit() {
             "ALTER TABLE player ADD FOREIGN KEY (team) REFERENCES team",
             "CREATE INDEX ON team (name)",
             "ALTER TABLE team ALTER COLUMN name SET NOT NULL",
+            "ALTER TABLE team ADD COLUMN motto text",
+            "ALTER TABLE team DROP COLUMN motto",
             "ALTER TABLE old ADD COLUMN remark text",
             "COMMIT",
         ];
