@@ -474,6 +474,8 @@ impl Session {
         max_rows: u32,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
+        // Drivers fetch one row to get a lone result, and never come back for more.
+        let is_in_parts = max_rows > 1 || portal.is_suspended();
         self.open_portal(portal).await?;
         let running = match &mut portal.state {
             PortalState::Running(r) => r,
@@ -499,6 +501,9 @@ impl Session {
             sink.batch(&rows, &batch, running.statement.present_eval())?;
             self.drain(sink).await?;
             if left == 0 {
+                if is_in_parts && running.is_reading() {
+                    crate::carry::before_sending(self).await?;
+                }
                 self.clock.row_count = sent;
                 // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
                 self.send_warnings(sink);

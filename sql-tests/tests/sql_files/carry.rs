@@ -345,6 +345,14 @@ async fn a_change_waits_for_what_cannot_be_carried() {
     sink.as_mut().finish().await.unwrap();
     cases.holds_off(DROP).await;
 
+    cases.begin("", "").await;
+    let transaction = cases.app.transaction().await.unwrap();
+    let portal = transaction.bind("SELECT id FROM t FOR UPDATE", &[]).await.unwrap();
+    assert_eq!(transaction.query_portal(&portal, 2).await.unwrap().len(), 2);
+    // The transaction stays open.
+    std::mem::forget(transaction);
+    cases.holds_off(DROP).await;
+
     // An open block holds up no LOCK TABLE, and waits for it at its commit.
     cases.begin("", "").await;
     run(&cases.tool, &format!("BEGIN; {REWRITE}")).await;
