@@ -21,6 +21,11 @@ impl TableDesc {
         !self.is_available()
     }
 
+    /// `true` for a descriptor that [`Self::with_update_mark`] has made.
+    pub fn shows_update_mark(&self) -> bool {
+        self.columns.last().is_some_and(|column| column.id == UPDATE_MARK)
+    }
+
     /// A descriptor for reading only, which has the mark as one more column.
     #[must_use]
     pub fn with_update_mark(&self) -> TableDesc {

@@ -201,8 +201,8 @@ impl<'a> Encoder<'a> {
         if locking != Locking::PLAIN || !columns.iter().chain(&table.key_ordinals()).all(is_portable) {
             return None;
         }
-        // A task has no database, and so does not know the regions.
-        if table.row_region.is_some() {
+        // A task has no database, and so does not know the regions. It has one descriptor for all reads of a table.
+        if table.row_region.is_some() || table.shows_update_mark() {
             return None;
         }
         self.add_table(table)?;
