@@ -44,9 +44,9 @@ impl SharedCache {
 
 /// Bytes of a block of rows, before they are packed.
 const DATA_BLOCK_BYTES: usize = 8 << 10;
-/// The same in sorted files. They pass through the logs of all replicas, and entries of an index that lie side by side are much alike:
-/// blocks of this size may pack them into half as much.
-const SORTED_BLOCK_BYTES: usize = 32 << 10;
+/// The same in sorted files. They pass through the logs of all replicas, and larger blocks pack better. But a read of one
+/// cold row copies, checks and unpacks its whole block.
+const SORTED_BLOCK_BYTES: usize = 16 << 10;
 
 /// Bytes of a partition of a filter or an index.
 const METADATA_BLOCK_BYTES: usize = 4 << 10;
