@@ -78,9 +78,9 @@ mod temporary;
 mod transfer;
 mod trigger;
 mod trigger_function;
-mod update_mark;
 mod ttl;
 pub mod types;
+mod update_mark;
 mod virtual_table;
 
 pub use access_method::{AccessMethod, NearDesc};

@@ -164,6 +164,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) source: &'a str,
     /// The clauses that the parser took out before sqlparser read the statement.
     clauses: &'a ExtraClauses,
+    /// See [`update_mark::names_xmin`].
+    names_xmin: bool,
     pub(crate) resolver: Resolver<'a>,
     pub(crate) effects: Effects,
     params: Params,
@@ -210,6 +212,7 @@ impl<'a> Binder<'a> {
             ctx,
             source,
             clauses: &NO_CLAUSES,
+            names_xmin: false,
             resolver: Resolver::new(ctx),
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
@@ -231,6 +234,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn for_statement(ctx: &'a PlanContext<'a>, statement: &'a ParsedStatement) -> Self {
         Binder {
             clauses: &statement.clauses,
+            names_xmin: update_mark::names_xmin(statement),
             only_defines: statement.only_defines,
             ..Binder::new(ctx, &statement.source)
         }

@@ -127,7 +127,7 @@ impl Binder<'_> {
         let steering = Steering { values: &[], ..self.ctx.steering };
         let ctx = PlanContext { snapshot: moment.catalog(), steering, ..self.ctx.clone() };
         let mut inner = Binder::new(&ctx, self.source);
-        inner.clauses = clauses;
+        (inner.clauses, inner.names_xmin) = (clauses, self.names_xmin);
         inner.acting_as.clone_from(&self.acting_as);
         inner.invoker.clone_from(&self.invoker);
         let outer = (take(&mut self.draft.ctes), take(&mut self.draft.postponed));

@@ -17,6 +17,7 @@ use super::scope::{ScopeColumn, ScopeTable};
 use super::system_column::call;
 use crate::expr::Expr;
 use crate::logical::{ChangeCols, ColId, Get};
+use crate::parse::ParsedStatement;
 
 /// The hidden column of a scope's table that has its rows' marks.
 const MARK: &str = "\0update mark";
@@ -49,6 +50,11 @@ impl UpdateMarks {
     }
 }
 
+/// `true` if the statement may name `xmin`. The reads of its tables are planned before its expressions are bound.
+pub(super) fn names_xmin(statement: &ParsedStatement) -> bool {
+    statement.identity.as_bytes().windows(4).any(|letters| letters.eq_ignore_ascii_case(b"xmin"))
+}
+
 /// The mark of a row that has none.
 pub(super) fn no_mark() -> Expr {
     Expr::null(DataType::Int4)
@@ -66,7 +72,7 @@ pub(super) fn mark_of(table: &ScopeTable) -> Result<Option<Expr>> {
 impl Binder<'_> {
     /// `true` if reads of the table, and of those below it, have the mark behind all other columns.
     pub(super) fn reads_marks(&self, table: &TableRef) -> bool {
-        (self.clauses.names_xmin || self.draft.marks.are_in_view)
+        (self.names_xmin || self.draft.marks.are_in_view)
             && table.has_update_marks()
             && self.ctx.snapshot.has(Gate::Sql4)
     }

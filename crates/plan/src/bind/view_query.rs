@@ -168,6 +168,7 @@ impl Binder<'_> {
         let mut inner = Binder::new(&ctx, &parsed.source);
         inner.resolver.stored = Some(sql.refs.as_slice().into());
         inner.clauses = &parsed.clauses;
+        inner.names_xmin = super::update_mark::names_xmin(&parsed);
         inner.only_defines = self.only_defines;
         inner.draft = std::mem::take(&mut self.draft);
         inner.nesting = self.nesting.for_stored_sql();

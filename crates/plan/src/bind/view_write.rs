@@ -174,8 +174,7 @@ impl Binder<'_> {
         }
         layers.reverse();
         for layer in &layers {
-            self.draft.marks.are_in_view |=
-                self.within(&layer.view.query, |b, _| Ok(b.clauses.names_xmin))?;
+            self.draft.marks.are_in_view |= self.within(&layer.view.query, |b, _| Ok(b.names_xmin))?;
         }
         if !layers.is_empty() {
             self.written = Some(Arc::new(WrittenView { layers, table: table.clone(), write }));

@@ -105,6 +105,7 @@ pub(crate) struct DdlBinder<'a> {
     /// The whole query string.
     source: &'a str,
     clauses: &'a ExtraClauses,
+    names_xmin: bool,
     resolver: Resolver<'a>,
     effects: Effects,
     /// The query of CREATE TABLE AS can have parameters and common table expressions.
@@ -118,6 +119,7 @@ impl<'a> DdlBinder<'a> {
             ctx,
             source: &statement.source,
             clauses: &statement.clauses,
+            names_xmin: super::update_mark::names_xmin(statement),
             resolver: Resolver::new(ctx),
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
@@ -154,7 +156,11 @@ impl<'a> DdlBinder<'a> {
 
     /// Runs `bind` with a new [`Binder`]. Its dependencies, privileges and parameters count for this statement.
     fn with_binder<T>(&mut self, bind: impl FnOnce(&mut Binder<'a>) -> T) -> T {
-        let mut binder = Binder { clauses: self.clauses, ..Binder::new(self.ctx, self.source) };
+        let mut binder = Binder {
+            clauses: self.clauses,
+            names_xmin: self.names_xmin,
+            ..Binder::new(self.ctx, self.source)
+        };
         self.swap_state(&mut binder);
         let bound = bind(&mut binder);
         self.swap_state(&mut binder);

@@ -17,8 +17,6 @@ pub(crate) struct ExtraClauses {
     pub(crate) at_timestamp: Option<AtClause>,
     /// The database in `SHOW REGIONS FROM DATABASE name`. The binder checks that it exists.
     pub(crate) shown_database: Option<RegionName>,
-    /// The statement has the word `xmin`. The binder must know that before it plans the reads of tables.
-    pub(crate) names_xmin: bool,
     pub(super) conflict_targets: Vec<ConflictElements>,
     pub(super) column_parts: Vec<Expr>,
     pub(super) only: Vec<u32>,

@@ -96,9 +96,6 @@ pub(super) fn for_sqlparser(
     source: &str,
     clauses: &mut ExtraClauses,
 ) -> Result<()> {
-    let is_xmin =
-        |token: &Token| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case("xmin"));
-    clauses.names_xmin |= tokens.iter().any(|token| is_xmin(&token.token));
     select::expand_table(tokens);
     from::drop_stars(tokens);
     search_cycle::expand(tokens, source)?;
