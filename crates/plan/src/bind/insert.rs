@@ -75,6 +75,7 @@ impl Binder<'_> {
             for command in [PolicyCommand::Update].into_iter().chain(reads.then_some(PolicyCommand::Select)) {
                 update.allowed.extend(self.behind_view(|b| b.merged_rows(&table, cols, command))?);
             }
+            self.draft.marks.forget(cols);
             update.checks =
                 self.behind_view(|b| b.policy_checks(&table, cols, PolicyCommand::Update, reads))?;
         }

@@ -109,6 +109,9 @@ impl Binder<'_> {
             exprs.push((col, named.expr));
         }
         self.note_projection(&mut exprs)?;
+        if change.is_some() {
+            self.draft.marks.forget(rows.cols);
+        }
         if self.only_defines
             && (!aliases.is_empty() || names.iter().flatten().any(|name| mentions(items, name)))
         {

@@ -44,6 +44,13 @@ impl UpdateMarks {
         self.note(row, MARK, Expr::column(col, DataType::Int4));
     }
 
+    /// Later scopes of these rows have no mark. Checks of new rows run before the write, and so can't read one.
+    pub(super) fn forget(&mut self, row: &[ColId]) {
+        if let Some(first) = row.first() {
+            self.of_rows.remove(first);
+        }
+    }
+
     /// The column that a scope of these rows gets beside the table's.
     pub(super) fn column(&self, row: &[ColId]) -> Option<ScopeColumn> {
         self.of_rows.get(row.first()?).cloned()
@@ -52,7 +59,13 @@ impl UpdateMarks {
 
 /// `true` if the statement may name `xmin`. The reads of its tables are planned before its expressions are bound.
 pub(super) fn names_xmin(statement: &ParsedStatement) -> bool {
-    statement.identity.as_bytes().windows(4).any(|letters| letters.eq_ignore_ascii_case(b"xmin"))
+    may_spell_xmin(&statement.identity)
+}
+
+/// An identifier with Unicode escapes can be any name.
+fn may_spell_xmin(sql: &str) -> bool {
+    let has = |word: &[u8]| sql.as_bytes().windows(word.len()).any(|own| own.eq_ignore_ascii_case(word));
+    has(b"xmin") || has(b"u&\"")
 }
 
 /// The mark of a row that has none.
@@ -72,7 +85,8 @@ pub(super) fn mark_of(table: &ScopeTable) -> Result<Option<Expr>> {
 impl Binder<'_> {
     /// `true` if reads of the table, and of those below it, have the mark behind all other columns.
     pub(super) fn reads_marks(&self, table: &TableRef) -> bool {
-        (self.names_xmin || self.draft.marks.are_in_view)
+        let mut policies = table.notes.security.policies.iter().filter_map(|policy| policy.using.as_ref());
+        (self.names_xmin || self.draft.marks.are_in_view || policies.any(|sql| may_spell_xmin(&sql.text)))
             && table.has_update_marks()
             && self.ctx.snapshot.has(Gate::Sql4)
     }
