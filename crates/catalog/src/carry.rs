@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, Field};
 
-use crate::descriptor::{ColumnDesc, IndexDesc, IndexState, TableDesc, TableRef};
+use crate::descriptor::{CheckDesc, ColumnDesc, IndexDesc, IndexState, TableDesc, TableRef};
 use crate::ids::{ObjectId, TableId};
 use crate::object::{Object, TypeKind};
 use crate::snapshot::CatalogSnapshot;
@@ -25,19 +25,24 @@ impl TableDesc {
 
     /// `true` if a plan of this version is right on rows that were written under `next`.
     pub fn reads_rows_of(&self, next: &TableDesc) -> bool {
-        let has_column = |old: &ColumnDesc| {
-            next.columns
-                .iter()
-                .any(|new| new.id == old.id && new.ty == old.ty && (old.nullable || !new.nullable))
+        if self.scaffold.is_some() {
+            return self.without_scaffold().reads_rows_of(next);
+        }
+        // No plan shows a hidden column, or relies on a constraint that is unfinished. An undo takes those away.
+        let has_column = |old: &ColumnDesc| match next.columns.iter().find(|new| new.id == old.id) {
+            Some(new) => new.ty == old.ty && (old.nullable || !new.nullable),
+            None => old.hidden,
         };
+        let has_check = |old: &CheckDesc| !old.validated || next.checks.iter().any(|new| new.oid == old.oid);
+        let has_key = |oid| self.is_unfinished(oid) || next.foreign_keys.iter().any(|new| new.oid == oid);
         self.indexes_lost_in(next).next().is_none()
             && self.columns.iter().all(has_column)
-            && self.checks.iter().all(|old| next.checks.iter().any(|new| new.oid == old.oid))
-            && self.foreign_keys.iter().all(|old| next.foreign_keys.iter().any(|new| new.oid == old.oid))
+            && self.checks.iter().all(has_check)
+            && self.foreign_keys.iter().all(|old| has_key(old.oid))
     }
 
     /// `true` if `next` has a default that rows written under this version lack.
-    fn gains_default(&self, next: &TableDesc) -> bool {
+    pub(crate) fn gains_default(&self, next: &TableDesc) -> bool {
         next.columns.iter().filter(|new| new.default.is_some() && !new.generated && !new.hidden).any(|new| {
             match self.columns.iter().find(|old| old.id == new.id && !old.hidden) {
                 Some(old) => old.default != new.default,

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use crate::RoutineVolatility;
+use crate::descriptor::TableDesc;
 use crate::directory::of_name;
 use crate::ids::{ObjectId, TableId};
 use crate::object::Object;
@@ -31,6 +32,16 @@ impl Reach {
         self.is_dynamic || tables.any(|table| self.tables.contains(&table))
     }
 
+    /// The tables that are named.
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        self.tables.iter().copied()
+    }
+
+    /// `true` if others may be named at run time.
+    pub fn is_dynamic(&self) -> bool {
+        self.is_dynamic
+    }
+
     /// `true` if the routine neither writes nor returns to a savepoint.
     pub fn only_reads(&self) -> bool {
         !self.is_dynamic && !self.changes_transaction && (!self.is_volatile || self.tables.is_empty())
@@ -46,18 +57,60 @@ fn names_in(body: &str) -> BTreeSet<String> {
 impl CatalogSnapshot {
     /// The reach of a routine, which is computed once for each snapshot.
     pub fn reach(&self, routine: ObjectId) -> Arc<Reach> {
-        let Ok(reach) =
-            self.derived.get_or_make((routine.0, 0), || Ok::<_, Infallible>(self.follow_names(routine)));
+        let follow = || Ok::<_, Infallible>(self.follow_names(Reach::default(), vec![routine], false));
+        let Ok(reach) = self.derived.get_or_make((routine.0, 0), follow);
         reach
     }
 
-    fn follow_names(&self, routine: ObjectId) -> Reach {
-        let (mut reach, mut seen, mut open) = (Reach::default(), BTreeSet::new(), vec![routine]);
+    /// The reach of statements that have used these objects and run this text. It includes the tables that their writes
+    /// may touch through triggers, foreign keys and partitions.
+    pub fn reach_of_work(&self, used: &[ObjectId], text: &str) -> Reach {
+        let (mut reach, mut open) = (Reach::default(), used.to_vec());
+        self.note_names(text, &mut reach, &mut open);
+        self.follow_names(reach, open, true)
+    }
+
+    fn note_names(&self, text: &str, reach: &mut Reach, open: &mut Vec<ObjectId>) {
+        for name in names_in(text) {
+            reach.changes_transaction |= name == "exception" || name == "create";
+            reach.is_dynamic |= name == "execute";
+            let entry = of_name(&name);
+            open.extend(self.tables_with(entry).filter(|t| t.name == name).map(|t| ObjectId::from(t.id)));
+            open.extend(self.objects_with(entry).filter(|o| o.head().name == name).map(Object::id));
+        }
+    }
+
+    /// Notes what a write to a table runs, writes and looks at.
+    fn note_writes(&self, table: &TableDesc, reach: &mut Reach, open: &mut Vec<ObjectId>) {
+        open.extend(self.triggers(table).iter().map(|trigger| trigger.function));
+        let below = self.partition_tree(table.id).into_iter().chain(self.descendants(table.id));
+        open.extend(below.chain(self.children(table.id)).map(|relative| ObjectId::from(relative.id)));
+        for reference in table.references() {
+            match self.table(TableId(reference.to.0.0)) {
+                Some(parent) => _ = reach.tables.insert(parent.id),
+                None => open.push(reference.to.0),
+            }
+        }
+        for (child, key) in self.keys_to(table.id) {
+            reach.tables.insert(child.id);
+            open.extend(
+                (key.on_delete.writes() || key.on_update.writes()).then_some(ObjectId::from(child.id)),
+            );
+        }
+    }
+
+    fn follow_names(&self, mut reach: Reach, mut open: Vec<ObjectId>, follows_writes: bool) -> Reach {
+        let mut seen = BTreeSet::new();
         while let Some(id) = open.pop() {
             if !seen.insert(id) {
                 continue;
             }
-            reach.tables.extend(self.table(TableId(id.0)).map(|table| table.id));
+            if let Some(table) = self.table(TableId(id.0)) {
+                reach.tables.insert(table.id);
+                if follows_writes {
+                    self.note_writes(table, &mut reach, &mut open);
+                }
+            }
             let Some(object @ (Object::Routine(_) | Object::View(_))) = self.object(id) else { continue };
             let Object::Routine(routine) = object else {
                 open.extend(object.references().iter().map(|reference| reference.to.0));
@@ -69,13 +122,7 @@ impl CatalogSnapshot {
             // The functions of libraries run the queries that they are given.
             reach.is_dynamic |= routine.symbol().is_some();
             reach.is_volatile |= routine.volatility == RoutineVolatility::Volatile;
-            for name in names_in(&routine.body) {
-                reach.changes_transaction |= name == "exception" || name == "create";
-                reach.is_dynamic |= name == "execute";
-                let entry = of_name(&name);
-                reach.tables.extend(self.tables_with(entry).filter(|t| t.name == name).map(|t| t.id));
-                open.extend(self.objects_with(entry).filter(|o| o.head().name == name).map(Object::id));
-            }
+            self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach
     }

@@ -88,7 +88,7 @@ mod usage;
 pub mod walk;
 
 pub use cancel::CancelHandle;
-pub use carry::{Carry, Footprint};
+pub use carry::{Carry, Closure, Footprint, Heeded};
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;
@@ -102,7 +102,7 @@ pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};
 pub use notifications::{Notification, PendingNotifications, queue_is_full};
 pub use ops::Merged;
-pub use ops::sessions::check_may_signal;
+pub use ops::sessions::{check_may_signal, sessions_behind};
 pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use point::CompiledPoint;

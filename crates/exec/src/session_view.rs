@@ -1,11 +1,12 @@
 //! What the executor asks of the session: functions and tables whose answer lies there.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableDesc, TableId,
-    VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Impact, ObjectId, Relation, SequenceDesc, SessionTable,
+    TableDesc, TableId, VirtualTable,
 };
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_introspection::{AdvisoryCall, SessionInfo};
@@ -17,6 +18,7 @@ use meridian_types::Duration;
 use tokio::runtime::Handle;
 
 use crate::cancel::CancelHandle;
+use crate::carry::Closure;
 use crate::context::Statement;
 use crate::memory::MemoryAccount;
 use crate::routine::{LinkAnswer, LinkRequest, Query};
@@ -240,6 +242,11 @@ pub trait SessionView: SessionInfo + Send + Sync {
 
     /// Shows the sessions whose transactions this one waits for without a lock, by their pids.
     fn note_waits_for(&self, _pids: &[i32]) {}
+
+    /// The means for a schema change of this session to close the objects on which it has these impacts.
+    fn closure(&self, _impacts: &BTreeMap<ObjectId, Impact>) -> Option<Box<dyn Closure>> {
+        None
+    }
 
     /// Interrupts a session: whether it was there still.
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool>;

@@ -266,6 +266,11 @@ pub trait Cluster: Send + Sync {
         Ok(self.nodes().await?.into_iter().map(|node| node.region).collect())
     }
 
+    /// The other nodes that are believed to be up. Unlike [`Cluster::nodes`], this sends no message.
+    async fn live_peers(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     /// All shards.
     async fn shards(&self) -> Result<Vec<ShardInfo>, KvError>;
 
@@ -279,7 +284,8 @@ pub trait Cluster: Send + Sync {
         Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })
     }
 
-    /// Sends a message about a statement that runs at another node (docs/decisions/0136). Needs `Gate::Regions4`.
+    /// Sends a message to the sessions of another node: a statement to run (docs/decisions/0136), or the tables of a
+    /// schema change (docs/decisions/0165). Needs version 4 of the cluster.
     async fn call_session(&self, _node: NodeId, _message: bytes::Bytes) -> Result<bytes::Bytes, KvError> {
         Err(KvError::Unavailable { detail: "nodes run no sent statements here".into() })
     }

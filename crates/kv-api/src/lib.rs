@@ -420,6 +420,9 @@ pub trait KvTxn: Send + Sync {
         None
     }
 
+    /// Takes the snapshot now that the next plain read would take.
+    fn take_snapshot(&self) {}
+
     /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
     /// reruns that statement, and the transaction keeps its locks.
     fn begin_again(&self) -> bool {

@@ -42,7 +42,7 @@ pub struct SessionStatus {
     pub awaits: Awaited,
     /// The tables that its open transaction has written, each with the catalog version of the first write.
     pub written: Vec<(u32, u64)>,
-    /// The pids of the sessions whose transactions its schema change waits for, without asking for a lock.
+    /// The pids of the sessions whose transactions or schema changes it waits for, without asking for a lock.
     pub waits_for: Vec<i32>,
 }
 
@@ -64,6 +64,8 @@ pub enum Awaited {
     LongStatement,
     /// It has low priority, and pauses for other statements.
     LowPriority,
+    /// It lets a schema change of its tables go first.
+    SchemaChange,
 }
 
 impl Awaited {
@@ -77,6 +79,7 @@ impl Awaited {
             Awaited::Admission => 4,
             Awaited::LongStatement => 5,
             Awaited::LowPriority => 6,
+            Awaited::SchemaChange => 7,
         }
     }
 
@@ -89,6 +92,7 @@ impl Awaited {
             4 => Awaited::Admission,
             5 => Awaited::LongStatement,
             6 => Awaited::LowPriority,
+            7 => Awaited::SchemaChange,
             _ => Awaited::Nothing,
         }
     }

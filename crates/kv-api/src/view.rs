@@ -103,6 +103,12 @@ impl View {
         if self.mode == Reads::Statement { std::mem::replace(&mut self.at, at) } else { None }
     }
 
+    /// See [`KvTxn::take_snapshot`](crate::KvTxn::take_snapshot).
+    pub fn take_snapshot(&mut self, latest: impl FnOnce() -> Result<Timestamp, KvError>) {
+        // The first read meets an unbounded clock itself.
+        let _unbounded = self.snapshot(latest);
+    }
+
     /// The snapshot for a plain read, chosen on first use; `None` if the read must lock.
     pub fn snapshot(
         &mut self,

@@ -404,6 +404,12 @@ impl Cluster for ClusterAdmin {
         Ok(self.nodes.places().await?.into_iter().map(|place| place.region).collect())
     }
 
+    async fn live_peers(&self) -> Vec<NodeId> {
+        let (core, places) = (&self.gateway.core, self.nodes.places().await.unwrap_or_default());
+        let nodes = places.into_iter().map(|place| place.node);
+        nodes.filter(|node| *node != core.node && core.client.is_live(*node)).collect()
+    }
+
     async fn shards(&self) -> Result<Vec<ShardInfo>, KvError> {
         let (descriptors, replicas) = futures::join!(self.descriptors(), self.replicas());
         let mut leaders: BTreeMap<GroupId, (NodeId, u64)> = BTreeMap::new();

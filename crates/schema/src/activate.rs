@@ -22,6 +22,7 @@ use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptio
 use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::afar::{FarChange, FarOutcome};
+use crate::closing::{Closing, Manner};
 use crate::pace::Activation;
 use crate::{ATTEMPTS_MAX, DdlServices, catalog_error, scaffold};
 
@@ -43,6 +44,9 @@ const BLOCK_BYTES_PER_MILLISECOND: u64 = 4_000;
 const AHEAD_OF_LEASE: Duration = Duration::from_millis(3_600);
 /// No activation is announced further ahead than this.
 const AHEAD_MAX: Duration = Duration::from_secs(10);
+
+/// So many attempts of a change give way to a transaction that waits for their claims while they wait for it.
+const ATTEMPTS_THAT_GIVE_WAY: u32 = 4;
 
 /// Whether a plan that was made before the change could go wrong after it.
 pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -> bool {
@@ -170,8 +174,10 @@ impl DdlServices {
             Box::pin(self.await_regions(changes, &self.catalog.latest())).await?;
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
             txn.set_lock_timeout(self.lock_timeout);
-            let attempt =
-                self.try_changes(&*txn, changes, before, is_announced.then_some(&mut ahead), tried).await;
+            let manner = if tried < ATTEMPTS_THAT_GIVE_WAY { Manner::GivesWay } else { Manner::Insists };
+            let closing = self.closing(changes, before, manner);
+            let announced = is_announced.then_some(&mut ahead);
+            let attempt = self.try_changes(&*txn, (changes, &closing), before, announced, tried).await;
             if !matches!(attempt, Ok(Ok(_))) {
                 retry_of = txn.id();
                 txn.rollback().await;
@@ -208,26 +214,37 @@ impl DdlServices {
     async fn try_changes(
         &self,
         txn: &dyn KvTxn,
-        changes: &[CatalogChange],
+        (changes, closing): (&[CatalogChange], &Closing),
         before: &CatalogSnapshot,
         mut ahead: Option<&mut Duration>,
         tried: u32,
     ) -> Result<Result<Committed, CatalogError>> {
         let claims = Claims::of(changes, before);
+        if !claims.is_empty() {
+            // It must wait for a transaction that is being prepared, and not wound it.
+            txn.take_precedence();
+        }
         // A change that meets a scaffold first waits for its block's claims, below.
         if self.distances().is_some()
             && scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)
                 .is_ok()
         {
             let (is_fenced, caution) = (ahead.is_some(), if tried == 0 { 0 } else { tried + 1 });
-            let change =
-                FarChange { changes, claims: &claims, is_fenced, beside: std::time::Duration::ZERO, caution };
+            let change = FarChange {
+                changes,
+                claims: &claims,
+                closing,
+                is_fenced,
+                beside: std::time::Duration::ZERO,
+                caution,
+            };
             if let Some(verdict) = Box::pin(self.commit_changes_afar(txn, before, change)).await? {
                 return Ok(verdict.map(Committed::Far));
             }
         }
         self.lock_claims(txn, &claims).await?;
         scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)?;
+        self.close(closing, txn).await?;
         let CatalogVersion { version: found, valid_from: previous, .. } = self.lock_version(txn).await?;
         // A job is not planned again: the version of its table is its only precondition.
         if self.planned_on.is_some()

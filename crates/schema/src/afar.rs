@@ -26,6 +26,7 @@ use meridian_types::{Gate, NodeId, Timestamp};
 use parking_lot::Mutex;
 
 use crate::activate::{MICROS_PER_CHANGE, not_retryable, too_busy, valid_from};
+use crate::closing::Closing;
 use crate::pace::Activation;
 use crate::{DdlServices, catalog_error};
 
@@ -76,6 +77,7 @@ impl Announcements {
 pub(crate) struct FarChange<'a> {
     pub(crate) changes: &'a [CatalogChange],
     pub(crate) claims: &'a Claims,
+    pub(crate) closing: &'a Closing,
     /// The change concerns plans.
     pub(crate) is_fenced: bool,
     /// See [`KvTxn::lead_beside`].
@@ -144,6 +146,9 @@ impl DdlServices {
         let mut newest = None;
         if in_order {
             self.lock_claims(txn, change.claims).await?;
+            if change.caution >= CAUTION_OF_ORDER {
+                self.close(change.closing, txn).await?;
+            }
             let found = self.lock_version(txn).await?;
             newest = Some(self.follow_version(txn, found, change.changes).await?);
         }
@@ -161,8 +166,9 @@ impl DdlServices {
         let locks =
             attempt.lock(claims, &footprint, if in_order { LockWait::Wait } else { LockWait::NoWait });
         let tells = async { if change.is_fenced { attempt.tell(ahead, distances).await } else { Ok(true) } };
-        let (locked, mut is_told) = self.cancel.guard(join(locks, tells)).await?;
-        let locked = locked?;
+        let closes = Box::pin(change.closing.close_at_once());
+        let (locked, mut is_told, closed) = self.cancel.guard(join3(locks, tells, closes)).await?;
+        let locked = closed.and(locked)?;
         // A suspended node needs its record back before it can read the catalog, and this one may be among them.
         if locked.iter().any(|lessee| lessee.is_suspended || lessee.started.is_none()) {
             return Err(SqlError::conflict("a node has left or returned during the schema change"));
@@ -238,7 +244,7 @@ impl DdlServices {
     pub(crate) async fn commit_draft_afar(
         &self,
         txn: &dyn KvTxn,
-        draft: &Draft,
+        (draft, closing): (&Draft, &Closing),
         (guard, used): (&CatalogGuard, &[ObjectId]),
         caution: u32,
     ) -> Result<Option<FarOutcome>> {
@@ -250,6 +256,7 @@ impl DdlServices {
         let change = FarChange {
             changes: &changes,
             claims: draft.claims(),
+            closing,
             is_fenced: draft.concerns_plans,
             beside: beside.unwrap_or_default(),
             caution,

@@ -11,6 +11,7 @@ use meridian_kv_api::{KvTxn, LockWait};
 use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
 use meridian_types::Timestamp;
 
+use crate::closing::{Closing, Manner};
 use crate::{
     DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, index, roles, rows,
     scaffold,
@@ -47,7 +48,10 @@ impl DdlServices {
                 let changes = draft.changes_on(guard.snapshot());
                 self.await_regions(&changes, guard.snapshot()).await?;
             }
-            if let Some(outcome) = self.commit_draft_afar(txn, draft, (guard, used), caution).await? {
+            let closing = &self.closing_of_draft(draft, Manner::Insists);
+            if let Some(outcome) =
+                self.commit_draft_afar(txn, (draft, closing), (guard, used), caution).await?
+            {
                 self.scaffolding.block.iter().for_each(|scaffolds| scaffolds.forget());
                 self.pace.note_no_new_job(outcome.version());
                 outcome.in_force(self).await?;
@@ -58,7 +62,7 @@ impl DdlServices {
                 caution = caution.max(CAUTION_OF_LARGE);
             }
             let needs = self.block_lead_time(caution);
-            let stored = self.store_draft(txn, draft, guard).await?;
+            let stored = self.store_draft(txn, (draft, closing), guard).await?;
             let mut at = None;
             if draft.concerns_plans {
                 let activation = self.fence_block(stored.valid_from, needs, txn.written_bytes()).await?;
@@ -95,15 +99,14 @@ impl DdlServices {
     pub(crate) async fn store_draft(
         &self,
         txn: &dyn KvTxn,
-        draft: &Draft,
+        (draft, closing): (&Draft, &Closing),
         guard: &CatalogGuard,
     ) -> Result<meridian_catalog::CatalogVersion> {
         if self.kv.geography().spans_regions() {
             // The statements may not have waited for their claims.
             self.lock_claims(txn, draft.claims()).await?;
-        } else if let Some(late) = Some(draft.claims().early_and_late().1).filter(|late| !late.is_empty()) {
-            self.lock_claims(txn, &late).await?;
         }
+        self.close(closing, txn).await?;
         let newest = self.stored_catalog(self.lock_version(txn).await?.version).await?;
         self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
         if newest.autonomous().next().is_some() {
@@ -138,7 +141,13 @@ impl DdlServices {
             self.check_turn(&tables).await?;
             match ddl {
                 Ddl::Nothing => return Ok(outcome),
-                Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
+                Ddl::Several(changes) => {
+                    // One claim after the other could deadlock with a transaction that prepares rows of a partition.
+                    if !self.defers_claims() {
+                        self.lock_claims(&*statement.txn, &Claims::changing(&tables)).await?;
+                    }
+                    return self.run_several(changes, statement, committed).await;
+                }
                 Ddl::CreateSchema { name, owner, elements, .. } if !elements.is_empty() => {
                     let changes = self.simple_changes(ddl, &statement.catalog).await?;
                     self.apply(statement, committed, changes, &mut outcome).await?;
@@ -291,7 +300,7 @@ impl DdlServices {
                 let _sent = claims.lock_at_once(&*statement.txn, LockWait::Wait).now_or_never();
                 self.catalog.latest()
             } else {
-                self.lock_claims(&*statement.txn, &claims.early_and_late().0).await?;
+                self.lock_claims(&*statement.txn, &claims).await?;
                 self.check_claims(&claims, committed).await?
             };
             let mut draft = block.lock();

@@ -116,8 +116,9 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
             let unread = error.is_some() && !is_public;
             changes.push(services.clean_later(&running.job(), *storage, *id, unread).await?);
         }
-        match services.change(changes).await {
-            Ok(_) => return error.map_or(Ok(Directive::Go), Err),
+        match running.conclude(services, changes, error.is_none()).await {
+            Ok(true) => return error.map_or(Ok(Directive::Go), Err),
+            Ok(false) => error = Some(cancelled()),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),
         }

@@ -110,7 +110,7 @@ pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexI
         Directive::Cancel => Ok(Directive::Cancel),
         Directive::Go | Directive::Pause => contained(fill(services, running, ids)).await,
     };
-    let error = match filled {
+    let mut error = match filled {
         Ok(Directive::Go) => None,
         Ok(Directive::Cancel) => Some(cancelled()),
         Ok(Directive::Pause) => return Ok(Directive::Pause),
@@ -138,8 +138,9 @@ pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexI
             }
         }
         changes.push(CatalogChange::ReplaceTable(Box::new(next)));
-        match services.change(changes).await {
-            Ok(_) => return error.map_or(Ok(Directive::Go), Err),
+        match running.conclude(services, changes, error.is_none()).await {
+            Ok(true) => return error.map_or(Ok(Directive::Go), Err),
+            Ok(false) => error = Some(cancelled()),
             Err(e) if running.may_retry(&e).await? => {}
             Err(e) => return Err(e),
         }

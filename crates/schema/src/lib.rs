@@ -40,6 +40,7 @@ mod backup;
 mod block;
 mod claims;
 mod clean;
+mod closing;
 mod constrain;
 mod create;
 mod descriptors;

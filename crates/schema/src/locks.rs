@@ -1,7 +1,7 @@
 //! The order among schema changes (docs/decisions/0072).
 //!
 //! ```text
-//!   lock the claims -> ... -> lock the version -> check against that version -> announce -> commit
+//!   lock the claims -> ... -> close the tables -> lock the version -> check against it -> announce -> commit
 //! ```
 //! A change may hold its claims for as long as its client likes. It holds the version only while it commits, and asks
 //! for no claim then.

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, TableId};
+use futures::future::{BoxFuture, join};
+use meridian_catalog::{CatalogSnapshot, Claims, TableId};
 use meridian_datum::Result;
 use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{KvError, SessionStatus};
+use meridian_kv_api::{LockWait, ReadWriteOptions, SessionStatus};
 use meridian_plan::ddl::Ddl;
 use meridian_types::Gate;
 use tokio::time::Instant;
@@ -23,38 +23,66 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 impl DdlServices {
-    /// Waits until no open transaction has rows of these tables that it wrote under an older catalog version than the
-    /// one in force now. Ignores `lock_timeout`.
+    /// Waits until no open or prepared transaction has rows of these tables that it wrote under an older catalog version
+    /// than the one in force now. Ignores `lock_timeout`.
     pub(crate) async fn await_older_writers(&self, tables: &[TableId]) -> Result<()> {
+        if self.await_open_writers(tables).await? {
+            self.await_prepared_writers(tables, None).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Waits for the open ones among those transactions. Returns `true` if prepared ones may remain.
+    async fn await_open_writers(&self, tables: &[TableId]) -> Result<bool> {
         let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         if tables.is_empty() || !catalog.has(Gate::Migrations4) {
-            return Ok(());
+            return Ok(false);
         }
         let waited = self.watch_writers(tables, catalog.version()).await;
         self.session.note_waits_for(&[]);
         waited?;
+        let (txn, claims) = (self.kv.begin(ReadWriteOptions::default()), Claims::awaiting_rows(tables));
+        txn.leave_locks(false);
+        let (nodes, locked) = join(self.cluster.nodes(), claims.lock_at_once(&*txn, LockWait::NoWait)).await;
+        txn.rollback().await;
         // A node that does not answer lists no sessions, and may come back with an open transaction.
-        let nodes = self.cluster.nodes().await.map_err(sql_error)?;
-        if nodes.iter().all(|node| node.is_live) { Ok(()) } else { self.retry_older_writers(tables).await }
+        if !nodes.map_err(sql_error)?.iter().all(|node| node.is_live) {
+            self.retry_older_writers(tables).await?;
+        }
+        Ok(locked.is_err())
+    }
+
+    async fn await_prepared_writers(&self, tables: &[TableId], timeout: Option<Duration>) -> Result<()> {
+        let txn = self.kv.begin(ReadWriteOptions::default());
+        txn.set_lock_timeout(timeout);
+        let locked = self.lock_claims(&*txn, &Claims::awaiting_rows(tables)).await;
+        txn.rollback().await;
+        locked
     }
 
     /// Ends a committed change that has added triggers or defaults to these tables. If the wait is cancelled or exceeds
-    /// `lock_timeout`, the change stays, and the older writers are retried instead.
+    /// `lock_timeout`, the change stays, and the older writers are retried instead. Prepared ones cannot be.
     ///
     /// # Errors
     /// The store is unavailable. Never a conflict.
     pub fn await_carried_rows<'a>(&'a self, tables: &'a [TableId]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let wait = self.await_older_writers(tables);
+            let wait = self.await_open_writers(tables);
             let waited = match self.lock_timeout {
                 Some(timeout) => tokio::time::timeout(timeout, wait).await,
                 None => Ok(wait.await),
             };
-            if waited.unwrap_or_else(|_| Err(sql_error(KvError::LockTimeout))).is_ok() {
-                return Ok(());
+            let Ok(Ok(has_prepared)) = waited else {
+                self.session.note_waits_for(&[]);
+                return self.retry_older_writers(tables).await.map_err(not_retryable);
+            };
+            if has_prepared && self.await_prepared_writers(tables, self.lock_timeout).await.is_err() {
+                self.note(
+                    "the change is in force, but a prepared transaction has rows that miss it".to_owned(),
+                );
             }
-            self.session.note_waits_for(&[]);
-            self.retry_older_writers(tables).await.map_err(not_retryable)
+            Ok(())
         })
     }
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, IndexId, JobPhase, JobWork, NewStorage, TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, IndexId, JobPhase, JobWork, NewStorage, REWRITE_LOCK, TableDesc, TableId,
+    TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
-use meridian_exec::table::{IndexWriter, REWRITE_LOCK, TableWriter};
+use meridian_exec::table::{IndexWriter, TableWriter};
 use meridian_exec::{Statement, contained, is_retry};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ReadWriteOptions};
 use meridian_plan::PlannedStatement;

@@ -17,6 +17,7 @@ use meridian_plan::ddl::Ddl;
 use meridian_types::Timestamp;
 
 use crate::activate::not_retryable;
+use crate::closing::Manner;
 use crate::{BlockChange, DdlServices, catalog_error, rows};
 
 /// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
@@ -60,6 +61,8 @@ impl DdlServices {
     ) -> Result<Option<bool>> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
+        // It must wait for a younger transaction's rows, and not wound it.
+        txn.take_precedence();
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
         let block = BlockChange::new(Draft::new(guard.snapshot().clone()).into());
         let services = DdlServices { block: Some(block.clone()), ..self.clone() };
@@ -70,15 +73,20 @@ impl DdlServices {
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
             let draft = block.lock().clone();
-            if draft.concerns_plans { Ok(draft) } else { Err(outdated_plan()) }
+            if draft.concerns_plans {
+                Ok((self.closing_of_draft(&draft, Manner::GivesUp), draft))
+            } else {
+                Err(outdated_plan())
+            }
         };
         if let Some(distances) = self.distances() {
             let within = ATTEMPT_TIMEOUT + distances.farthest * ATTEMPT_TRIPS;
             txn.set_lock_timeout(Some(within));
             let draft = tokio::time::timeout(within, drafted).await.ok().and_then(Result::ok);
             let committed = match &draft {
-                Some(draft) => {
-                    Box::pin(self.commit_draft_afar(&*txn, draft, (&guard, &planned.uses[..]), caution)).await
+                Some((closing, draft)) => {
+                    let planned_on = (&guard, &planned.uses[..]);
+                    Box::pin(self.commit_draft_afar(&*txn, (draft, closing), planned_on, caution)).await
                 }
                 None => Ok(None),
             };
@@ -95,10 +103,11 @@ impl DdlServices {
             };
         }
         let made = async {
-            let draft = drafted.await?;
-            self.store_draft(&*txn, &draft, &guard).await
+            let (closing, draft) = drafted.await?;
+            self.store_draft(&*txn, (&draft, &closing), &guard).await.map(|stored| (stored, closing))
         };
-        let made = tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok);
+        let (made, _closing) =
+            tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok).unzip();
         let at = match &made {
             Some(stored) => self.announce_small(&*txn, &guard, planned, stored.valid_from, ahead).await.ok(),
             None => None,

@@ -5,13 +5,19 @@
 //!   after a statement    it has run past an activation: undo it, carry, and run it again
 //!   before the commit    let a near activation pass, and carry
 //! ```
+//! Changes wait for a statement that cannot run again ([`reliance`]).
+//!
 //! A transaction with a fixed snapshot keeps its catalog until the commit, because a newer index may be incomplete at
 //! that snapshot. A transaction that cannot be carried keeps its catalog too, and its commit is a conflict.
 //!
 //! Invariant (M-2): a change that leaves a transaction's statements valid does not make it fail, except for the
 //! retries that [`can_carry`] and `meridian_exec::Carry` name.
 
+mod closure;
 mod locks;
+mod prepare;
+mod registry;
+mod reliance;
 
 use std::sync::Arc;
 
@@ -38,8 +44,13 @@ use crate::step_kind::copies_in;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading, StatementMark};
 use crate::txn::journal::{Call, is_transient};
-pub(crate) use locks::{
-    before_copy, before_sending, has_new_locks, hold_off_changes, secure_locks, secure_table_locks,
+pub(crate) use closure::{ClusterClosure, Request as ClosureRequest, serve as serve_closure};
+pub(crate) use locks::{keep_in_place, may_need_securing, secure};
+pub(crate) use prepare::lock_descriptors;
+pub(crate) use registry::{Registry, Reliance};
+pub(crate) use reliance::{
+    before_command, before_deferred_checks, before_lasting_effect, before_portal, begin_portal,
+    continue_routine, exposure_of_statement, release, rely_ahead,
 };
 
 /// A commit waits for an activation that is nearer than this, because it might find no timestamp below it.
@@ -54,8 +65,6 @@ const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 /// The most catalog versions that are searched for a table's successor.
 const VERSIONS_MAX: usize = 16;
-/// The longest answer that is kept from the client because its statement may have to run again.
-const WITHHELD_BYTES_MAX: u64 = 8 << 20;
 
 /// A statement that can be run again.
 pub(crate) struct Redo {
@@ -65,13 +74,13 @@ pub(crate) struct Redo {
 }
 
 impl Redo {
-    /// Prepares a client's statement for being undone. Its answer begins at `start`. Most commands and all schema
-    /// changes have effects beside their writes.
+    /// Prepares a client's statement for being undone. Most commands and all schema changes have effects beside their
+    /// writes.
     pub(crate) fn prepare(
         session: &mut Session,
         plan: &Arc<CachedPlan>,
         (params, rows): (&[Datum], &Option<Arc<RowDescription>>),
-        (describes, start): (bool, u64),
+        describes: bool,
     ) -> Option<Redo> {
         let t = session.transaction.as_mut().filter(|t| t.may_be_carried() && !t.kv_read_only)?;
         let can_be_undone = match &plan.planned.plan {
@@ -85,23 +94,10 @@ impl Redo {
         if plan.source.is_none() || !can_be_undone {
             return None;
         }
-        (t.carry.wants_mark, t.carry.answer_start) = (true, start);
+        t.carry.wants_mark = true;
         let call = Call { plan: plan.clone(), params: params.to_vec(), rows: rows.clone(), describes };
         Some(Redo { call, drawn: session.begin_restartable() })
     }
-}
-
-/// `true` if an activation has overtaken the running statement, whose answer has reached `position` and has not begun
-/// to leave. It stays in the buffer, so that the statement can run again.
-pub(crate) fn withholds_answer(session: &Session, position: u64) -> bool {
-    let Some(t) = &session.transaction else { return false };
-    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.can_undo() && !t.calls.has_sent_output) else {
-        return false;
-    };
-    t.reads == Reads::Statement
-        && position.saturating_sub(t.carry.answer_start) < WITHHELD_BYTES_MAX
-        && session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
-        && !has_read_in_time(t)
 }
 
 /// Ends a statement. Returns `false` if an activation may have overtaken it, which [`after_activation`] finds out.
@@ -137,6 +133,7 @@ pub(crate) async fn end_work(session: &mut Session) {
         Box::pin(find_lateness(session)).await;
         excuse_lateness(session, late_before);
     }
+    release(session);
 }
 
 /// Takes back what [`find_lateness`] has noted, if the statement has seen no row from after the activation.
@@ -146,11 +143,15 @@ fn excuse_lateness(session: &mut Session, late_before: Option<u64>) {
     }
 }
 
+/// The catalog in force, unless the outcome of an activation takes long to learn.
+async fn newest_catalog(session: &mut Session) -> Option<CatalogGuard> {
+    let acquire = session.shared.catalog.acquire_in(Some(&session.database));
+    tokio::time::timeout(CATALOG_PATIENCE, acquire).await.ok()?.ok()
+}
+
 /// Finds out whether the last statement has used objects that had changed. If so, returns the catalog in force.
 async fn find_lateness(session: &mut Session) -> Option<CatalogGuard> {
-    let acquire =
-        tokio::time::timeout(CATALOG_PATIENCE, session.shared.catalog.acquire_in(Some(&session.database)));
-    let newest = acquire.await.ok().and_then(Result::ok);
+    let newest = newest_catalog(session).await;
     let t = session.transaction.as_mut()?;
     let snapshot = t.snapshot_timestamp();
     t.gather_used();
@@ -183,7 +184,7 @@ pub(crate) fn after_activation<'a>(
     Box::pin(async move {
         let t = session.transaction.as_mut()?;
         let (mark, late_before) = (t.carry.mark.take().filter(|mark| mark.can_undo), t.carry.late_on);
-        if error.is_some_and(is_transient) {
+        if !std::mem::take(&mut t.carry.is_overtaken) && error.is_some_and(is_transient) {
             // Only a rollback or a retry can follow, which undoes the statement.
             t.carry.is_running = false;
             return None;
@@ -237,6 +238,7 @@ fn statement_snapshot(kv: &dyn KvTxn) -> Option<Timestamp> {
 async fn undo(session: &mut Session, mark: StatementMark, drawn: usize) -> Result<(), SqlError> {
     mark.kv.rollback_to(mark.savepoint).await.map_err(sql_error)?;
     let t = session.transaction.as_mut().expect("the transaction is open");
+    t.savepoints.truncate(mark.savepoints);
     t.forget_undone_statement(&mark.deferred, drawn, &session.locks, &session.sequences);
     // Without this, a carry that is refused from now on would be tried after each run.
     t.carry.refused = session.shared.catalog.version();
@@ -342,12 +344,11 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
             footprint.has_unlisted_locks && footprint.locked().contains(&old.id.into())
         })
     };
-    let has_other_key =
-        || !old.primary.columns.iter().map(|c| c.column).eq(new.primary.columns.iter().map(|c| c.column));
     let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
     let loses_locks = has_moved && (is_locked() || t.guards.hold(old));
-    // A function's cursor has its rows already, and names them by their keys for WHERE CURRENT OF.
-    let loses_cursors = t.deferred.has_cursors() && has_other_key();
+    // A cursor names its rows by their keys for WHERE CURRENT OF.
+    let loses_cursors =
+        has_moved && (t.carry.cursors.is_some() || t.deferred.has_cursors()) && !old.has_key_of(new);
     !(loses_snapshot || loses_locks || loses_cursors || old.indexes_lost_in(new).any(was_read))
 }
 

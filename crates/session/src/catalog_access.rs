@@ -223,7 +223,11 @@ impl Txn {
 
     /// Completes the lease's list of used objects, before it is compared with another version of the catalog.
     pub(crate) fn gather_used(&mut self) {
-        self.lease.iter_mut().for_each(|lease| lease.note_used(&self.deferred.take_used()));
+        if let Some(lease) = &mut self.lease {
+            let used = self.deferred.take_used();
+            lease.note_used(&used);
+            self.carry.running.iter().for_each(|reliance| reliance.extend(&used));
+        }
         self.hide_scaffolds();
     }
 

@@ -483,7 +483,7 @@ impl Session {
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
-        crate::carry::secure_table_locks(self, tables, locking.wait).await?;
+        crate::carry::keep_in_place(self, tables.iter().map(|table| table.id.into()).collect()).await?;
         self.transaction.iter_mut().for_each(|t| t.guards.note_lock_table(tables));
         Ok("LOCK TABLE")
     }

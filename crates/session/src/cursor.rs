@@ -85,16 +85,14 @@ impl Session {
         let statement = Arc::new(self.statement(query, params)?);
         let plan = plan_of_cursor(query);
         let locks = !query.is_read_only && !query.writes_by_calls;
-        if !query.is_read_only && !hold {
-            // Each FETCH may read the newest rows, by the plan of today.
-            crate::carry::hold_off_changes(self, &query.uses, meridian_kv_api::LockWait::NoWait).await?;
-        }
+        let reliance = crate::carry::begin_portal(self, query);
         let mut running = self
             .serve(std::pin::pin!(Running::start(statement, if locks { Some(false) } else { scroll })))
             .await?;
         if hold {
             self.serve(std::pin::pin!(running.finish())).await?;
         }
+        running.reliance = reliance.filter(|_| running.is_reading());
         self.check_read()?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };

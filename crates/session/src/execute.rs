@@ -23,6 +23,7 @@ use crate::routines::is_routine;
 use crate::session::{CopyState, Session};
 use crate::settings::staleness::Staleness;
 use crate::transaction::read_only_violation;
+use crate::txn::journal::Call;
 
 /// The tag of a statement that sent `rows` and wrote `affected` rows.
 pub(crate) fn command_tag(tag: &Tag, rows: u64, affected: u64) -> CommandTag {
@@ -121,10 +122,23 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let start = sink.position();
         let (mut params, mut rows) = (params, rows);
+        let replanned;
+        let mut plan = plan;
+        if let Some(impact) = carry::exposure_of_statement(self, &plan.planned) {
+            let mut call = Call { plan: plan.clone(), params, rows, describes };
+            self.note_routine(Some(plan));
+            Box::pin(carry::rely_ahead(self, impact, &plan.planned)).await?;
+            call.refresh(self)?;
+            (replanned, params, rows) = (call.plan, call.params, call.rows);
+            plan = &replanned;
+        }
         self.note_commits_apart(&plan.planned);
         let is_outermost = self.begin_late_locks();
-        let redo =
-            if is_outermost { Redo::prepare(self, plan, (&params, &rows), (describes, start)) } else { None };
+        let mut redo = None;
+        if is_outermost {
+            self.note_routine(Some(plan));
+            redo = Redo::prepare(self, plan, (&params, &rows), describes);
+        }
         let mut outcome = loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
@@ -142,8 +156,8 @@ impl Session {
         if is_outermost {
             outcome = self.end_late_locks(outcome, start, sink).await;
             if matches!(outcome, Ok(Flow::Done))
-                && carry::has_new_locks(self)
-                && let Err(error) = Box::pin(carry::secure_locks(self)).await
+                && carry::may_need_securing(self)
+                && let Err(error) = Box::pin(carry::secure(self)).await
             {
                 self.withdraw_tag(sink);
                 outcome = Err(error);
@@ -154,10 +168,19 @@ impl Session {
             {
                 return again;
             }
+            carry::release(self);
+            self.note_routine(None);
         }
         match outcome {
             Err(e) => Err(self.confirm_error(e).await),
             done => done,
+        }
+    }
+
+    /// Remembers the client's running statement if it is a DO or a CALL, whose text tells which tables it may use.
+    fn note_routine(&mut self, plan: Option<&Arc<CachedPlan>>) {
+        if let Some(t) = &mut self.transaction {
+            t.carry.routine = plan.filter(|plan| is_routine(&plan.planned)).cloned();
         }
     }
 
@@ -531,7 +554,6 @@ impl Session {
         let SessionStatement::Copy(copy) = session.as_ref() else { panic!("COPY is copied") };
         match &copy.direction {
             CopyDirection::From { .. } => {
-                carry::before_copy(self, &statement).await?;
                 let input = CopyIn::new(statement.clone())?;
                 sink.copy_in(CopyHeader { columns: input.columns() as u16, is_binary: input.is_binary() });
                 self.copy = Some(CopyState { input, kept: None, rest: Vec::new(), is_simple: false });

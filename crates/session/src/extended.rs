@@ -457,11 +457,14 @@ impl Session {
         if !matches!(portal.state, PortalState::New) || !is_query {
             return Ok(());
         }
+        crate::carry::before_portal(self, &portal.plan.planned).await?;
         portal.plan = self.refresh(&portal.plan)?;
         let planned = portal.plan.planned.clone();
         self.preserve_cursor_snapshots().await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
-        let running = self.serve(std::pin::pin!(Running::start(statement, Some(false)))).await?;
+        let reliance = crate::carry::begin_portal(self, &planned);
+        let mut running = self.serve(std::pin::pin!(Running::start(statement, Some(false)))).await?;
+        running.reliance = reliance;
         portal.state = PortalState::Running(Box::new(running));
         Ok(())
     }
@@ -474,8 +477,7 @@ impl Session {
         max_rows: u32,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        // Drivers fetch one row to get a lone result, and never come back for more.
-        let is_in_parts = max_rows > 1 || portal.is_suspended();
+        let is_first = !portal.is_suspended();
         self.open_portal(portal).await?;
         let running = match &mut portal.state {
             PortalState::Running(r) => r,
@@ -501,8 +503,8 @@ impl Session {
             sink.batch(&rows, &batch, running.statement.present_eval())?;
             self.drain(sink).await?;
             if left == 0 {
-                if is_in_parts && running.is_reading() {
-                    crate::carry::before_sending(self).await?;
+                if is_first && running.reliance.is_some() {
+                    self.serve(std::pin::pin!(running.end_reliance_if_done())).await?;
                 }
                 self.clock.row_count = sent;
                 // PostgreSQL does not look ahead: the portal is suspended even when no row is left.

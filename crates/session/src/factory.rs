@@ -92,6 +92,7 @@ pub(crate) struct Shared {
     pub(crate) usage: crate::usage::Counts,
     pub(crate) tasks: meridian_exec::TaskHost,
     pub(crate) sent: crate::sent::Sent,
+    pub(crate) reliances: Arc<crate::carry::Registry>,
     pub(crate) clock: Arc<WallClock>,
     next_session: AtomicU64,
     /// Seeds of sessions.
@@ -182,7 +183,7 @@ pub struct SessionInfo {
     pub(crate) account: Arc<SessionAccount>,
     /// The tables that its transaction has written. The list ends with the attempt.
     pub(crate) written: std::sync::Weak<crate::txn::carry::Written>,
-    /// The sessions whose transactions its schema change waits for.
+    /// The sessions whose transactions its schema change waits for, or whose change it waits for.
     pub(crate) waits_for: Vec<i32>,
     /// Interrupts the session.
     pub(crate) cancel: CancelHandle,
@@ -323,6 +324,7 @@ impl SessionFactory {
                 usage: Default::default(),
                 tasks: Default::default(),
                 sent: Default::default(),
+                reliances: Default::default(),
                 next_session: AtomicU64::new(1),
                 rng,
                 started: clock.now(),

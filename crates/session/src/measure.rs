@@ -127,11 +127,8 @@ impl Session {
         if !sink.is_full() {
             return Ok(());
         }
-        if crate::carry::withholds_answer(self, sink.position()) {
-            return Ok(());
-        }
+        Box::pin(crate::carry::before_lasting_effect(self)).await?;
         self.stop_late_locks().await?;
-        crate::carry::before_sending(self).await?;
         let begun = Instant::now();
         self.info.lock().awaits = Awaited::Client;
         let sent = crate::execute::drain(sink).await;

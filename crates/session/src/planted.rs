@@ -31,6 +31,10 @@ pub(crate) enum Bug {
     LiveLaneIsPassed,
     /// A statement that has run past an activation is not run again.
     StatementIsNotUndone,
+    /// Schema changes do not wait for work that cannot run again.
+    RelianceHoldsNothing,
+    /// Such work begins on a table that a committing change has closed.
+    ClosureStopsNobody,
     /// A sender that has lost a reply reads the answer's key, and does not fill it.
     SenderOnlyReads,
     /// A sender trusts an empty key that may have been swept.

@@ -92,6 +92,11 @@ impl Portal {
         running.place()
     }
 
+    /// `true` for a cursor of the open transaction that knows its rows by their primary keys.
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.is_held_over() && matches!(&self.state, PortalState::Running(running) if running.has_keys())
+    }
+
     /// `true` if a FETCH of the simple protocol gives its rows in the binary format.
     pub(crate) fn is_binary(&self) -> bool {
         let first = self.rows.as_ref().and_then(|rows| rows.fields.first());

@@ -170,6 +170,9 @@ impl Driver for Rerun<'_> {
         match restart {
             Restart::Replay => {
                 self.portals = session.portals.split_off(Portal::is_held_over);
+                // The retry may wait for the very change that they hold off. The replay opens them again.
+                let running = self.portals.iter_mut().filter_map(|(_, portal)| portal.as_running());
+                running.for_each(|running| running.reliance = None);
                 self.last_tag = session.last_tag.take();
             }
             Restart::FromScratch => {

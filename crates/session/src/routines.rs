@@ -165,8 +165,7 @@ impl TopLevel<'_> {
         if !is_routine(planned)
             && !matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::Show(_)))
         {
-            // A savepoint of the store would not undo the command.
-            session.transaction.iter_mut().for_each(|t| t.carry.forbid_undo());
+            Box::pin(crate::carry::before_command(session)).await?;
         }
         // In PostgreSQL, a procedure that EXECUTE calls can't end transactions. Earlier releases let it, and their programs
         // run under 15.
@@ -243,6 +242,7 @@ impl Host for TopLevel<'_> {
         let follows_commit = t.follows_commit || commits || session.view.has_outside_effects();
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
+        let routine = t.carry.routine.clone();
         session.transaction.iter_mut().for_each(|t| t.carry.mark = None);
         if commits {
             Box::pin(session.commit()).await?;
@@ -254,11 +254,13 @@ impl Host for TopLevel<'_> {
         let t = session.transaction.as_mut().expect("it has just begun");
         (t.started, t.has_more, t.follows_commit) = (now, true, follows_commit);
         t.continue_routine(age, retries);
+        t.carry.routine = routine;
         if let Some(modes) = modes {
             t.modes = modes;
         }
         session.note_modes();
         session.lease().await?;
+        Box::pin(crate::carry::continue_routine(session)).await?;
         let next = session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement).begun_at(now);
         self.has_just_begun = true;
@@ -279,6 +281,7 @@ impl Host for TopLevel<'_> {
             crate::notices::send_ahead(self.session, self.sink).await;
         }
         if self.sink.is_full() {
+            Box::pin(crate::carry::before_lasting_effect(self.session)).await?;
             self.session.stop_late_locks().await?;
         }
         crate::execute::drain(self.sink).await

@@ -11,8 +11,9 @@ use meridian_exec::{CompiledPoint, Execution, Statement, Tape};
 use meridian_introspection::CursorPlace;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
+use crate::carry::Reliance;
 use crate::txn::journal::is_transient;
 
 /// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read
@@ -75,6 +76,8 @@ pub(crate) struct Running {
     current: Option<Vec<Option<String>>>,
     /// An estimate for the batches that suspended operators hold.
     pub(crate) batch_bytes: usize,
+    /// Holds off the schema changes that would spoil the rows yet to compute.
+    pub(crate) reliance: Option<Arc<Reliance>>,
 }
 
 impl Running {
@@ -90,6 +93,7 @@ impl Running {
             keys,
             current: None,
             batch_bytes: 0,
+            reliance: None,
         }
     }
 
@@ -129,6 +133,10 @@ impl Running {
         (1..=self.tape.count()).contains(&self.at)
     }
 
+    pub(crate) fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
     /// The position, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self) -> CursorPlace {
         match (&self.keys, &self.current) {
@@ -163,13 +171,31 @@ impl Running {
     /// Like [`Self::finish`], but an error of the query waits for the fetch that reaches it.
     pub(crate) async fn keep(&mut self) -> Result<(), SqlError> {
         while self.is_reading() {
-            match self.compute().await {
-                Ok(Some(batch)) => self.tape.push(&self.statement, batch).await?,
-                Ok(None) => {}
-                Err(e) if is_transient(&e) => return Err(e),
-                Err(e) => (self.execution, self.error) = (None, Some(e)),
-            }
+            self.keep_batch().await?;
         }
+        Ok(())
+    }
+
+    async fn keep_batch(&mut self) -> Result<(), SqlError> {
+        match self.compute().await {
+            Ok(Some(batch)) => self.tape.push(&self.statement, batch).await?,
+            Ok(None) => {}
+            Err(e) if is_transient(&e) => return Err(e),
+            Err(e) => (self.execution, self.error) = (None, Some(e)),
+        }
+        Ok(())
+    }
+
+    /// Ends a first fetch. Drivers fetch one row to get a lone result and never come back, so this finds the end of a
+    /// write or of a function's call. A query that locks rows is not read ahead, because that could wait.
+    pub(crate) async fn end_reliance_if_done(&mut self) -> Result<(), SqlError> {
+        let planned = &self.statement.planned;
+        if planned.tag != CommandTag::Select {
+            self.keep().await?;
+        } else if planned.writes_by_calls && self.tape.count() == 1 {
+            self.keep_batch().await?;
+        }
+        self.reliance.take_if(|_| self.execution.is_none());
         Ok(())
     }
 

@@ -141,7 +141,9 @@ impl Session {
     async fn commit_store(&mut self) -> Result<(), SqlError> {
         let Some(t) = &self.transaction else { return Ok(()) };
         if !t.deferred.is_empty() {
+            let _reliance = Box::pin(crate::carry::before_deferred_checks(self)).await?;
             Box::pin(self.check_deferred(true)).await?;
+            Box::pin(crate::carry::end_work(self)).await;
         }
         // No crash may leave a commit without its lines.
         if !self.view.trail.is_clear() {

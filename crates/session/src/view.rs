@@ -1,20 +1,21 @@
 //! The session as its statements see it.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableDesc, TableId,
-    VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Impact, ObjectId, Relation, SequenceDesc, SessionTable,
+    TableDesc, TableId, VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion, SqlError};
 use meridian_exec::routine::{LinkAnswer, LinkRequest, Query};
 use meridian_exec::{
-    CancelHandle, MemoryAccount, Owner, Rows, RunProfile, SequenceCall, SessionView, SlotRead, Statement,
-    sql_error,
+    CancelHandle, Closure, MemoryAccount, Owner, Rows, RunProfile, SequenceCall, SessionView, SlotRead,
+    Statement, sql_error,
 };
 use meridian_introspection::{AdvisoryAction, AdvisoryCall, CursorPlace};
 use meridian_keys::{AdvisoryKey, DescriptorId};
@@ -49,6 +50,8 @@ pub(crate) struct View {
     links: crate::links::Links,
     /// The open transaction has consumed changes of a slot, or has used another server. A retry can't undo that.
     has_outside_effects: AtomicBool,
+    /// The session waits for another server.
+    pub(crate) is_in_link: Arc<AtomicBool>,
 }
 
 impl View {
@@ -81,6 +84,7 @@ impl View {
             visit: OnceLock::new(),
             links: Default::default(),
             has_outside_effects: AtomicBool::new(false),
+            is_in_link: Arc::default(),
         }
     }
 
@@ -97,6 +101,8 @@ impl View {
     /// A transaction begins.
     pub(crate) fn forget_outside_effects(&self) {
         self.has_outside_effects.store(false, Ordering::Relaxed);
+        // A cancelled call has left it set.
+        self.is_in_link.store(false, Ordering::Relaxed);
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
@@ -474,6 +480,10 @@ impl SessionView for View {
         self.info.lock().waits_for = pids.to_vec();
     }
 
+    fn closure(&self, impacts: &BTreeMap<ObjectId, Impact>) -> Option<Box<dyn Closure>> {
+        Some(Box::new(crate::carry::ClusterClosure::new(self.shared.clone(), self.info.lock().pid, impacts)))
+    }
+
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool, SqlError> {
         self.trail.note_admin();
         self.stay()?;
@@ -502,7 +512,10 @@ impl SessionView for View {
     async fn link(&self, request: LinkRequest, memory: &MemoryAccount) -> Result<LinkAnswer, SqlError> {
         self.stay()?;
         self.has_outside_effects.store(true, Ordering::Relaxed);
-        self.links.serve(request, memory).await
+        self.is_in_link.store(true, Ordering::Relaxed);
+        let answer = self.links.serve(request, memory).await;
+        self.is_in_link.store(false, Ordering::Relaxed);
+        answer
     }
 
     async fn queue_usage(&self) -> Result<f64, SqlError> {

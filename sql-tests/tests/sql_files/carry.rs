@@ -1,6 +1,9 @@
 //! Transactions at READ COMMITTED outlive drops and rewrites (docs/decisions/0118). Transparent retries are off, so a
 //! transaction that is not carried fails.
 
+#[path = "carry/reliance.rs"]
+mod reliance;
+
 use std::time::Duration;
 
 use futures::{SinkExt, TryStreamExt};
@@ -46,7 +49,11 @@ struct Cases {
 
 impl Cases {
     async fn start(name: &str) -> Cases {
-        let cluster = Cluster::start(ClusterKind::Demo, name).await;
+        Cases::start_as(ClusterKind::Demo, name).await
+    }
+
+    async fn start_as(kind: ClusterKind, name: &str) -> Cases {
+        let cluster = Cluster::start(kind, name).await;
         let tool = connect(&cluster.url(0)).await.unwrap();
         let app = connect(&cluster.url(1)).await.unwrap();
         let other = connect(&cluster.url(2)).await.unwrap();
@@ -98,6 +105,22 @@ impl Cases {
             self.until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").await;
             run(&self.tool, change).await;
             run(&self.tool, "SELECT pg_advisory_unlock(1)").await;
+        };
+        tokio::join!(statement, migrate).0
+    }
+
+    /// The change must wait while the statement stands at the [`GATE`], and must stop no writer meanwhile.
+    async fn hold_up<T>(&self, statement: impl Future<Output = T>, change: &str) -> T {
+        run(&self.other, "SELECT pg_advisory_lock(1)").await;
+        let migrate = async {
+            self.until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").await;
+            let mut changed = std::pin::pin!(run(&self.tool, change));
+            tokio::select! {
+                () = &mut changed => panic!("{}: {change} has not waited", self.case),
+                () = self.until(WAITING_CHANGES) => {}
+            }
+            run(&self.other, "UPDATE t SET a = a WHERE id = 4; SELECT pg_advisory_unlock(1)").await;
+            changed.await;
         };
         tokio::join!(statement, migrate).0
     }
@@ -322,12 +345,9 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_waits_for_what_cannot_be_carried() {
     let mut cases = Cases::start("carry-waits").await;
-    let trigger = "CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
-        CREATE TRIGGER same BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION same()";
     for (statement, change) in [
         ("LOCK t IN SHARE MODE", REWRITE),
         ("DECLARE k CURSOR FOR SELECT id FROM t FOR UPDATE", "BEGIN; ALTER TABLE t DROP spare; COMMIT"),
-        ("UPDATE t SET a = 0 RETURNING repeat('x', 100000)", DROP),
     ] {
         cases.begin("", statement).await;
         cases.holds_off(change).await;
@@ -338,11 +358,6 @@ async fn a_change_waits_for_what_cannot_be_carried() {
             "SELECT count(*) FROM (SELECT FROM t FOR UPDATE) l",
         )
         .await;
-    cases.holds_off(DROP).await;
-    cases.begin(trigger, "").await;
-    let mut sink = Box::pin(cases.app.copy_in("COPY t (id) FROM STDIN").await.unwrap());
-    sink.send(&b"6\n"[..]).await.unwrap();
-    sink.as_mut().finish().await.unwrap();
     cases.holds_off(DROP).await;
 
     cases.begin("", "").await;
@@ -387,10 +402,7 @@ async fn values_follow_changes_of_their_types() {
     let statement = format!(
         "DO 'BEGIN CREATE TEMP TABLE made (); PERFORM {GATE}; UPDATE t SET p.y = ''new'' WHERE id = 1; END'"
     );
-    let change =
-        "BEGIN; ALTER TYPE pair ADD ATTRIBUTE z int; COMMIT; UPDATE t SET p = '(1,old,3)' WHERE id = 1";
-    cases.overtake(ask(&cases.app, &statement), change).await;
-    ask(&cases.app, "COMMIT").await;
-    cases.other("SELECT (p).z FROM t WHERE id = 1", "3").await;
+    assert_eq!(cases.hold_up(ask(&cases.app, &statement), "ALTER TYPE pair ADD ATTRIBUTE z int").await, "");
+    cases.commit("SELECT p FROM t WHERE id = 1", "(,new,)").await;
     cases.end();
 }

@@ -35,10 +35,10 @@ enum Claim {
     Reshapes(u32),
     /// Writes more rows of a table than can be carried over such a change.
     Loads(u32),
-    /// Moves a table's rows, or takes away a part of it that older plans rely on.
-    Breaks(u32),
-    /// Has locks or a running statement that cannot be carried over such a change.
-    Relies(u32),
+    /// Waits for the prepared transactions whose rows miss a table's new trigger or default.
+    Awaits(u32),
+    /// Prepares such rows.
+    Misses(u32),
 }
 
 impl Claim {
@@ -51,7 +51,7 @@ impl Claim {
             Claim::Name(parent, name) => (3, *parent, name),
             Claim::Role(name) => (4, 0, name),
             Claim::Reshapes(id) | Claim::Loads(id) => (5, *id, ""),
-            Claim::Breaks(id) | Claim::Relies(id) => (6, *id, ""),
+            Claim::Awaits(id) | Claim::Misses(id) => (6, *id, ""),
         };
         SystemKey::Name { parent: DescriptorId::new((space << 32) | u64::from(id)), name: name.to_owned() }
             .encode()
@@ -81,27 +81,29 @@ impl Claims {
         Claims(claims.into_iter().collect())
     }
 
-    pub(super) fn needing(objects: &[ObjectId]) -> Self {
+    /// The claims of a transaction for which every change of these objects must wait.
+    pub fn needing(objects: &[ObjectId]) -> Self {
         Claims(objects.iter().map(|id| Claim::Needs(id.0)).collect())
     }
 
-    /// The claims of a transaction for which drops, changes of type and rewrites of these tables must wait.
-    pub fn relying_on(tables: &[TableId]) -> Self {
-        Claims(tables.iter().map(|id| Claim::Relies(id.0)).collect())
+    /// The claims that any change of these tables has.
+    pub fn changing(tables: &[TableId]) -> Self {
+        Claims(tables.iter().filter(|id| !id.is_temporary()).map(|id| Claim::Changes(id.0)).collect())
     }
 
-    /// The claims that a block locks at once, and those that it locks only to commit. Transactions that
-    /// [rely on](Self::relying_on) a table therefore do not wait for an open block.
-    pub fn early_and_late(&self) -> (Claims, Claims) {
-        let those = |is_late: bool| {
-            Claims(self.0.iter().filter(|c| matches!(c, Claim::Breaks(_)) == is_late).cloned().collect())
-        };
-        (those(false), those(true))
+    /// The claims of a prepared transaction whose rows of these tables may miss a new trigger or default.
+    pub fn missing_actions(tables: &[TableId]) -> Self {
+        Claims(tables.iter().map(|id| Claim::Misses(id.0)).collect())
+    }
+
+    /// The claims that wait for those of [`Claims::missing_actions`].
+    pub fn awaiting_rows(tables: &[TableId]) -> Self {
+        Claims(tables.iter().map(|id| Claim::Awaits(id.0)).collect())
     }
 
     /// `true` for the key that a claim locks.
     pub fn is_key(key: &Key) -> bool {
-        (Claim::Changes(0).key()..=Claim::Relies(u32::MAX).key()).contains(key)
+        (Claim::Changes(0).key()..=Claim::Misses(u32::MAX).key()).contains(key)
     }
 
     /// `true` if the changes can conflict with no other.
@@ -133,7 +135,7 @@ impl Claims {
     async fn lock_those(&self, txn: &dyn KvTxn, locking: Locking) -> Result<(), CatalogError> {
         let is_shared = locking.lock == Locking::SHARED.lock;
         let fits = |c: &&Claim| {
-            matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Relies(_)) == is_shared
+            matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_) | Claim::Misses(_)) == is_shared
         };
         let keys: Vec<Key> = self.0.iter().filter(fits).map(Claim::key).collect();
         if !keys.is_empty() {
@@ -162,7 +164,7 @@ impl Claims {
             Claim::Closes(id) => has(Claim::Enters(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
             Claim::Name(..) | Claim::Role(_) => has(other),
-            Claim::Reshapes(_) | Claim::Loads(_) | Claim::Breaks(_) | Claim::Relies(_) => false,
+            Claim::Reshapes(_) | Claim::Loads(_) | Claim::Awaits(_) | Claim::Misses(_) => false,
         };
         let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref());
         let has_other_role = |claim: &Claim| matches!(claim, Claim::Role(name) if base.roles().named(name) != newest.roles().named(name));
@@ -223,9 +225,6 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
         && old.meaning() != new.meaning()
     {
         claims.push(Claim::Reshapes(id));
-        if !old.reads_rows_of(new) || (old.successor.is_none() && new.successor.is_some()) {
-            claims.push(Claim::Breaks(id));
-        }
     }
     if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
         claims.push(Claim::Closes(id));

@@ -467,14 +467,12 @@ impl CatalogStore {
     }
 
     /// Takes shared locks on the descriptors of the tables and objects in `used`, so that changes of them wait for `txn`.
-    /// Returns `false` if one no longer means what it does in `planned_on`.
+    /// Returns `false` if one no longer means what it does in `planned_on`. Lock [`Claims::needing`] first.
     pub async fn lock_unchanged(
         txn: &dyn KvTxn,
         planned_on: &CatalogSnapshot,
         used: &[ObjectId],
     ) -> Result<bool, CatalogError> {
-        // Changes wait here, before they take the version's lock.
-        Claims::needing(used).lock(txn).await?;
         for &id in used {
             let (table, object) = (planned_on.table(TableId(id.0)), planned_on.object(id));
             if table.is_none() && object.is_none() {

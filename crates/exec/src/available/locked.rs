@@ -132,9 +132,9 @@ impl KvTxn for TurnTxn {
 
     forward!(lead_beside);
     forward! {
-        id, read_timestamp, reads, begin_statement, swap_snapshot, begin_again, refresh, catch_up,
-        may_have_read, take_precedence, set_batching, has_late_locks, take_late_locks, end_statement,
-        stretches, savepoint, release, set_lock_timeout, set_hedging, set_tying, read_nearby,
+        id, read_timestamp, reads, begin_statement, swap_snapshot, take_snapshot, begin_again, refresh,
+        catch_up, may_have_read, take_precedence, set_batching, has_late_locks, take_late_locks,
+        end_statement, stretches, savepoint, release, set_lock_timeout, set_hedging, set_tying, read_nearby,
         leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp, written_bytes,
         may_have_written, buffered, discard_writes, is_large, expect_several_reads, held_bytes, send_buffer,
         send_ahead, lock_for_hold, hold, commit, take_traffic, take_waits, stop_commit, rollback,

@@ -71,6 +71,17 @@ impl Footprint {
         }
     }
 
+    /// Notes that rows of these objects may be locked, although none is listed.
+    pub fn note_unlisted_locks(&mut self, objects: &[ObjectId]) {
+        self.note_locked(objects);
+        self.has_unlisted_locks = true;
+    }
+
+    /// The used objects that the session has not taken yet.
+    pub fn used(&self) -> &[ObjectId] {
+        &self.used
+    }
+
     /// The tables with written rows, in the order of their first writes.
     pub fn written(&self) -> &[TableId] {
         &self.written

@@ -9,6 +9,7 @@
 //! Invariant: afterwards the buffer holds the writes that the same changes of rows make under the new descriptors, and
 //! no write to an index or a storage that these lack.
 
+mod closure;
 mod footprint;
 mod held;
 mod rows;
@@ -30,6 +31,7 @@ use crate::dml::{Constraints, TableRow, WRITE_ROWS, duplicate_key};
 use crate::eval::Row;
 use crate::foreign_keys::{Link, Watch, with_context};
 use crate::table::{IndexWriter, Prefix, TableWriter, check_writable, corrupted, outdated_plan, pieces_span};
+pub use closure::{Closure, Heeded};
 pub use footprint::Footprint;
 pub(crate) use rows::RowChange;
 

@@ -378,13 +378,13 @@ impl Deferred {
         DeferredMark(self.0.state.lock().clone(), self.log())
     }
 
-    /// [`Deferred::mark`], unless so much is deferred that the copy at the next change would be costly.
-    pub fn cheap_mark(&self) -> Option<DeferredMark> {
+    /// `false` if so much is deferred that the copy at the first change after a [`Deferred::mark`] would be costly.
+    pub fn is_cheap_to_mark(&self) -> bool {
         const ITEMS_MAX: usize = 1024;
-        let mark = self.mark();
-        let keys: usize = mark.0.keys.values().map(BTreeSet::len).sum();
-        let suspects: usize = mark.0.suspects.iter().map(|(_, portions, _)| portions.len()).sum();
-        (keys + suspects + mark.0.calls.len() <= ITEMS_MAX).then_some(mark)
+        let state = self.0.state.lock();
+        let keys: usize = state.keys.values().map(BTreeSet::len).sum();
+        let suspects: usize = state.suspects.iter().map(|(_, portions, _)| portions.len()).sum();
+        keys + suspects + state.calls.len() <= ITEMS_MAX
     }
 
     /// `true` if constraint triggers of the table wait to be called.

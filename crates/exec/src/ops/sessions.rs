@@ -8,8 +8,8 @@ use meridian_catalog::{Authority, CatalogSnapshot, Claims, ClusterTable, Databas
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
 use meridian_keys::IndexKey;
-use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal};
-use meridian_types::Span;
+use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal, txn_name};
+use meridian_types::{Span, TxnId};
 use tokio::time::Instant;
 
 use super::advisory::{self, Advisory};
@@ -126,7 +126,8 @@ pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStat
         |lock: &&LockInfo| !lock.granted && lock.mode == "exclusive" && Claims::is_key(&lock.start);
     let claimants: BTreeSet<&String> = locks.rows.iter().filter(is_claim).map(|lock| &lock.txn).collect();
     let waits = |s: &&SessionStatus| {
-        !s.waits_for.is_empty() || s.txn.as_ref().is_some_and(|txn| claimants.contains(txn))
+        (!s.waits_for.is_empty() && s.awaits != Awaited::SchemaChange)
+            || s.txn.as_ref().is_some_and(|txn| claimants.contains(txn))
     };
     let with_pids = |s: &SessionStatus| {
         let pids: Vec<Datum> =
@@ -134,6 +135,25 @@ pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStat
         (s.clone(), Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, pids))))
     };
     Ok(all.iter().filter(waits).map(with_pids).collect())
+}
+
+/// The pids of the sessions that wait for this one or for `txn`, directly or through others.
+///
+/// # Errors
+/// The nodes cannot be asked, or the statement is cancelled.
+pub async fn sessions_behind(stmt: &Statement, txn: Option<TxnId>) -> Result<BTreeSet<i32>> {
+    let (all, locks, txn) = (sessions(stmt).await?, Locks::read(stmt).await?, txn.map(txn_name));
+    let waits_for_txn = |session: &&SessionStatus| {
+        let pair = session.txn.as_deref().zip(txn.as_deref());
+        pair.is_some_and(|(waiter, holder)| locks.in_the_way_of(waiter).contains(holder))
+    };
+    let mut behind: BTreeSet<i32> = all.iter().filter(waits_for_txn).map(|session| session.pid).collect();
+    behind.insert(stmt.session.backend_pid());
+    let mut others: Vec<_> = all.iter().map(|session| (session.pid, locks.blocking(session, &all))).collect();
+    while let Some(at) = others.iter().position(|(_, blockers)| !blockers.is_disjoint(&behind)) {
+        behind.insert(others.swap_remove(at).0);
+    }
+    Ok(behind)
 }
 
 /// Which session has which transaction open.
@@ -227,6 +247,7 @@ fn event(awaits: Awaited) -> Option<(&'static str, &'static str)> {
         Awaited::Admission => Some(("IPC", "Admission")),
         Awaited::LongStatement => Some(("IPC", "LongStatement")),
         Awaited::LowPriority => Some(("Timeout", "LowPriority")),
+        Awaited::SchemaChange => Some(("Lock", "virtualxid")),
     }
 }
 

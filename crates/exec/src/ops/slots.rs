@@ -157,6 +157,9 @@ pub(super) async fn changes(stmt: &Statement, args: &[Datum], consumes: bool) ->
     };
     let [_, (_, xid), _] = meridian_plan::physical::SetFunction::change_columns();
     let (mut rows, mut transaction) = (Vec::new(), 0);
+    if consumes {
+        stmt.announce_lasting_effect().await?;
+    }
     for message in stmt.session.slot_changes(stmt, read).await? {
         transaction = message.begins().unwrap_or(transaction);
         let (place, number) = (lsn(stmt, Timestamp::from_nanos(message.place.0))?, transaction.to_string());

@@ -36,6 +36,8 @@ pub enum Command {
     Run(Arc<str>, Arc<Statement>),
     /// Takes back the schema changes of a block whose exception was caught.
     Undo(SchemaBefore),
+    /// Says that the statement is about to act outside its transaction, and cannot run again afterwards.
+    LastingEffect,
 }
 
 /// A command, and the way back to its function.
@@ -145,6 +147,15 @@ pub(crate) struct Enclosing {
 }
 
 impl Statement {
+    /// Sends [`Command::LastingEffect`], if a session waits for this statement.
+    pub(crate) async fn announce_lasting_effect(&self) -> Result<()> {
+        let commands = self.deferred.commands();
+        if commands.is_served.load(Ordering::Acquire) {
+            commands.ask("an effect outside the transaction", Command::LastingEffect).await?;
+        }
+        Ok(())
+    }
+
     /// `true` if a command has run since this statement was made.
     #[inline]
     pub(super) fn is_behind(&self) -> bool {

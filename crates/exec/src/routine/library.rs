@@ -108,6 +108,7 @@ impl Run<'_, '_> {
             Symbol::LinkNames => LinkRequest::Names,
             _ => LinkRequest::Run(first, last),
         };
+        stmt.announce_lasting_effect().await?;
         let mut answer = stmt.cancel.guard(stmt.session.link(request, &stmt.memory)).await??;
         if let Some(error) = answer.error.take() {
             if fails {

@@ -3,15 +3,12 @@
 use meridian_catalog::TableDesc;
 use meridian_datum::{Result, SqlError, SqlState};
 
-/// The storage parameter that marks a table while a schema change copies its rows with writers locked out.
-pub const REWRITE_LOCK: &str = "meridian_rewriting";
-
 const IS_REWRITTEN: &str = "is being rewritten by a schema change";
 const IS_UNFINISHED: &str = "has a constraint that a schema change is still validating";
 
-/// Fails with 40001 if this version of the descriptor carries [`REWRITE_LOCK`].
+/// Fails with 40001 if this version of the descriptor carries [`meridian_catalog::REWRITE_LOCK`].
 pub fn check_writable(table: &TableDesc) -> Result<()> {
-    if table.storage_parameters.iter().any(|(n, _)| n == REWRITE_LOCK) {
+    if table.is_locked_for_rewrite() {
         return Err(SqlError::conflict(format!("relation \"{}\" {IS_REWRITTEN}", table.name))
             .with_hint("The statement might succeed if retried."));
     }

@@ -42,7 +42,7 @@ mod writer;
 
 pub use claims::{ClaimBug, Wanted, holders};
 pub(crate) use conflict::misfit;
-pub use conflict::{REWRITE_LOCK, awaits_schema_change, check_writable, outdated_plan, unfinished_change};
+pub use conflict::{awaits_schema_change, check_writable, outdated_plan, unfinished_change};
 pub use entries::{Entries, all_entries};
 pub use homes::{Hit, Homes, Through, in_region};
 pub use key::{Prefix, pieces_span, push_datum};

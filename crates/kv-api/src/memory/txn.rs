@@ -303,6 +303,11 @@ impl KvTxn for MemoryTxn {
         self.local.lock().view.swap_snapshot(at)
     }
 
+    fn take_snapshot(&self) {
+        let now = self.inner.lock().now();
+        self.local.lock().view.take_snapshot(|| Ok(now));
+    }
+
     fn begin_statement(&self) {
         self.local.lock().view.begin_statement();
     }

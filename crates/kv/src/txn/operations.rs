@@ -114,6 +114,14 @@ impl KvTxn for Txn {
         self.live.state.lock().view.swap_snapshot(at)
     }
 
+    fn take_snapshot(&self) {
+        let mut state = self.live.state.lock();
+        // A load reads under locks.
+        if !state.load.is_begun() {
+            state.view.take_snapshot(|| Ok(self.core.now()?.latest()));
+        }
+    }
+
     fn begin_statement(&self) {
         self.is_deadlocked.store(false, Ordering::Relaxed);
         self.live.state.lock().view.begin_statement();

@@ -289,6 +289,33 @@ impl Running {
         Ok(CatalogChange::SetJob(Box::new(self.ended(error)?)))
     }
 
+    /// Commits the job's last step. One that `completes` the change may wait for transactions, so a cancel ends it.
+    /// Returns `false` then, and the change must be undone.
+    pub(crate) async fn conclude(
+        &self,
+        services: &DdlServices,
+        changes: Vec<CatalogChange>,
+        completes: bool,
+    ) -> Result<bool> {
+        let services = DdlServices { cancel: Default::default(), ..services.clone() };
+        let watch = async {
+            while !completes || self.directive() != Directive::Cancel {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            services.cancel.cancel();
+            std::future::pending().await
+        };
+        let changed = tokio::select! {
+            biased;
+            changed = Box::pin(services.change(changes)) => changed,
+            never = watch => never,
+        };
+        match changed {
+            Err(error) if completes && error.state == SqlState::QUERY_CANCELED => Ok(false),
+            changed => changed.map(|_| true),
+        }
+    }
+
     /// `true` if a step has failed by a conflict and this node still has the job. Refreshes the catalog for the retry.
     pub(crate) async fn may_retry(&self, e: &SqlError) -> Result<bool> {
         if !is_retry(e) {

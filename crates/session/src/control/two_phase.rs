@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogStore, DatabaseId, TableId};
+use meridian_catalog::{DatabaseId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::two_phase::{self, Named};
 use meridian_exec::{Deferred, outdated_plan, sql_error};
@@ -44,20 +44,15 @@ impl Session {
         if self.transaction.as_ref().is_some_and(|t| t.carry.is_on && t.kv.is_some()) {
             crate::carry::to_present(self).await?;
         }
-        // A new trigger or default waits only for open transactions.
-        if self.transaction.as_ref().is_some_and(|t| t.carry.has_missed) {
-            return Err(outdated_plan());
-        }
-        let (mut named, catalog) = (self.named(gid), self.snapshot());
+        let mut named = self.named(gid);
         let advisory = self.locks.of_transaction()?;
         // Older nodes would drop the owner's oid from the record, and never release its advisory locks.
         let is_upgraded = self.shared.server.cluster.has(Gate::Catalog4);
         if !is_upgraded {
             named.role_id = 0;
         }
-        let t = self.transaction.as_ref().expect("the transaction is open");
-        let mut used = t.lease.as_ref().map(|lease| lease.used_objects().to_vec()).unwrap_or_default();
-        used.extend(t.deferred.take_used());
+        let t = self.transaction.as_mut().expect("the transaction is open");
+        let used = t.used();
         if gid.len() > GID_BYTES_MAX {
             return Err(SqlError::invalid_parameter(format!("transaction identifier \"{gid}\" is too long")));
         }
@@ -77,16 +72,13 @@ impl Session {
             let message = format!("cannot PREPARE a transaction that has {what}");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let (store, log) = (&*self.shared.kv, t.deferred.log());
         let own = t.kv.clone().filter(|_| !t.kv_read_only);
-        let txn: Arc<dyn KvTxn> = own.unwrap_or_else(|| store.begin(ReadWriteOptions::default()).into());
+        let txn: Arc<dyn KvTxn> =
+            own.unwrap_or_else(|| self.shared.kv.begin(ReadWriteOptions::default()).into());
         txn.set_lock_timeout(self.settings.lock().effective().lock_timeout);
-        // The writes are encoded for these descriptors, so schema changes must wait.
-        txn.leave_locks(false);
-        let is_current = self.cancel.guard(CatalogStore::lock_unchanged(&*txn, &catalog, &used)).await?;
-        if !is_current.map_err(|e| e.into_sql(sql_error))? {
-            return Err(outdated_plan());
-        }
+        let used = crate::carry::lock_descriptors(self, &*txn).await?;
+        let t = self.transaction.as_ref().expect("the transaction is open");
+        let (store, log, catalog) = (&*self.shared.kv, t.deferred.log(), self.snapshot());
         let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
         // A publication changes no descriptor of its tables, but subscribers would miss rows that were not logged for it.
         let latest = self.shared.catalog.acquire().await.map_err(sql_error)?;

@@ -129,6 +129,9 @@ impl Session {
                     );
                     Ok(Outcome::default())
                 }
+                Command::LastingEffect => {
+                    crate::carry::before_lasting_effect(self).await.map(|()| Outcome::default())
+                }
             };
             if let Some(txn) = self.transaction.as_ref().and_then(|t| t.kv.clone()) {
                 deferred.commands().publish(Present { txn, catalog: self.snapshot() });
@@ -163,11 +166,10 @@ impl Session {
             }
             _ => false,
         };
-        let t = self.transaction.as_mut().expect("a query is running");
         if !is_repeatable {
-            t.carry.forbid_undo();
+            Box::pin(crate::carry::before_command(self)).await?;
         }
-        let calls = &mut t.calls;
+        let calls = &mut self.transaction.as_mut().expect("a query is running").calls;
         calls.has_effects |= !is_repeatable;
         let outer = calls.command.replace(command.clone());
         let (owner, last_tag) = (command.session.owner(), self.last_tag);

@@ -22,6 +22,9 @@ pub(super) struct Call {
     pub(super) pauses: bool,
     #[prost(bool, tag = "5")]
     pub(super) cancels: bool,
+    /// Set alone, by a schema change and not by a sender.
+    #[prost(message, optional, tag = "6")]
+    pub(super) closure: Option<crate::carry::ClosureRequest>,
 }
 
 /// A client's request, with the parts of its session that a statement can see.

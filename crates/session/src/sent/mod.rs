@@ -44,6 +44,11 @@ pub(crate) struct Sent {
     requests: AtomicU64,
 }
 
+/// Wraps a schema change's request for [`serve_statement`].
+pub(crate) fn message_of_closure(request: crate::carry::ClosureRequest) -> bytes::Bytes {
+    prost::Message::encode_to_vec(&message::Call { closure: Some(request), ..Default::default() }).into()
+}
+
 /// True if the session with this number runs a request of another node's client.
 pub(crate) fn is_visitor(session: u64) -> bool {
     session & VISITOR != 0

@@ -246,12 +246,15 @@ pub fn serve_statement(
     Box::pin(async move {
         let call = Call::decode(message)
             .map_err(|error| SqlError::internal(format!("a sent statement: {error}")))?;
+        if let Some(request) = &call.closure {
+            return Ok(crate::carry::serve_closure(&sessions.shared, request).await);
+        }
         Ok(serve(&sessions.shared, host, call).await.encode_to_vec().into())
     })
 }
 
 pub(super) async fn serve(shared: &Arc<Shared>, host: VisitHost, call: Call) -> Reply {
-    let Call { key, max_ts, errand, pauses, cancels } = call;
+    let Call { key, max_ts, errand, pauses, cancels, closure: _ } = call;
     let (key, max_ts) = (Key::new(key), Timestamp::from_nanos(max_ts));
     let known = shared.sent.visits.lock().get(&key).cloned();
     let ended = |verdict| Reply { ending: Some(Ending::of(verdict)), ..Reply::default() };

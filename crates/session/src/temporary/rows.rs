@@ -319,11 +319,11 @@ impl KvTxn for Beside {
 
     forward!(lead_beside);
     forward! {
-        id, read_timestamp, reads, swap_snapshot, refresh, catch_up, may_have_read, take_precedence,
-        set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout, set_hedging,
-        set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp,
-        written_bytes, buffered, discard_writes, is_large, expect_several_reads, send_buffer,
-        send_ahead, lock_for_hold, hold, take_traffic, take_waits, stop_commit
+        id, read_timestamp, reads, swap_snapshot, take_snapshot, refresh, catch_up, may_have_read,
+        take_precedence, set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout,
+        set_hedging, set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp,
+        raise_commit_timestamp, written_bytes, buffered, discard_writes, is_large, expect_several_reads,
+        send_buffer, send_ahead, lock_for_hold, hold, take_traffic, take_waits, stop_commit
     }
 }
 

@@ -2,6 +2,7 @@
 //! a transaction that is not carried fails.
 
 mod pairs;
+mod reliance;
 
 use std::time::Duration;
 
@@ -24,19 +25,21 @@ async fn value(session: &mut Session, query: &str) -> String {
     run(session, query).await.lines().nth(1).unwrap().to_owned()
 }
 
+/// A change tells the sessions in its way from its own by their pids.
+async fn open(world: &World, backend_pid: i32) -> Session {
+    let params = SessionParams {
+        user: "root".into(),
+        database: "defaultdb".into(),
+        backend_pid,
+        ..Default::default()
+    };
+    world.factory.open(params).await.unwrap()
+}
+
 /// A table `t` of three rows, the tool's session, and the application's in an open transaction.
 async fn begun(level: &str, statements: &str) -> (World, Session, Session) {
     let world = World::new().await;
-    let open = async |backend_pid| {
-        let params = SessionParams {
-            user: "root".into(),
-            database: "defaultdb".into(),
-            backend_pid,
-            ..Default::default()
-        };
-        world.factory.open(params).await.unwrap()
-    };
-    let (mut tool, mut app) = (open(1).await, open(2).await);
+    let (mut tool, mut app) = (open(&world, 1).await, open(&world, 2).await);
     run(&mut tool, "create table t (id int primary key, a int)").await;
     run(&mut tool, "insert into t values (1, 1), (2, 2), (3, 3); create table log (a int)").await;
     run(&mut app, "set transparent_retries = off").await;

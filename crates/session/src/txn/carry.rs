@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogGuard, TableId};
+use meridian_catalog::{CatalogGuard, Impact, TableId};
 use meridian_exec::DeferredMark;
 use meridian_kv_api::{KvTxn, Savepoint};
-use meridian_plan::PlannedStatement;
+use meridian_plan::{CommandTag, PlannedStatement};
 use meridian_types::Gate;
 use parking_lot::Mutex;
 
 use super::Txn;
+use crate::cache::CachedPlan;
+use crate::carry::Reliance;
 use crate::step_kind::copies_in;
 
 /// The written tables, each with the catalog version of its first write. The session lists them for other nodes.
@@ -38,12 +40,20 @@ pub(crate) struct CarryState {
     pub(crate) has_missed: bool,
     /// How the last statement reads rows.
     pub(crate) reading: Reading,
-    /// The position at which the answer of the marked statement begins.
-    pub(crate) answer_start: u64,
-    /// So many of the listed row locks are [secured](crate::carry::secure_locks).
+    /// The changes that would spoil the last statement if it ran past them.
+    pub(crate) spoiled_by: Impact,
+    /// The running statement has stopped itself, in order to run again on a newer catalog.
+    pub(crate) is_overtaken: bool,
+    /// So many of the listed row locks are [secured](crate::carry::secure).
     pub(crate) secured: usize,
-    /// The tables whose drops, changes of type and rewrites wait for the transaction.
-    pub(crate) relied_on: Vec<TableId>,
+    /// The running DO or CALL.
+    pub(crate) routine: Option<Arc<CachedPlan>>,
+    /// Holds off changes while a statement runs that cannot run again.
+    pub(crate) running: Option<Arc<Reliance>>,
+    /// Holds off other primary keys for the tables of the open cursors.
+    pub(crate) cursors: Option<Arc<Reliance>>,
+    /// Hold off changes until the transaction ends.
+    pub(crate) locks: Vec<Arc<Reliance>>,
 }
 
 impl CarryState {
@@ -70,12 +80,20 @@ pub(crate) enum Reading {
     Keys,
 }
 
+/// The changes that spoil a statement which runs past them.
+pub(crate) fn spoils(planned: &PlannedStatement) -> Impact {
+    let only_locks = planned.tag == CommandTag::Select && !planned.writes_by_calls && !planned.writes_apart;
+    if planned.is_read_only || only_locks { Impact::READS } else { Impact::ALL }
+}
+
 /// The state before a statement.
 pub(crate) struct StatementMark {
     /// The statement may wrap the transaction, and a wrapper may number savepoints differently.
     pub(crate) kv: Arc<dyn KvTxn>,
     pub(crate) savepoint: Savepoint,
     pub(crate) deferred: DeferredMark,
+    /// The number of the transaction's savepoints. A conflict leaves those of a routine's exception handlers behind.
+    pub(crate) savepoints: usize,
     /// `false` after a command that the savepoint would not undo. The mark stays until the statement ends, because
     /// its release also releases the savepoints of open exception blocks.
     pub(crate) can_undo: bool,
@@ -100,15 +118,28 @@ impl Txn {
         self.carry.is_on || self.is_block() || self.has_more
     }
 
+    /// `false` for a transaction that is never carried. Older nodes record no barriers, and wait for no carried rows.
+    fn allows_carry(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
+            && !self.deferred.is_tentative()
+            && !self.available.is_at_base()
+    }
+
+    /// `true` if schema changes may be made to wait for the transaction. One that only reads keeps its catalog anyway.
+    pub(crate) fn can_rely(&self) -> bool {
+        let only_reads = self.kv_read_only || self.modes.read_only || self.modes.as_of.is_some();
+        !only_reads && !self.is_failed && self.allows_carry()
+    }
+
+    /// `false` if a savepoint for each statement would cost too much.
+    pub(crate) fn can_be_marked(&self) -> bool {
+        self.kv.as_ref().is_none_or(|kv| !kv.is_large()) && self.deferred.is_cheap_to_mark()
+    }
+
     /// Called when a statement of a read-write transaction begins.
     pub(crate) fn begin_carried_statement(&mut self, planned: &PlannedStatement) {
         let wants_mark = std::mem::take(&mut self.carry.wants_mark);
-        // Older nodes record no barriers, and wait for no carried rows.
-        self.carry.is_on = self.carry.is_on
-            || (self.may_be_carried()
-                && self.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
-                && !self.deferred.is_tentative()
-                && !self.available.is_at_base());
+        self.carry.is_on = self.carry.is_on || (self.may_be_carried() && self.allows_carry());
         self.carry.is_running = self.carry.is_on;
         if self.carry.is_on {
             self.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
@@ -117,12 +148,19 @@ impl Txn {
                 false if copies_in(planned) => Reading::Keys,
                 false => Reading::Newest,
             };
+            // A routine may write, whatever its present statement does.
+            self.carry.spoiled_by = if self.carry.routine.is_some() { Impact::ALL } else { spoils(planned) };
+            self.carry.running.iter().for_each(|reliance| reliance.extend(&planned.uses));
         }
-        if let Some(kv) = self.kv.as_ref().filter(|kv| self.carry.is_on && wants_mark && !kv.is_large())
-            && let Some(deferred) = self.deferred.cheap_mark()
+        if let Some(kv) = self.kv.as_ref().filter(|_| self.carry.is_on && wants_mark && self.can_be_marked())
         {
-            self.carry.mark =
-                Some(StatementMark { kv: kv.clone(), savepoint: kv.savepoint(), deferred, can_undo: true });
+            self.carry.mark = Some(StatementMark {
+                kv: kv.clone(),
+                savepoint: kv.savepoint(),
+                deferred: self.deferred.mark(),
+                savepoints: self.savepoints.len(),
+                can_undo: true,
+            });
         }
     }
 

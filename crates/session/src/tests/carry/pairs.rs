@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{LEVELS, finds, run};
+use super::{LEVELS, finds, open, run};
 use crate::planted::Bug;
 use crate::session::Session;
 use crate::tests::World;
@@ -87,19 +87,18 @@ struct Case {
 impl Case {
     /// `true` for the retries that docs/schema-changes.md names.
     fn may_be_retried(&self) -> bool {
-        let has = |word: &str| self.statements.iter().any(|statement| statement.contains(word));
-        let is_in_steps = self.table == PARTITIONED;
-        (self.moves_rows && (self.level != LEVELS[0] || has("cursor") || is_in_steps))
-            || (self.change.starts_with("drop index") && (self.level == LEVELS[2] || has("cursor")))
-            || (self.change.contains("drop spare") && has("cursor"))
-            || (self.change.contains("bigint") && has("cursor"))
-            || (self.pause.is_some() && has("prepare"))
+        // The in-memory store wounds at every level, so a PREPARE takes the claims away from a younger block.
+        let is_prepared = self.statements.iter().any(|statement| statement.starts_with("prepare"));
+        let is_block = self.change.starts_with("begin") || self.table == PARTITIONED;
+        (is_prepared && is_block && self.pause.is_some())
+            || (self.moves_rows && self.level != LEVELS[0])
+            || (self.change.starts_with("drop index") && self.level == LEVELS[2])
     }
 
     async fn world(&self) -> (World, Session, Session) {
         // PREPARE TRANSACTION needs a node that knows the cluster's version.
         let world = crate::tests::merging::node(World::new().await.kv, false).await;
-        let (mut tool, mut app) = (world.session().await, world.session().await);
+        let (mut tool, mut app) = (open(&world, 1).await, open(&world, 2).await);
         run(&mut tool, self.table).await;
         run(&mut tool, ROWS).await;
         if !self.may_be_retried() {

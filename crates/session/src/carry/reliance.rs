@@ -1,0 +1,269 @@
+//! Makes schema changes wait for work that can neither be carried nor run again (docs/decisions/0165).
+//!
+//! ```text
+//!   known at its start   rely, wait out a change that was first, carry, and plan       COPY, portals, LOCK TABLE, ...
+//!   found out midway     rely, wait out a change that was first, and run again if so   long results, commands, dblink
+//! ```
+//! A statement's reliance ends with the statement, and a portal's with the portal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_catalog::{CatalogSnapshot, Impact, Object, ObjectId, TableId};
+use meridian_datum::Result;
+use meridian_exec::{outdated_plan, sql_error};
+use meridian_kv_api::{Awaited, KvError, Reads};
+use meridian_plan::ddl::Ddl;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::registry::{Code, Courtesy, Need, Reliance};
+use super::{can_carry, has_read_in_time, newest_catalog, to_present};
+use crate::planted::{Bug, has};
+use crate::routines::is_routine;
+use crate::session::Session;
+use crate::step_kind::copies_in;
+use crate::txn::Txn;
+use crate::txn::carry::{Reading, spoils};
+
+/// A waiting reliance looks so often whether a closure has expired.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+fn open(session: &mut Session) -> &mut Txn {
+    session.transaction.as_mut().expect("the transaction is open")
+}
+
+/// Lists a reliance on `objects`, once the changes that go first are in force.
+pub(super) async fn rely(
+    session: &mut Session,
+    impact: Impact,
+    objects: Vec<ObjectId>,
+) -> Result<Arc<Reliance>> {
+    let (t, begun) = (session.transaction.as_ref().expect("the transaction is open"), Instant::now());
+    let code = (impact == Impact::ALL).then(|| Code {
+        database: session.database.clone(),
+        text: t.carry.routine.as_ref().map(|plan| plan.text()).unwrap_or_default(),
+        deferred: t.deferred.clone(),
+        is_in_link: session.view.is_in_link.clone(),
+    });
+    let courtesy = match t.carry.running {
+        Some(_) => Courtesy::None,
+        None if t.has_run => Courtesy::Closures,
+        None => Courtesy::Waiting { since: begun },
+    };
+    let pid = session.info.lock().pid;
+    let impact = if has(Bug::RelianceHoldsNothing) { Impact::NONE } else { impact };
+    let (need, shared) =
+        (Arc::new(Need { pid, impact, objects: Mutex::new(objects), code }), &session.shared);
+    let (settings, info) = (&session.settings, &session.info);
+    let note_wait = |pids, awaits| {
+        let mut info = info.lock();
+        (info.waits_for, info.awaits) = (pids, awaits);
+    };
+    let listed = session.cancel.guard(async {
+        loop {
+            let changed = shared.reliances.changed.notified();
+            match shared.reliances.try_list(&need, courtesy, &shared.catalog.latest()) {
+                Ok(reliance) => return Ok(Arc::new(reliance)),
+                Err(change) => note_wait(vec![change], Awaited::SchemaChange),
+            }
+            if settings.lock().effective().lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
+                return Err(sql_error(KvError::LockTimeout));
+            }
+            let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;
+        }
+    });
+    let listed = listed.await;
+    note_wait(Vec::new(), Awaited::Nothing);
+    listed?
+}
+
+fn is_past_limit(session: &Session) -> bool {
+    let lease = session.transaction.as_ref().and_then(|t| t.lease.as_ref());
+    lease.is_some_and(|lease| session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit()))
+}
+
+/// `true` if the transaction runs at READ COMMITTED, or will.
+pub(super) fn reads_committed(session: &Session, t: &Txn) -> bool {
+    t.modes.reads(session.shared.server.cluster.weakest_isolation()) == Reads::Statement
+}
+
+/// The changes that spoil a query or a write, unless it reads a snapshot that its transaction has anyway.
+fn exposure(session: &Session, t: &Txn, planned: &PlannedStatement) -> Option<Impact> {
+    (!planned.is_read_only || t.retries() > 0 || reads_committed(session, t)).then(|| spoils(planned))
+}
+
+fn runs_code(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
+    matches!(catalog.object(id), Some(Object::Routine(_)))
+        || catalog.table(TableId(id.0)).is_some_and(|table| !catalog.triggers(table).is_empty())
+}
+
+/// The changes that a client's statement must hold off from its start; `None` if it can run again, or reads no rows.
+pub(crate) fn exposure_of_statement(session: &Session, planned: &PlannedStatement) -> Option<Impact> {
+    let t = session.transaction.as_ref().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
+    let cannot_run_again = || session.view.has_outside_effects() || !t.can_be_marked();
+    let with_code = |otherwise| {
+        let catalog = session.snapshot();
+        if planned.uses.iter().any(|id| runs_code(&catalog, *id)) { Impact::ALL } else { otherwise }
+    };
+    let impact = match &planned.plan {
+        StatementPlan::Ddl(ddl) => {
+            matches!(**ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }).then(|| with_code(Impact::READS))
+        }
+        StatementPlan::Session(command) => match &**command {
+            SessionStatement::Declare { query, .. } => exposure(session, t, query),
+            SessionStatement::LockTable { .. } => reads_committed(session, t).then_some(Impact::READS),
+            SessionStatement::SetConstraints { .. } => Some(Impact::ALL),
+            // Without code it looks only for the keys of constraints, and the carry does that again.
+            SessionStatement::Copy(_) if copies_in(planned) => Some(with_code(Impact::ACTIONS)),
+            SessionStatement::Copy(_) if cannot_run_again() => exposure(session, t, planned),
+            _ => (is_routine(planned) && cannot_run_again()).then_some(Impact::ALL),
+        },
+        _ if cannot_run_again() => exposure(session, t, planned),
+        _ => None,
+    };
+    impact.filter(|_| t.can_rely())
+}
+
+/// Relies on the objects of the transaction and of a statement that is about to begin. That statement may need a new
+/// plan afterwards.
+pub(crate) async fn rely_ahead(
+    session: &mut Session,
+    impact: Impact,
+    planned: &PlannedStatement,
+) -> Result<()> {
+    let mut objects = open(session).used();
+    objects.extend(&planned.uses);
+    if let StatementPlan::Session(command) = &planned.plan {
+        match &**command {
+            SessionStatement::Declare { query, .. } => objects.extend(&query.uses),
+            SessionStatement::LockTable { tables, .. } => {
+                objects.extend(tables.iter().map(|t| ObjectId::from(t.id)))
+            }
+            _ => {}
+        }
+    }
+    let reliance = rely(session, impact, objects).await?;
+    if is_past_limit(session) && Box::pin(newest_catalog(session)).await.is_some() {
+        Box::pin(session.lease()).await?;
+    }
+    open(session).carry.running = Some(reliance);
+    Ok(())
+}
+
+/// Called before a portal of the extended protocol is planned for its start.
+pub(crate) async fn before_portal(session: &mut Session, planned: &PlannedStatement) -> Result<()> {
+    let t =
+        session.transaction.as_ref().filter(|t| t.may_be_carried() && !t.calls.is_nested() && t.can_rely());
+    match t.and_then(|t| exposure(session, t, planned)) {
+        Some(impact) => rely_ahead(session, impact, planned).await,
+        None => Ok(()),
+    }
+}
+
+/// Gives a new portal or cursor its snapshot. Returns the reliance that it must keep, if that is not all that it reads.
+pub(crate) fn begin_portal(session: &mut Session, planned: &PlannedStatement) -> Option<Arc<Reliance>> {
+    let t = open(session);
+    let kv = t.kv.clone().filter(|_| !t.kv_read_only)?;
+    // A fixed snapshot from before a wait for a lock would end in a conflict.
+    if planned.is_read_only || (planned.tag == CommandTag::Select && kv.reads() == Reads::Statement) {
+        kv.take_snapshot();
+    }
+    // A load reads under locks too.
+    if !planned.is_read_only || kv.reads() == Reads::Locked || kv.is_large() {
+        return t.carry.running.clone();
+    }
+    // A routine's reliance goes on.
+    t.carry.running.take_if(|_| !t.calls.is_nested());
+    None
+}
+
+/// Called when a routine has ended a transaction, and so cannot run again.
+pub(crate) async fn continue_routine(session: &mut Session) -> Result<()> {
+    if !open(session).can_rely() {
+        return Ok(());
+    }
+    rely_ahead(session, Impact::ALL, &crate::execute::write_placeholder()).await
+}
+
+/// Brings a committing transaction to the catalog in force. Returns the reliance for its deferred checks.
+pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Option<Arc<Reliance>>> {
+    let t = open(session);
+    if !t.carry.is_on || t.kv.is_none() {
+        return Ok(None);
+    }
+    let used = t.used();
+    let reliance = rely(session, Impact::ALL, used).await?;
+    to_present(session).await.map(|()| Some(reliance))
+}
+
+/// Called before a routine runs a command that the statement's savepoint would not undo.
+pub(crate) async fn before_command(session: &mut Session) -> Result<()> {
+    if open(session).carry.can_undo() {
+        before_lasting_effect(session).await?;
+    }
+    open(session).carry.forbid_undo();
+    Ok(())
+}
+
+/// Called before the running statement sends a part of its answer, or acts outside its transaction.
+///
+/// # Errors
+/// A conflict if a change has overtaken the statement. This is the last moment at which it can run again.
+pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
+    let Some(t) = session.transaction.as_mut().filter(|t| t.kv.is_some() && t.can_rely()) else {
+        return Ok(());
+    };
+    let is_query = t.carry.is_on && t.carry.routine.is_none() && t.carry.reading == Reading::Snapshot;
+    let is_safe = is_query && has_read_in_time(t);
+    if t.carry.running.is_some() || is_safe {
+        return Ok(());
+    }
+    let used = t.used();
+    if !t.carry.is_on {
+        // A lone statement must be carried from here on, and has listed none of its locks.
+        (t.carry.is_on, t.carry.is_running, t.carry.spoiled_by) = (true, true, Impact::ALL);
+        t.deferred.footprint(|footprint| footprint.note_unlisted_locks(&used));
+    }
+    let impact = t.carry.spoiled_by;
+    let reliance = rely(session, impact, used).await?;
+    if is_past_limit(session) {
+        Box::pin(refuse_if_overtaken(session, &reliance)).await?;
+    }
+    let t = open(session);
+    if !t.is_block() && !t.has_more {
+        // The commit follows at once.
+        t.carry.locks.push(reliance.clone());
+    }
+    t.carry.running = Some(reliance);
+    Ok(())
+}
+
+async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Result<()> {
+    let Some(newest) = newest_catalog(session).await else { return Ok(()) };
+    let has_outside_effects = session.view.has_outside_effects();
+    let may_retry = session.settings.lock().effective().transparent_retries;
+    let t = open(session);
+    let snapshot = t.snapshot_timestamp();
+    let Some(lease) = &mut t.lease else { return Ok(()) };
+    let (old, new) = (lease.committed().clone(), newest.snapshot());
+    let mut changed = reliance.need.reach(&old).0;
+    changed.retain(|id| !old.means_the_same(new, *id) && old.can_carry(new, *id, false));
+    if changed.is_empty() || has_outside_effects || snapshot.is_some_and(|at| at <= lease.guard().limit()) {
+        return Ok(());
+    }
+    lease.note_used(&changed);
+    let runs_again = t.carry.can_undo() && t.carry.refused != new.version() && can_carry(t, &newest, false);
+    t.carry.is_overtaken = runs_again;
+    let starts_over = !t.is_explicit && !t.follows_commit && !t.has_lasting_effects && may_retry;
+    if runs_again || starts_over { Err(outdated_plan()) } else { Ok(()) }
+}
+
+/// Ends the reliance of a statement, unless that is a COPY which waits for data.
+pub(crate) fn release(session: &mut Session) {
+    if let Some(t) = session.transaction.as_mut().filter(|_| session.copy.is_none()) {
+        t.carry.running = None;
+    }
+}
