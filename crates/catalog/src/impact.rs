@@ -1,4 +1,4 @@
-//! What a schema change does to work that goes on with the old descriptors (docs/decisions/0165).
+//! The impact of a schema change on work that goes on with the old descriptors (docs/decisions/0165).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

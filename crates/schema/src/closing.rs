@@ -1,8 +1,8 @@
 //! Waits for the transactions that could not outlive a change (docs/decisions/0165).
 //!
 //! ```text
-//!   claims -> close the tables on all nodes --nobody relies on them--> version, fence, commit, in force -> open
-//!                  ^            `--somebody does--> reopen, and wait for those sessions --.
+//!   claims -> close the tables on all nodes --no reliance is listed--> version, fence, commit, in force -> open
+//!                  ^            `--one is listed--> reopen, and wait for those sessions --.
 //!                  `----------------------------------------------------------------------'
 //! ```
 

@@ -141,9 +141,9 @@ impl State {
 pub(super) enum Courtesy {
     /// None, because they wait for its session already.
     None,
-    /// Those that have closed its tables.
+    /// The changes that have closed its tables.
     Closures,
-    /// Those too that have waited for its session's last transaction. Otherwise a loop of long ones would starve them.
+    /// Also the changes that have waited for its session's last transaction, which a loop of long ones would starve.
     Waiting { since: Instant },
 }
 
