@@ -9,6 +9,7 @@
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use futures::future::try_join_all;
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
 use meridian_keys::regional::{self, Claim};
@@ -159,13 +160,8 @@ impl<'a> Check<'a> {
         if !self.indexes.iter().all(is_total) {
             return self.run(on_page).await;
         }
-        let rows = self.count(&self.row_span, |key| self.rows.is_row(key), &mut on_page).await?;
-        for at in 0..self.indexes.len() {
-            if self.count(&self.indexes[at].span, |_| Ok(true), |_| on_page(0)).await? != rows {
-                return self.run(|_| on_page(0)).await;
-            }
-        }
-        Ok(None)
+        let counts = self.count(&mut on_page).await?;
+        if counts.iter().all(|count| *count == counts[0]) { Ok(None) } else { self.run(|_| on_page(0)).await }
     }
 
     /// The keys of all rows.
@@ -203,22 +199,25 @@ impl<'a> Check<'a> {
         Ok((found, next))
     }
 
-    async fn count(
-        &self,
-        span: &Span,
-        counts: impl Fn(&[u8]) -> Result<bool>,
-        mut on_page: impl FnMut(u64) -> Result<()>,
-    ) -> Result<u64> {
-        let (mut rest, mut count) = (Some(span.clone()), 0);
-        while let Some(span) = rest {
-            let (page, next) = self.page(span).await?;
-            on_page(page.len() as u64)?;
-            for (key, _) in page.iter() {
-                count += u64::from(counts(key)?);
+    /// The number of rows, and then that of each index's entries. All are read side by side, because each page waits for
+    /// a disk or another node.
+    async fn count(&self, mut on_page: impl FnMut(u64) -> Result<()>) -> Result<Vec<u64>> {
+        let spans = std::iter::once(&self.row_span).chain(self.indexes.iter().map(|index| &index.span));
+        let mut unread: Vec<(usize, Span)> = spans.cloned().enumerate().collect();
+        let mut counts = vec![0; unread.len()];
+        while !unread.is_empty() {
+            let (places, reads): (Vec<_>, Vec<_>) =
+                unread.drain(..).map(|(place, span)| (place, self.page(span))).unzip();
+            for (place, (page, rest)) in places.into_iter().zip(try_join_all(reads).await?) {
+                let are_rows = place == 0;
+                on_page(if are_rows { page.len() as u64 } else { 0 })?;
+                for (key, _) in page.iter() {
+                    counts[place] += u64::from(!are_rows || self.rows.is_row(key)?);
+                }
+                unread.extend(rest.map(|span| (place, span)));
             }
-            rest = next;
         }
-        Ok(count)
+        Ok(counts)
     }
 
     async fn page(&self, span: Span) -> Result<(KeyValues, Option<Span>)> {
