@@ -49,5 +49,5 @@ pub use attempt::{Attempt, password_outcome};
 pub use cancel::{CancelRegistry, may_be_at};
 pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED, SqlStream};
 pub use tls::{CertificateError, PgSecurity};
-pub use visits::serve_statement;
+pub use visits::serve_peer;
 pub use web::EncryptedStream;

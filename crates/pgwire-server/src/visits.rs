@@ -6,12 +6,12 @@ use meridian_session::{SessionFactory, VisitHost};
 
 use crate::sink::WireSink;
 
-/// See [`meridian_session::serve_statement`].
+/// See [`meridian_session::serve_peer`].
 ///
 /// # Errors
 /// The message is malformed.
-pub async fn serve_statement(sessions: &SessionFactory, message: Bytes) -> Result<Bytes, SqlError> {
+pub async fn serve_peer(sessions: &SessionFactory, message: Bytes) -> Result<Bytes, SqlError> {
     let host =
         VisitHost { new_sink: || Box::new(WireSink::new(tokio::io::sink())), spawn: meridian_loops::spawn };
-    meridian_session::serve_statement(sessions, host, message).await
+    meridian_session::serve_peer(sessions, host, message).await
 }

@@ -430,7 +430,7 @@ impl Running for RunningMember {
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
         if request.is_statement() {
-            let reply = meridian_pgwire_server::serve_statement(sessions, request.fragment).await;
+            let reply = meridian_pgwire_server::serve_peer(sessions, request.fragment).await;
             let output = reply.map_err(|e| AdminError::Failed { detail: e.to_string() })?;
             return Ok(FragmentPage { output, rows_read: 0, resume: None });
         }

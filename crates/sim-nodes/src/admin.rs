@@ -186,8 +186,7 @@ impl NodeAdmin for WorldAdmin {
                 if !request.is_statement() {
                     return sessions.run_fragment(request).await.ok();
                 }
-                let output =
-                    meridian_pgwire_server::serve_statement(sessions, request.fragment).await.ok()?;
+                let output = meridian_pgwire_server::serve_peer(sessions, request.fragment).await.ok()?;
                 Some(FragmentPage { output, rows_read: 0, resume: None })
             })
         });

@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use futures::future::{join, join_all};
 use meridian_catalog::{Impact, ObjectId};
 use meridian_exec::{Closure, Heeded};
@@ -55,13 +54,13 @@ struct Answer {
 }
 
 /// Answers the request of another node.
-pub(crate) async fn serve(shared: &Shared, request: &Request) -> Bytes {
-    Answer { pids: shared.reliances.answer(request, &shared.catalog.latest()).await }.encode_to_vec().into()
+pub(crate) async fn serve(shared: &Shared, request: &Request) -> Vec<u8> {
+    Answer { pids: shared.reliances.answer(request, &shared.catalog.latest()).await }.encode_to_vec()
 }
 
 /// Sends a request to the other nodes, and returns the pids in their answers.
 async fn ask_others(shared: &Shared, request: &Request) -> Vec<i32> {
-    let message = crate::sent::message_of_closure(request.clone());
+    let message = crate::peers::Request::Closure(request.clone()).into_bytes();
     let within = shared.kv.geography().farthest_round_trip() + DRAIN_MAX + ANSWER_WITHIN;
     let ask = async |node| {
         let answer = tokio::time::timeout(within, shared.cluster.call_session(node, message.clone())).await;

@@ -7,7 +7,7 @@ use meridian_datum::{SqlError, SqlState};
 use prost::Message;
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Call {
+pub(crate) struct Call {
     /// Names the visit, and is the key of its answer.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) key: Bytes,
@@ -22,9 +22,6 @@ pub(super) struct Call {
     pub(super) pauses: bool,
     #[prost(bool, tag = "5")]
     pub(super) cancels: bool,
-    /// Set alone, by a schema change and not by a sender.
-    #[prost(message, optional, tag = "6")]
-    pub(super) closure: Option<crate::carry::ClosureRequest>,
 }
 
 /// A client's request, with the parts of its session that a statement can see.
@@ -101,7 +98,7 @@ pub(super) struct State {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     /// Bytes for the client.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) output: Bytes,

@@ -27,9 +27,10 @@ use meridian_types::Key;
 use parking_lot::Mutex;
 
 pub(crate) use answers::sweep_regularly;
+pub(crate) use message::Call;
 pub(crate) use route::{learn, may_send, of_portal, of_query};
-pub(crate) use visit::Visit;
-pub use visit::{VisitHost, serve_statement};
+pub use visit::VisitHost;
+pub(crate) use visit::{Visit, serve};
 
 /// Set in the number of a visit's session.
 const VISITOR: u64 = 1 << 62;
@@ -42,11 +43,6 @@ pub(crate) struct Sent {
     habits: route::Habits,
     /// Counts the requests that this node has sent.
     requests: AtomicU64,
-}
-
-/// Wraps a schema change's request for [`serve_statement`].
-pub(crate) fn message_of_closure(request: crate::carry::ClosureRequest) -> bytes::Bytes {
-    prost::Message::encode_to_vec(&message::Call { closure: Some(request), ..Default::default() }).into()
 }
 
 /// True if the session with this number runs a request of another node's client.

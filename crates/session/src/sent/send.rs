@@ -69,8 +69,8 @@ struct Line {
     passed: u64,
 }
 
-async fn exchange(cluster: &dyn Cluster, node: NodeId, call: &Call) -> Option<Reply> {
-    let reply = cluster.call_session(node, call.encode_to_vec().into());
+async fn exchange(cluster: &dyn Cluster, node: NodeId, call: Call) -> Option<Reply> {
+    let reply = cluster.call_session(node, crate::peers::Request::Call(Box::new(call)).into_bytes());
     Reply::decode(tokio::time::timeout(REPLY_WITHIN, reply).await.ok()?.ok()?).ok()
 }
 
@@ -86,7 +86,7 @@ impl Line {
     fn cancel(&self) {
         let (cluster, node) = (self.shared.cluster.clone(), self.node);
         let call = Call { key: self.key.clone().into_bytes(), cancels: true, ..Call::default() };
-        tokio::spawn(async move { exchange(&*cluster, node, &call).await });
+        tokio::spawn(async move { exchange(&*cluster, node, call).await });
     }
 
     /// Tells the visit that the sender is alive, until the caller stops waiting.
@@ -94,7 +94,7 @@ impl Line {
         loop {
             tokio::time::sleep(CALL_EVERY).await;
             if let Ok(call) = self.call() {
-                trips::unmetered(exchange(&*self.shared.cluster, self.node, &Call { pauses: true, ..call }))
+                trips::unmetered(exchange(&*self.shared.cluster, self.node, Call { pauses: true, ..call }))
                     .await;
             }
         }
@@ -112,7 +112,7 @@ impl Line {
         let (cancel, cluster) = (session.cancel.clone(), self.shared.cluster.clone());
         loop {
             let call = Call { errand: errand.take(), ..self.call()? };
-            let reply = exchange(&*cluster, self.node, &call);
+            let reply = exchange(&*cluster, self.node, call);
             // A call that only waits for the statement's end is no further trip.
             let reply =
                 if is_idle { cancel.guard(trips::unmetered(reply)).await } else { cancel.guard(reply).await };

@@ -18,7 +18,6 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_types::{Key, Timestamp};
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,7 +26,7 @@ use super::outbox::{Outbox, VisitSink};
 use super::send::{CALL_EVERY, state_of};
 use super::{VISITOR, answers};
 use crate::api::{BindParams, Format, ResultSink, SessionParams, TransactionStatus};
-use crate::factory::{SessionFactory, Shared};
+use crate::factory::Shared;
 use crate::planted::{self, Bug};
 use crate::session::{Origin, Session};
 use crate::settings::Settings;
@@ -234,27 +233,9 @@ pub(super) fn is_portable(planned: &PlannedStatement) -> bool {
     }
 }
 
-/// Answers a message of [`Cluster::call_session`](meridian_kv_api::Cluster::call_session), within a second.
-///
-/// # Errors
-/// The message is malformed.
-pub fn serve_statement(
-    sessions: &SessionFactory,
-    host: VisitHost,
-    message: Bytes,
-) -> BoxFuture<'_, Result<Bytes, SqlError>> {
-    Box::pin(async move {
-        let call = Call::decode(message)
-            .map_err(|error| SqlError::internal(format!("a sent statement: {error}")))?;
-        if let Some(request) = &call.closure {
-            return Ok(crate::carry::serve_closure(&sessions.shared, request).await);
-        }
-        Ok(serve(&sessions.shared, host, call).await.encode_to_vec().into())
-    })
-}
-
-pub(super) async fn serve(shared: &Arc<Shared>, host: VisitHost, call: Call) -> Reply {
-    let Call { key, max_ts, errand, pauses, cancels, closure: _ } = call;
+/// Answers a sender's call, within a second.
+pub(crate) async fn serve(shared: &Arc<Shared>, host: VisitHost, call: Call) -> Reply {
+    let Call { key, max_ts, errand, pauses, cancels } = call;
     let (key, max_ts) = (Key::new(key), Timestamp::from_nanos(max_ts));
     let known = shared.sent.visits.lock().get(&key).cloned();
     let ended = |verdict| Reply { ending: Some(Ending::of(verdict)), ..Reply::default() };
