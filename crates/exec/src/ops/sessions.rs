@@ -148,7 +148,8 @@ pub async fn sessions_behind(stmt: &Statement, txn: Option<TxnId>) -> Result<BTr
         pair.is_some_and(|(waiter, holder)| locks.in_the_way_of(waiter).contains(holder))
     };
     let mut behind: BTreeSet<i32> = all.iter().filter(waits_for_txn).map(|session| session.pid).collect();
-    behind.insert(stmt.session.backend_pid());
+    // An adopted job has no session. Its pid is 0, which among blockers stands for a prepared transaction.
+    behind.extend(Some(stmt.session.backend_pid()).filter(|pid| *pid != 0));
     let mut others: Vec<_> = all.iter().map(|session| (session.pid, locks.blocking(session, &all))).collect();
     while let Some(at) = others.iter().position(|(_, blockers)| !blockers.is_disjoint(&behind)) {
         behind.insert(others.swap_remove(at).0);
