@@ -55,7 +55,7 @@ impl TableDesc {
     }
 
     /// `true` if both versions have the same primary key, of the same types.
-    pub fn has_key_of(&self, other: &TableDesc) -> bool {
+    fn has_key_of(&self, other: &TableDesc) -> bool {
         let key = |table: &TableDesc| {
             let columns = table.primary.columns.iter().map(|part| &table.columns[table.ordinal(part.column)]);
             columns.map(|column| (column.id, column.ty.clone())).collect::<Vec<_>>()
@@ -69,7 +69,7 @@ impl TableDesc {
     }
 
     /// `true` if the table has a successor in which each row has the same key.
-    fn passes_keys_on(&self) -> bool {
+    pub fn passes_keys_on(&self) -> bool {
         self.successor.as_ref().is_some_and(|successor| {
             let next = &successor.table;
             self.has_key_of(next)
@@ -89,8 +89,9 @@ impl TableDesc {
         let (old, new) = (self.as_planned(), next.as_planned());
         // A rewrite has its impact at its first step too, where its client can still give up the wait.
         let begins_rewrite = old.successor.is_none() && new.successor.is_some();
+        let has_cursor_rows = new.materialized.is_none() && new.partitioning.is_none();
         let has_other_keys = (begins_rewrite && !new.passes_keys_on())
-            || (old.storage != new.storage && !self.passes_keys_on() && new.materialized.is_none());
+            || (old.storage != new.storage && !self.passes_keys_on() && has_cursor_rows);
         let gains_column = new.columns.iter().any(|c| old.columns.iter().all(|known| known.id != c.id));
         let gains_action = old.gains_default(&new)
             || !new.notes.walks.is_subset(&old.notes.walks)

@@ -88,7 +88,7 @@ mod usage;
 pub mod walk;
 
 pub use cancel::CancelHandle;
-pub use carry::{Carry, Closure, Footprint, Heeded};
+pub use carry::{Carry, Closure, Departure, Footprint, Heeded, Rewrites};
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;

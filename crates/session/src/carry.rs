@@ -18,12 +18,13 @@ mod locks;
 mod prepare;
 mod registry;
 mod reliance;
+mod rewrites;
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
+    CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
 };
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::{Carry, Statement, outdated_plan, sql_error};
@@ -63,8 +64,6 @@ const ACTIVATIONS_MAX: u32 = 8;
 const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
 /// How long the end of a statement waits for the outcome of an activation.
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
-/// The most catalog versions that are searched for a table's successor.
-const VERSIONS_MAX: usize = 16;
 
 /// A statement that can be run again.
 pub(crate) struct Redo {
@@ -329,7 +328,7 @@ fn can_carry(t: &Txn, newest: &CatalogGuard, is_late: bool) -> bool {
         && t.draft().is_none_or(|draft| draft.check(old, new).is_ok())
 }
 
-/// `true` if the transaction's reads, locks and cursors still hold for the next version of a table.
+/// `true` if the transaction's reads and locks still hold for the next version of a table.
 fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> bool {
     let reads = kv.reads();
     // The commit cannot validate a read of an index that is no longer maintained. Nor is a look-up by key noted.
@@ -346,14 +345,12 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
     };
     let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
     let loses_locks = has_moved && (is_locked() || t.guards.hold(old));
-    // A cursor names its rows by their keys for WHERE CURRENT OF.
-    let loses_cursors =
-        has_moved && (t.carry.cursors.is_some() || t.deferred.has_cursors()) && !old.has_key_of(new);
-    !(loses_snapshot || loses_locks || loses_cursors || old.indexes_lost_in(new).any(was_read))
+    !(loses_snapshot || loses_locks || old.indexes_lost_in(new).any(was_read))
 }
 
 /// Moves the transaction to `newest` with its rows. After an error it is as it was, but for more locks.
 async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlError> {
+    let keyed = locks::tables_of_cursors(session);
     let t = session.transaction.as_mut().expect("the transaction is open");
     let (Some(lease), Some(kv)) = (&t.lease, t.kv.clone()) else { return Err(outdated_plan()) };
     if !can_carry(t, &newest, is_late(t)) {
@@ -369,13 +366,16 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
     t.deferred.footprint(|footprint| {
         touched.retain(|id| footprint.locked().contains(id) || footprint.written().contains(&TableId(id.0)));
     });
-    let rewrites = find_rewrites(&session.shared.catalog, &old, &newest, &touched).await?;
+    let old_at = origin.guard.limit();
+    let history = rewrites::History { cache: &session.shared.catalog, old: &old, old_at, newest: &newest };
+    history.check_keys(&keyed).await?;
+    let rewrites = history.rewrites(&touched).await?;
 
     let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
     t.move_to(newest);
     let carried = match own_statement(session) {
         Ok(statement) => {
-            let (statement, old_at) = (&statement, origin.guard.limit());
+            let statement = &statement;
             let carry =
                 Carry { statement, old: &old, old_at, used: &used, rewrites: &rewrites, awaited: &awaited };
             session.serve(std::pin::pin!(meridian_exec::contained(carry.run()))).await
@@ -426,43 +426,6 @@ impl Txn {
         lease.move_to(guard);
         self.changed_catalog.iter().for_each(|draft| draft.lock().rebase(lease.base()));
     }
-}
-
-/// For each used table that has moved to another storage, the last catalog in which that storage is its successor's.
-async fn find_rewrites(
-    cache: &CatalogCache,
-    old: &Arc<CatalogSnapshot>,
-    newest: &CatalogGuard,
-    used: &[ObjectId],
-) -> Result<Vec<(TableId, Arc<CatalogSnapshot>)>, SqlError> {
-    let mut rewrites = Vec::new();
-    for id in used.iter().map(|id| TableId(id.0)) {
-        let (Some(from), Some(to)) = (old.table(id), newest.snapshot().table(id)) else { continue };
-        // The transaction's own changes are not in `newest`. A partitioned table has no rows, and so no successor.
-        if from.storage == to.storage || from.version > to.version || from.partitioning.is_some() {
-            continue;
-        }
-        let (mut catalog, mut since) = (old.clone(), newest.valid_from());
-        for searched in 0.. {
-            let table = catalog.table(id).ok_or_else(outdated_plan)?;
-            if table.successor.as_ref().is_some_and(|successor| successor.table.storage == to.storage) {
-                break;
-            }
-            if searched > 0 {
-                // TRUNCATE and rewrites under a lock have no successor.
-                if table.storage != to.storage || searched == VERSIONS_MAX {
-                    return Err(outdated_plan());
-                }
-                since = table.valid_from;
-            }
-            if since == Timestamp::ZERO {
-                return Err(outdated_plan());
-            }
-            catalog = cache.at(since.prev()).await.map_err(|_| outdated_plan())?;
-        }
-        rewrites.push((id, catalog));
-    }
-    Ok(rewrites)
 }
 
 /// Brings a transaction that is about to end to the catalog in force.

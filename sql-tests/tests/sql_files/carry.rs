@@ -154,6 +154,45 @@ impl Cases {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_transaction_outlives_a_series_of_migrations() {
+    let mut cases = Cases::start("carry-series").await;
+    let tenfold = "ALTER TABLE t ALTER a TYPE numeric USING a * 10";
+    let add = "ALTER TABLE t ADD more int DEFAULT 3";
+    let plus = "ALTER TABLE t ALTER a TYPE bigint USING a + more";
+    let rekey = "ALTER TABLE t ALTER id TYPE int USING id + 100";
+    let others = ["ALTER TABLE t ADD passing int", "ALTER TABLE t DROP passing"].repeat(12);
+    let work = "UPDATE t SET a = 7 WHERE id = 5; INSERT INTO t VALUES (6, 8); DELETE FROM t WHERE id = 2;
+        SELECT FROM t WHERE id = 1 FOR SHARE";
+    for (changes, rows) in [
+        (vec![tenfold, add], "1:10 3:30 4:40 5:70 6:80"),
+        ([&[tenfold], &others[..]].concat(), "1:10 3:30 4:40 5:70 6:80"),
+        (vec![tenfold, add, plus], "1:13 3:33 4:43 5:73 6:83"),
+        (vec![tenfold, rekey, DROP, add, plus], "101:13 103:33 104:43 105:73 106:83"),
+    ] {
+        for (begin, end) in [("", ""), ("BEGIN;", "; COMMIT")] {
+            cases.begin("CREATE UNIQUE INDEX ON t (a)", work).await;
+            for change in &changes {
+                run(&cases.tool, &format!("{begin} {change} {end}")).await;
+            }
+            cases.app("SELECT count(*) FROM t", "5").await;
+            cases.other("SELECT FROM t WHERE id IN (1, 101) FOR UPDATE NOWAIT", "55P03").await;
+            cases.commit("SELECT string_agg(id || ':' || a, ' ' ORDER BY id) FROM t", rows).await;
+        }
+    }
+
+    // The transaction's lock has not protected its row in the storage between the rewrites, and the second hides that.
+    cases.begin("", work).await;
+    for statement in
+        [tenfold, add, "UPDATE t SET a = a + 1 WHERE id = 5", "ALTER TABLE t ALTER a TYPE int USING a / 10"]
+    {
+        run(&cases.tool, statement).await;
+    }
+    cases.app("COMMIT", "40001").await;
+    cases.other("SELECT a FROM t WHERE id = 5", "5").await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_and_locks_follow_a_rewrite() {
     let mut cases = Cases::start("carry-locks").await;
     for (statements, sum) in [

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 
 use crate::ids::ObjectId;
 use crate::snapshot::CatalogSnapshot;
-use crate::store::{CatalogError, CatalogStore};
+use crate::store::{CatalogError, CatalogStore, CatalogVersion};
 pub use lease::{CatalogGuard, Refresh, SchemaLease};
 pub use version::CommitPermit;
 
@@ -431,8 +431,11 @@ impl CatalogCache {
         }
     }
 
-    /// A snapshot of the store that shows the version in force at a timestamp, and the number of that version.
-    async fn in_force_at(&self, timestamp: Timestamp) -> Result<(Box<dyn KvTxn>, u64), CatalogError> {
+    /// A snapshot of the store that shows the version in force at a timestamp, and that version's record.
+    async fn in_force_at(
+        &self,
+        timestamp: Timestamp,
+    ) -> Result<(Box<dyn KvTxn>, CatalogVersion), CatalogError> {
         let begin = |at| {
             let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
             self.kv.begin_read_only(options)
@@ -444,7 +447,12 @@ impl CatalogCache {
             txn = begin(stored.before.min(timestamp));
             stored = CatalogStore::version(&*txn).await?;
         }
-        Ok((txn, stored.version))
+        Ok((txn, stored))
+    }
+
+    /// The latest activation at or before a timestamp.
+    pub async fn activation_at(&self, timestamp: Timestamp) -> Result<Timestamp, CatalogError> {
+        Ok(self.in_force_at(timestamp).await?.1.valid_from)
     }
 
     /// The catalog that transactions at a timestamp use.
@@ -452,7 +460,7 @@ impl CatalogCache {
         if let Some(known) = self.state.read().confirmed_at(timestamp) {
             return Ok(Arc::clone(known));
         }
-        let (txn, version) = self.in_force_at(timestamp).await?;
+        let (txn, CatalogVersion { version, .. }) = self.in_force_at(timestamp).await?;
         {
             let (state, history) = (self.state.read(), self.history.lock());
             let mut known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use meridian_kv_api::{KvError, SiteRole, SiteStatus};
 
 use super::{CatalogCache, CatalogGuard};
-use crate::store::{CatalogError, CatalogStore};
+use crate::store::{CatalogError, CatalogStore, CatalogVersion};
 
 /// The parts of the site's status on which cached versions depend.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -100,7 +100,7 @@ impl CatalogCache {
             }
             state.trusted()
         };
-        let (txn, version) = match self.in_force_at(frontier).await {
+        let (txn, CatalogVersion { version, .. }) = match self.in_force_at(frontier).await {
             // The first copy was made while a version was pending, and lacks the one before it.
             Err(CatalogError::Kv(KvError::SnapshotTooOld { .. })) => return Ok(None),
             found => found?,

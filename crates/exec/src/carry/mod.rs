@@ -35,6 +35,17 @@ pub use closure::{Closure, Heeded};
 pub use footprint::Footprint;
 pub(crate) use rows::RowChange;
 
+/// The storages that each rewritten table has left, in their order.
+pub type Rewrites = std::collections::BTreeMap<TableId, Vec<Departure>>;
+
+/// A storage as it was before its successor replaced it.
+pub struct Departure {
+    /// A catalog that has the storage and its successor.
+    pub catalog: Arc<CatalogSnapshot>,
+    /// A timestamp of that catalog. Unless the storage is the transaction's own, it is the storage's last.
+    pub at: Timestamp,
+}
+
 /// One carry of a transaction. The statement has the new catalog.
 pub struct Carry<'a> {
     pub statement: &'a Statement,
@@ -44,8 +55,7 @@ pub struct Carry<'a> {
     pub old_at: Timestamp,
     /// The objects that the transaction has used.
     pub used: &'a [ObjectId],
-    /// For each table that has moved to another storage, a catalog in which that storage is its successor's.
-    pub rewrites: &'a [(TableId, Arc<CatalogSnapshot>)],
+    pub rewrites: &'a Rewrites,
     /// The tables for whose rows a new trigger or default waits. Rows of other tables must not miss one.
     pub awaited: &'a [TableId],
 }

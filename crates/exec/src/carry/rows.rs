@@ -10,7 +10,7 @@ use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadLock, ReadOnlyOptions};
 use meridian_plan::same_value;
 use meridian_types::{Key, Timestamp};
 
-use super::{Carry, row_span};
+use super::{Carry, Departure, row_span};
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, WRITE_ROWS};
 use crate::large::{in_row, load_row};
@@ -58,6 +58,18 @@ impl<'a> Rows<'a> {
         }
         Ok(Some(row))
     }
+
+    /// `true` if a stored value is the expected row.
+    async fn is_row(
+        &self,
+        stmt: &Statement,
+        key: &Key,
+        value: Option<&Bytes>,
+        expected: &[Datum],
+    ) -> Result<bool> {
+        let found = self.read(stmt, key, value).await?;
+        Ok(found.is_some_and(|found| found.iter().zip(expected).all(|(a, b)| same_value(a, b))))
+    }
 }
 
 /// The transaction's changes of a table.
@@ -74,8 +86,8 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
         return Ok(Vec::new());
     }
     // The last descriptor of the storage decodes them, as it does the stored rows.
-    let rewrite = carry.rewrites.iter().find(|(id, _)| *id == old.id).map(|(_, catalog)| catalog);
-    let catalog: &CatalogSnapshot = rewrite.unwrap_or(&stmt.catalog);
+    let rewrite = Rewrite::of(carry, old, new)?;
+    let catalog = rewrite.as_ref().map_or(&*stmt.catalog, |rewrite| &rewrite.departures[0].catalog);
     let table =
         catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
     let rows = Rows::of(catalog, table)?;
@@ -85,7 +97,7 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
         Box::pin(stmt.number_buffered(table, &mut writes)).await?;
     }
 
-    let committed = on_snapshot(stmt, rewrite.map(|_| carry.old_at));
+    let committed = on_snapshot(stmt, rewrite.as_ref().map(|_| carry.old_at));
     let is_added = |column: &ColumnDesc| old.columns.iter().all(|known| known.id != column.id);
     let mut changes = Vec::with_capacity(writes.len());
     for writes in writes.chunks(WRITE_ROWS) {
@@ -103,10 +115,8 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
             changes.push(RowChange { before, after });
         }
     }
-    if rewrite.is_none() {
-        return Ok(changes);
-    }
-    let rewrite = Rewrite::of(catalog, old, new)?;
+    let Some(rewrite) = rewrite else { return Ok(changes) };
+    rewrite.check_between(stmt, changes.iter().filter_map(|change| change.before.as_ref()).collect()).await?;
     let convert = |row: Option<TableRow>| row.map(|row| rewrite.convert(&row)).transpose();
     changes
         .into_iter()
@@ -140,28 +150,68 @@ fn as_value_of(value: &Datum, ty: &DataType) -> Result<Datum> {
     Ok(decode_values(&stored, std::slice::from_ref(ty))?.pop().unwrap_or_default())
 }
 
-/// The way of rows from a table's old storage to its new one.
+/// The way of rows from a table's old storage to its new one, through one rewrite or several.
 struct Rewrite<'a> {
-    /// The last descriptor of the old storage.
+    /// A late descriptor of the old storage.
     table: &'a TableDesc,
-    successor: Entries<'a>,
-    new: &'a TableDesc,
+    departures: &'a [Departure],
+    /// Each successor, with the later version of it that the next rewrite, or the transaction, has found.
+    steps: Vec<(Entries<'a>, &'a TableDesc)>,
 }
 
 impl<'a> Rewrite<'a> {
-    /// `catalog` has the successor that has become `new`.
-    fn of(catalog: &'a CatalogSnapshot, old: &TableDesc, new: &'a TableDesc) -> Result<Self> {
-        let table: &TableDesc =
-            catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
-        let successor = all_entries(catalog, table, Occasion::Written)?.into_iter().next();
-        let successor =
-            successor.filter(|entries| entries.table.storage == new.storage).ok_or_else(outdated_plan)?;
-        Ok(Rewrite { table, successor, new })
+    /// `None` if the table has kept its storage.
+    fn of(carry: &Carry<'a>, old: &TableDesc, new: &'a TableDesc) -> Result<Option<Self>> {
+        let Some(departures) = carry.rewrites.get(&old.id) else { return Ok(None) };
+        let tables = departures.iter().map(|left| left.catalog.table(old.id).map(|table| &**table));
+        let tables: Vec<&TableDesc> =
+            tables.chain([Some(new)]).collect::<Option<_>>().ok_or_else(outdated_plan)?;
+        // Only the rows of the transaction's own storage can be numbered.
+        if tables[0].storage != old.storage
+            || tables[1..departures.len()].iter().any(|table| !table.numbered_columns().is_empty())
+        {
+            return Err(outdated_plan());
+        }
+        let mut steps = Vec::with_capacity(departures.len());
+        for (Departure { catalog, .. }, pair) in departures.iter().zip(tables.windows(2)) {
+            let successor = all_entries(catalog, pair[0], Occasion::Written)?.into_iter().next();
+            let successor = successor.filter(|entries| entries.table.storage == pair[1].storage);
+            steps.push((successor.ok_or_else(outdated_plan)?, pair[1]));
+        }
+        Ok(Some(Rewrite { table: tables[0], departures, steps }))
     }
 
-    /// Turns a row into its successor, and adds the columns that the table has got since.
+    /// Turns a row into each successor, and adds the columns that the table has got after it.
     fn convert(&self, row: &[Datum]) -> Result<TableRow> {
-        as_row_of(&self.successor.writer.convert(row)?, self.successor.table, self.new)
+        self.steps.iter().try_fold(row.to_vec(), |row, (successor, later)| {
+            as_row_of(&successor.writer.convert(&row)?, successor.table, later)
+        })
+    }
+
+    /// Checks that committed rows have not changed between two rewrites, where the transaction had no lock. The new
+    /// storage alone does not tell, because a conversion may turn different rows into equal ones.
+    async fn check_between(&self, stmt: &Statement, committed: Vec<&TableRow>) -> Result<()> {
+        for committed in committed.chunks(WRITE_ROWS).filter(|_| self.steps.len() > 1) {
+            let mut expected: Vec<TableRow> = committed.iter().map(|row| row.to_vec()).collect();
+            for ((successor, table), Departure { catalog, at }) in
+                self.steps.iter().zip(&self.departures[1..])
+            {
+                let (then, rows) = (on_snapshot(stmt, Some(*at)), Rows::of(catalog, table)?);
+                let primary = IndexWriter::new(catalog, table, &table.primary)?;
+                let mut keys = Vec::with_capacity(expected.len());
+                for row in &mut expected {
+                    *row = as_row_of(&successor.writer.convert(row)?, successor.table, table)?;
+                    keys.push(primary.key(row)?);
+                }
+                let stored = stmt.wait(then.txn.multi_get(keys.clone(), Locking::PLAIN)).await?;
+                for ((row, key), stored) in expected.iter().zip(&keys).zip(&stored) {
+                    if !rows.is_row(&then, key, stored.as_ref(), row).await? {
+                        return Err(outdated_plan());
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -171,8 +221,7 @@ pub(super) fn carry_calls(carry: &Carry<'_>, old: &TableDesc, new: &TableRef) ->
     if !deferred.has_calls(old.id) {
         return Ok(());
     }
-    let catalog = carry.rewrites.iter().find(|(id, _)| *id == old.id).map(|(_, catalog)| catalog);
-    let rewrite = catalog.map(|catalog| Rewrite::of(catalog, old, new)).transpose()?;
+    let rewrite = Rewrite::of(carry, old, new)?;
     deferred.carry_calls(new, &|row, from| match &rewrite {
         // The pieces of a large value stay behind in the old storage.
         Some(_) if in_row(row) => Err(outdated_plan()),
@@ -203,8 +252,7 @@ pub(super) async fn lock_moved(
             if lock == ReadLock::KeyShare && stored.is_some() {
                 continue;
             }
-            let found = rows.read(stmt, key, stored.as_ref()).await?;
-            if !found.is_some_and(|found| found.iter().zip(expected.iter()).all(|(a, b)| same_value(a, b))) {
+            if !rows.is_row(stmt, key, stored.as_ref(), expected).await? {
                 return Err(outdated_plan());
             }
         }
@@ -248,10 +296,18 @@ pub(super) async fn keep_locks(carry: &Carry<'_>, old: &TableDesc, new: &TableDe
     if !stmt.deferred.footprint(|footprint| footprint.locked().contains(&old.id.into())) {
         return Ok(());
     }
-    if let Some((_, catalog)) = carry.rewrites.iter().find(|(id, _)| *id == old.id) {
-        let rewrite = Rewrite::of(catalog, old, new)?;
+    if let Some(rewrite) = Rewrite::of(carry, old, new)? {
         for lock in LOCKS {
-            let held = held_rows(stmt, (&**catalog, rewrite.table), (lock, 0), Some(carry.old_at)).await?;
+            let held = held_rows(
+                stmt,
+                (&*rewrite.departures[0].catalog, rewrite.table),
+                (lock, 0),
+                Some(carry.old_at),
+            )
+            .await?;
+            if lock != ReadLock::KeyShare {
+                rewrite.check_between(stmt, held.iter().collect()).await?;
+            }
             let moved = held.iter().map(|row| rewrite.convert(row)).collect::<Result<Vec<TableRow>>>()?;
             lock_moved(stmt, new, moved.iter().collect(), lock).await?;
         }

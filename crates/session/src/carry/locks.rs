@@ -3,6 +3,8 @@
 //! Row locks follow their rows through a rewrite. For what cannot follow, the transaction [relies](super::reliance) on the
 //! table, and the rewrite waits as it does in PostgreSQL.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{Impact, ObjectId, TableId};
 use meridian_datum::Result;
 
@@ -28,15 +30,26 @@ pub(crate) async fn secure(session: &mut Session) -> Result<()> {
     secure_locks(session).await
 }
 
-/// Holds off other primary keys while cursors know their rows by the present ones, for WHERE CURRENT OF.
-async fn secure_cursors(session: &mut Session) -> Result<()> {
-    let Some(t) = session.transaction.as_ref().filter(|t| reads_committed(session, t)) else { return Ok(()) };
+/// The tables whose rows the open cursors know by their primary keys, for WHERE CURRENT OF.
+pub(super) fn tables_of_cursors(session: &Session) -> Vec<ObjectId> {
+    let Some(t) = &session.transaction else { return Vec::new() };
+    let Some(catalog) = t.lease.as_ref().map(|lease| lease.committed()) else { return Vec::new() };
     let portals = session.portals.all().filter(|(_, portal)| portal.has_keys());
     let mut objects: Vec<ObjectId> =
         portals.flat_map(|(_, portal)| &portal.plan.planned.uses).copied().collect();
     if t.deferred.has_cursors() {
         t.deferred.cursors(|cursors| objects.extend(cursors.open.values().flat_map(|c| &c.query().1.uses)));
     }
+    let named = objects.iter().filter_map(|id| catalog.table(TableId(id.0)));
+    let tables: BTreeSet<ObjectId> =
+        named.flat_map(|table| catalog.written_tables(table, true)).map(|table| table.id.into()).collect();
+    tables.into_iter().collect()
+}
+
+/// Holds off other primary keys of the [`tables_of_cursors`].
+async fn secure_cursors(session: &mut Session) -> Result<()> {
+    let Some(t) = session.transaction.as_ref().filter(|t| reads_committed(session, t)) else { return Ok(()) };
+    let objects = tables_of_cursors(session);
     if t.carry.cursors.as_ref().is_some_and(|known| *known.need.objects.lock() == objects) {
         return Ok(());
     }

@@ -2,15 +2,18 @@
 //! use different nodes.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use futures::SinkExt;
-use meridian_sql_tests::{ClusterKind, connect};
+use meridian_sql_tests::{ClusterKind, connect, eventually};
 
 use super::{Cases, DROP, GATE, REWRITE, WAITING_CHANGES, ask, run};
 
 const ADD: &str = "ALTER TABLE t ADD more int";
 const DEFAULT: &str = "ALTER TABLE t ALTER spare SET DEFAULT 7";
 const WRITE: &str = "UPDATE t SET a = 50 WHERE id = 5";
+const SPARE_COLUMNS: &str =
+    "SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'spare'";
 const BUMP: &str = "UPDATE t SET a = a + 10 WHERE id = 1";
 
 fn function(body: &str) -> String {
@@ -222,6 +225,67 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cursor_names_its_own_row_or_none_after_a_rewrite() {
+    let mut cases = Cases::start("reliance-keys").await;
+    let declare = "DECLARE k CURSOR FOR SELECT id FROM t WHERE id = 1; FETCH k";
+    let delete = "DELETE FROM t WHERE CURRENT OF k RETURNING spare";
+    let partitioned = "DROP TABLE t;
+        CREATE TABLE t (id int, a int, spare int, part int DEFAULT 0, PRIMARY KEY (id, part)) PARTITION BY LIST (part);
+        CREATE TABLE leaf PARTITION OF t DEFAULT; INSERT INTO t SELECT g, g, g FROM generate_series(1, 5) g";
+    let opens = function("DECLARE k refcursor := 'k'; BEGIN OPEN k FOR SELECT id FROM t WHERE id = 1; END");
+    for (objects, open) in [("", declare), (partitioned, declare), (&opens, "SELECT f(); FETCH k")] {
+        // Rewrites that keep the keys neither wait nor disturb the cursor.
+        cases.begin(objects, open).await;
+        run(&cases.tool, REWRITE).await;
+        run(&cases.tool, "ALTER TABLE t ALTER a TYPE text").await;
+        cases.app(delete, "1").await;
+        cases.commit("SELECT sum(spare) FROM t", "14").await;
+
+        // In a deadlock the change does not wait. A later rewrite must not hide its new keys.
+        for later in ["", REWRITE] {
+            cases.begin(objects, open).await;
+            let change = "BEGIN; ALTER TABLE t ALTER id TYPE int USING 6 - id; COMMIT";
+            let changes = async {
+                cases
+                    .until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted")
+                    .await;
+                for statement in [change, later, "SELECT pg_advisory_unlock(1)"] {
+                    run(&cases.tool, statement).await;
+                }
+            };
+            run(&cases.tool, "SELECT pg_advisory_lock(1)").await;
+            let work = format!("SELECT {GATE}; {delete}; COMMIT");
+            let found = tokio::join!(ask(&cases.app, &work), changes).0;
+            cases.note(later, &found, "40001");
+            cases.other("SELECT sum(spare) FROM t", "15").await;
+        }
+    }
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_background_change_waits_for_a_session_behind_a_prepared_transaction() {
+    let mut cases = Cases::start("reliance-adopted").await;
+    cases.begin("CREATE TABLE u (id int PRIMARY KEY)", "LOCK t IN SHARE MODE").await;
+    run(&cases.other, "BEGIN; INSERT INTO u VALUES (1); PREPARE TRANSACTION 'p'").await;
+    let migrate = async {
+        cases.until("SELECT count(*) FROM pg_stat_activity WHERE pg_blocking_pids(pid) = '{0}'").await;
+        run(&cases.tool, "SET schema_change_mode = 'async'").await;
+        run(&cases.tool, DROP).await;
+        cases.until(WAITING_CHANGES).await;
+        // The pause lets a change that does not wait take effect.
+        run(&cases.other, "SELECT pg_sleep(1)").await;
+        let spare = ask(&cases.other, SPARE_COLUMNS).await;
+        run(&cases.other, "ROLLBACK PREPARED 'p'").await;
+        spare
+    };
+    assert_eq!(tokio::join!(migrate, run(&cases.app, "INSERT INTO u VALUES (1)")).0, "1");
+    cases.app("COMMIT", "").await;
+    cases.until(&format!("SELECT 1 - ({SPARE_COLUMNS})")).await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_that_waits_at_its_last_step_can_be_cancelled() {
     let mut cases = Cases::start("reliance-job").await;
     cases.begin("INSERT INTO t SELECT g, 0 FROM generate_series(6, 3000) g", "").await;
@@ -238,6 +302,35 @@ async fn a_job_that_waits_at_its_last_step_can_be_cancelled() {
     assert_eq!(tokio::join!(ask(&cases.tool, REWRITE), cancel).0, "57014");
     cases.app("FETCH k", "1").await;
     cases.commit("SELECT pg_typeof(a) FROM t WHERE id = 1", "integer").await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_ends_with_the_death_of_either_node() {
+    let mut cases = Cases::start_as(ClusterKind::Processes, "reliance-kill").await;
+    let hold = "DECLARE k CURSOR FOR SELECT id FROM t WHERE a = 1 FOR UPDATE";
+    for dead in [0, 1] {
+        cases.begin("", hold).await;
+        let Cases { cluster, tool, other, .. } = &mut cases;
+        let kill = async {
+            let waits = || async { ask(other, WAITING_CHANGES).await == "1" };
+            eventually("the change waits", Duration::from_secs(60), waits).await;
+            cluster.kill(dead);
+        };
+        let changed = tokio::join!(tool.batch_execute(DROP), kill).0;
+        assert_eq!(changed.is_ok(), dead == 1, "{changed:?}");
+        if dead == 0 {
+            // The session lets the change go first, until its node has forgotten it.
+            run(&cases.app, &format!("ROLLBACK; BEGIN ISOLATION LEVEL READ COMMITTED; {hold}")).await;
+            cases.app("FETCH k", "1").await;
+            cases.commit(SPARE_COLUMNS, "1").await;
+            cases.cluster.restart(0);
+            cases.cluster.wait_ready(0).await;
+            cases.tool = connect(&cases.cluster.url(0)).await.unwrap();
+        } else {
+            cases.other(SPARE_COLUMNS, "0").await;
+        }
+    }
     cases.end();
 }
 
