@@ -51,6 +51,7 @@ mod flags;
 mod foreign_key;
 mod history;
 mod index;
+mod jobless;
 mod jobs;
 mod locks;
 mod near;

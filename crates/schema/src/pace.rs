@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::afar::Announcements;
+use crate::jobless::Jobless;
 
 /// The least rest, which tells how busy the node is: a timer on an idle machine is late by less than [`LATE`].
 const REST_MIN: Duration = Duration::from_millis(1);
@@ -63,8 +64,7 @@ struct Shared {
     announcements: Mutex<Announcements>,
     /// The regions that have failed a recall of their leases, until they answer again.
     absent_regions: Mutex<BTreeSet<String>>,
-    /// A catalog version at which no job was changing a table. Such a job begins with a new version.
-    jobless_version: AtomicU64,
+    jobless: Mutex<Jobless>,
     /// The catalog version at the last search for jobs to adopt.
     searched_version: AtomicU64,
     /// A table with fewer rows is changed in one step.
@@ -125,7 +125,7 @@ impl Pace {
             recent: Mutex::default(),
             announcements: Mutex::default(),
             absent_regions: Mutex::default(),
-            jobless_version: AtomicU64::new(u64::MAX),
+            jobless: Mutex::default(),
             searched_version: AtomicU64::new(0),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
@@ -174,23 +174,21 @@ impl Pace {
 
     /// `true` if no job is changing a table at this catalog version, as far as that is known.
     pub(crate) fn is_jobless(&self, version: u64) -> bool {
-        self.0.jobless_version.load(Ordering::Relaxed) == version
+        self.0.jobless.lock().holds_at(version)
     }
 
     /// Forgets which catalog version had no jobs, because its number may be used again.
     pub fn forget_versions(&self) {
-        self.note_jobless(u64::MAX);
+        *self.0.jobless.lock() = Jobless::default();
     }
 
     pub(crate) fn note_jobless(&self, version: u64) {
-        self.0.jobless_version.store(version, Ordering::Relaxed);
+        self.0.jobless.lock().note_search(version);
     }
 
     /// This node has committed a version that begins no job on a table.
     pub(crate) fn note_no_new_job(&self, version: u64) {
-        if self.is_jobless(version - 1) {
-            self.note_jobless(version);
-        }
+        self.0.jobless.lock().note_commit(version);
     }
 
     /// Notes a search for jobs to adopt. Returns `true` if the catalog has changed since the one before.
