@@ -50,8 +50,6 @@ pub(super) async fn job_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
 pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let now = stmt.kv.now().map_err(sql_error)?.latest();
     let waiting = super::sessions::waiting_changes(stmt).await?;
-    let is_of =
-        |job: &Job, session: &SessionStatus| job.state == JobState::Running && job.session.pid == session.pid;
     let row = |job: &Job| {
         let mut row = vec![
             int(job.id.get()),
@@ -86,6 +84,19 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
         waiting.iter().filter(|(session, _)| !jobs.iter().filter(is_change).any(|job| is_of(job, session)));
     let without_job = without_job.map(|(session, pids)| waiting_row(session, pids));
     Ok(history.chain(jobs.iter().filter(is_change).map(row)).chain(without_job).collect())
+}
+
+/// `true` if the session runs the job.
+fn is_of(job: &Job, session: &SessionStatus) -> bool {
+    job.state == JobState::Running
+        && match session.pid {
+            // The session of an asynchronous or scheduled statement has no client, and so no pid.
+            0 => {
+                (job.runner, &job.session.database) == (session.node, &session.database)
+                    && job.statement.starts_with(&session.query)
+            }
+            pid => pid == job.session.pid,
+        }
 }
 
 /// The row of a statement that waits for other transactions, and has no running job.

@@ -273,6 +273,9 @@ async fn a_background_change_waits_for_a_session_behind_a_prepared_transaction()
         run(&cases.tool, "SET schema_change_mode = 'async'").await;
         run(&cases.tool, DROP).await;
         cases.until(WAITING_CHANGES).await;
+        let states =
+            "SELECT string_agg(state, ' ') FROM meridian.schema_changes WHERE statement LIKE '%DROP spare'";
+        assert_eq!(ask(&cases.other, states).await, "running");
         // The pause lets a change that does not wait take effect.
         run(&cases.other, "SELECT pg_sleep(1)").await;
         let spare = ask(&cases.other, SPARE_COLUMNS).await;
