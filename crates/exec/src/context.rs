@@ -73,6 +73,8 @@ pub struct Statement {
     pub(crate) distribution: crate::fragment::Distribution,
     pub(crate) large: crate::large::LargeValues,
     pub(crate) catalog_rows: crate::ops::CatalogRows,
+    /// The key that each `WHERE CURRENT OF` has found, if its row is still there.
+    pub(crate) cursor_rows: OnceLock<Vec<Option<Vec<Datum>>>>,
     /// In a read of the past, the snapshot in which rights are looked up.
     pub(crate) present_rows: OnceLock<Arc<dyn KvTxn>>,
     /// Rows written by the statement's own operator (not by those in its WITH list).
@@ -134,6 +136,7 @@ impl Statement {
             distribution: crate::fragment::Distribution::default(),
             large: crate::large::LargeValues::default(),
             catalog_rows: crate::ops::CatalogRows::default(),
+            cursor_rows: OnceLock::new(),
             present_rows: OnceLock::new(),
             affected: AtomicU64::new(0),
             rows_to_come: AtomicU64::new(0),

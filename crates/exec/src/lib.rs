@@ -18,7 +18,7 @@
 //! - [`Execution`] runs an operator tree. [`CompiledPoint`] runs a statement on one primary key without operators.
 //! - `ops`: operators. `eval`: expressions. `dml`: writes, constraints and RETURNING. [`copy`]: COPY.
 //! - [`table`]: the encoding of rows as keys and values. `check`: compares tables with their indexes.
-//! - [`routine`]: user-defined functions and procedures.
+//! - [`routine`]: user-defined functions and procedures. `current_of`: finds the row of a cursor.
 //! - [`RunContext`]: the role, the settings and the clock of running code. `restricted`: limits on an owner's code.
 //! - `fragment`: filters, joins and aggregates that run on the nodes that have the rows.
 //! - [`ChangeStream`]: the changes of published tables, for subscribers.
@@ -46,6 +46,7 @@ mod changes;
 mod check;
 mod context;
 pub mod copy;
+mod current_of;
 mod ddl_event;
 mod disclosure;
 mod dml;
@@ -91,6 +92,7 @@ pub use cancel::CancelHandle;
 pub use carry::{Carry, Closure, Departure, Footprint, Heeded, Rewrites};
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
+pub use current_of::{CursorPlace, CursorScan, statement_snapshot};
 pub use ddl_event::Firing;
 pub use explain::{Analyzed, plan_statement};
 pub use foreign_keys::{Deferred, DeferredMark};

@@ -100,6 +100,7 @@ impl CompiledPoint {
 
     async fn write(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
         self.writable.clone()?;
+        stmt.find_cursor_rows().await?;
         let ctx = stmt.ctx();
         let outcome = match &stmt.planned.plan {
             StatementPlan::PointUpdate(p) => self.update(ctx, p).await?,

@@ -94,6 +94,11 @@ pub trait SessionView: SessionInfo + Send + Sync {
         false
     }
 
+    /// Where one of its portals stands.
+    fn cursor_place(&self, _cursor: &str) -> Option<crate::CursorPlace> {
+        None
+    }
+
     /// Whether its transaction is read-only.
     fn is_read_only(&self) -> bool;
 

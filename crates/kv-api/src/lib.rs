@@ -423,6 +423,12 @@ pub trait KvTxn: Send + Sync {
     /// Takes the snapshot now that the next plain read would take.
     fn take_snapshot(&self) {}
 
+    /// An upper bound on the commit timestamps of the rows that locking reads have returned. Late locks count once they
+    /// are taken.
+    fn newest_locked(&self) -> Timestamp {
+        Timestamp::ZERO
+    }
+
     /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
     /// reruns that statement, and the transaction keeps its locks.
     fn begin_again(&self) -> bool {

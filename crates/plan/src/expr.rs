@@ -278,6 +278,7 @@ impl Expr {
             Expr::Cast { to, .. } => to.of_values(),
             Expr::Domain { input, .. } | Expr::Shared { input, .. } => input.ty(),
             Expr::Call { function, .. } => function.result_type.clone(),
+            Expr::Session { function: CatalogFunction::CursorValue, args } => args[2].ty(),
             Expr::Session { function, .. } => function.result_type(),
             Expr::Routine { routine, .. } => routine.result.of_values(),
             Expr::NullIf { value, .. } => value.ty(),

@@ -21,6 +21,7 @@ pub mod batched;
 mod bind;
 mod bounds;
 mod collated;
+pub mod cursor;
 pub mod ddl;
 mod explain;
 pub mod expr;

@@ -25,6 +25,8 @@ pub struct PlannedStatement {
     pub columns: Option<Arc<[OutputColumn]>>,
     /// Where clients are told more than `param_types` and `columns` say.
     pub wire_types: crate::WireTypes,
+    /// See [`CursorPlan`](crate::cursor::CursorPlan).
+    pub cursors: crate::cursor::CursorPlan,
     /// The command tag.
     pub tag: CommandTag,
     /// Common table expressions that are run once; [`Operator::CteScan`](crate::physical::Operator) names them.
@@ -170,6 +172,7 @@ impl PlannedStatement {
             plan: StatementPlan::Query(plan),
             param_types: Vec::new(),
             columns: None,
+            cursors: Default::default(),
             wire_types: crate::WireTypes::default(),
             tag: CommandTag::Select,
             ctes: Vec::new(),

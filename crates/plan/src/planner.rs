@@ -381,6 +381,7 @@ fn query_statement(
         notices: Vec::new(),
         probes,
         wire_types,
+        cursors: Default::default(),
     })
 }
 
@@ -415,6 +416,7 @@ fn finish(
     planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
+    planned.cursors = effects.cursors;
     Ok(planned)
 }
 
@@ -451,6 +453,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         notices: Vec::new(),
         probes: Vec::new(),
         wire_types: Default::default(),
+        cursors: Default::default(),
     }
 }
 

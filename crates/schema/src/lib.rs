@@ -508,5 +508,6 @@ fn placeholder() -> PlannedStatement {
         notices: Vec::new(),
         probes: Vec::new(),
         wire_types: Default::default(),
+        cursors: Default::default(),
     }
 }

@@ -61,6 +61,7 @@ impl DdlServices {
         let (mut seen, mut movable) = (BTreeSet::new(), Vec::new());
         for table in tables {
             check_writable(table)?;
+            statement.note_truncated(table.id);
             if !may_move || table.id.is_temporary() || !rows::is_self_contained(statement, table) {
                 rows::truncate(statement, table).await?;
             } else if seen.insert(table.id) {

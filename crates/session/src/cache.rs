@@ -226,6 +226,7 @@ impl CachedPlan {
             notices: Vec::new(),
             probes: Vec::new(),
             wire_types: Default::default(),
+            cursors: Default::default(),
         };
         CachedPlan::new(planned, None, None, &CatalogSnapshot::default(), None)
     }

@@ -27,12 +27,12 @@ use meridian_catalog::{
     CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
 };
 use meridian_datum::{Datum, SqlError};
-use meridian_exec::{Carry, Statement, outdated_plan, sql_error};
+use meridian_exec::{Carry, Statement, outdated_plan, sql_error, statement_snapshot};
 use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
-use meridian_types::{Duration, Gate, Timestamp};
+use meridian_types::{Duration, Gate};
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
@@ -225,15 +225,6 @@ fn has_read_in_time(t: &Txn) -> bool {
         }
 }
 
-/// The snapshot of the last statement, if it has made one.
-fn statement_snapshot(kv: &dyn KvTxn) -> Option<Timestamp> {
-    kv.read_timestamp().or_else(|| {
-        let at = kv.swap_snapshot(None);
-        kv.swap_snapshot(at);
-        at
-    })
-}
-
 async fn undo(session: &mut Session, mark: StatementMark, drawn: usize) -> Result<(), SqlError> {
     mark.kv.rollback_to(mark.savepoint).await.map_err(sql_error)?;
     let t = session.transaction.as_mut().expect("the transaction is open");
@@ -368,8 +359,8 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
     });
     let old_at = origin.guard.limit();
     let history = rewrites::History { cache: &session.shared.catalog, old: &old, old_at, newest: &newest };
-    history.check_keys(&keyed).await?;
-    let rewrites = history.rewrites(&touched).await?;
+    session.cancel.guard(history.keep_keys(&keyed, &t.deferred)).await??;
+    let rewrites = session.cancel.guard(history.rewrites(&touched)).await??;
 
     let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
     t.move_to(newest);

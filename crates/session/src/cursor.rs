@@ -12,7 +12,6 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{Batch, Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
-use meridian_introspection::CursorPlace;
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
@@ -148,7 +147,7 @@ impl Session {
                 is_binary: portal.is_binary(),
                 is_scrollable: portal.is_scrollable(),
                 created: portal.prepared.created,
-                place: portal.place(),
+                place: Some(portal.place()),
             })
             .collect();
         if let Some(t) = self.transaction.as_ref().filter(|t| t.deferred.has_cursors()) {
@@ -160,7 +159,7 @@ impl Session {
                 is_binary: false,
                 is_scrollable: cursor.scrolls,
                 created: t.started,
-                place: CursorPlace::Nowhere,
+                place: None,
             }));
         }
         let mut info = self.info.lock();
@@ -222,7 +221,7 @@ impl Session {
             })?;
         }
         let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
-        let running = Running::over(statement, all, cursor.at as u64, Some(cursor.scrolls));
+        let running = Running::over(statement, all, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
         Ok(())

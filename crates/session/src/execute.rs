@@ -75,6 +75,7 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
         notices: Vec::new(),
         probes: Vec::new(),
         wire_types: Default::default(),
+        cursors: Default::default(),
     }
 }
 
@@ -371,6 +372,10 @@ impl Session {
         params: Vec<Datum>,
     ) -> Result<Statement, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
+            // The protocol and savepoints move and close cursors too. The statement's functions may name any of them.
+            if !self.info.lock().cursors.is_empty() {
+                self.note_cursors();
+            }
             self.adopt_read_only();
             // A standby splits and moves its own shards.
             let is_of_site = |t: &crate::txn::Txn| t.frontier().is_some() && planned.changes_cluster();

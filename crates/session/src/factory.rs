@@ -8,9 +8,9 @@ use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, RoleDesc};
 use meridian_datum::{DataType, PostgresVersion, SqlError, SqlState};
+use meridian_exec::CursorPlace;
 use meridian_exec::admission::{Admission, SessionAccount};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
-use meridian_introspection::CursorPlace;
 use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
 use meridian_plan::session::Isolation;
 use meridian_types::{NodeId, TxnId};
@@ -272,7 +272,8 @@ pub(crate) struct CursorInfo {
     pub(crate) is_scrollable: bool,
     /// In microseconds of the PostgreSQL epoch.
     pub(crate) created: i64,
-    pub(crate) place: CursorPlace,
+    /// `None` for a cursor of a routine, whose place the transaction knows.
+    pub(crate) place: Option<CursorPlace>,
 }
 
 impl SessionFactory {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::TableId;
 use meridian_datum::Datum;
-use meridian_introspection::CursorPlace;
+use meridian_exec::CursorPlace;
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
@@ -88,7 +88,7 @@ impl Portal {
 
     /// The cursor's position, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self) -> CursorPlace {
-        let PortalState::Running(running) = &self.state else { return CursorPlace::Nowhere };
+        let PortalState::Running(running) = &self.state else { return CursorPlace::default() };
         running.place()
     }
 

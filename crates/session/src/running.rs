@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Batch, DataType, Datum, SqlError, to_text};
+use meridian_datum::{Batch, SqlError};
 use meridian_exec::routine::only_forward;
-use meridian_exec::{CompiledPoint, Execution, Statement, Tape};
-use meridian_introspection::CursorPlace;
+use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Statement, Tape};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
-use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
+use meridian_plan::{CommandTag, StatementPlan};
 
 use crate::carry::Reliance;
 use crate::txn::journal::is_transient;
@@ -27,39 +26,6 @@ const BEHIND_BYTES_MAX: usize = 1 << 20;
 const PIECE_BYTES: usize = 1 << 20;
 const PIECE_ROWS: usize = 4096;
 
-/// The columns of a cursor's rows that are their keys in a table. They come behind those that the client sees.
-#[derive(Clone, Debug)]
-struct KeyColumns {
-    table: u32,
-    /// The number of the first.
-    first: usize,
-    types: Vec<DataType>,
-}
-
-impl KeyColumns {
-    fn of(query: &PlannedStatement) -> Option<KeyColumns> {
-        let columns = query.columns.as_deref()?;
-        let first = columns.iter().position(|c| c.name.starts_with(KEY_COLUMN))?;
-        let types = columns[first..].iter().map(|c| c.ty.clone()).collect();
-        Some(KeyColumns { table: columns[first].origin.0, first, types })
-    }
-
-    /// The key of a row, as text.
-    fn at(&self, batch: &Batch, row: usize, statement: &Statement) -> Vec<Option<String>> {
-        let columns = self.types.iter().zip(self.first..);
-        let text = |(ty, column): (&DataType, usize)| match batch.get(column, row) {
-            Datum::Null => None,
-            value => Some(to_text(&statement.eval, &value, ty)),
-        };
-        columns.map(text).collect()
-    }
-
-    /// The rows as the client sees them.
-    fn shown(&self, batch: &Batch) -> Batch {
-        batch.project(&(0..self.first).collect::<Vec<_>>())
-    }
-}
-
 pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
     /// Computes the rows that are not on the tape yet; `None` once there are no more.
@@ -71,9 +37,10 @@ pub(crate) struct Running {
     at: u64,
     /// Whether it can go back; `None` if it can until [`BEHIND_BYTES_MAX`].
     scroll: Option<bool>,
-    keys: Option<KeyColumns>,
-    /// The key of the current row, as text.
-    current: Option<Vec<Option<String>>>,
+    /// The number of the first key column. These come behind the columns that the client sees.
+    first_key: Option<usize>,
+    /// Has the key of the last row that was passed.
+    place: CursorPlace,
     /// An estimate for the batches that suspended operators hold.
     pub(crate) batch_bytes: usize,
     /// Holds off the schema changes that would spoil the rows yet to compute.
@@ -81,8 +48,10 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    fn new(statement: Arc<Statement>, scroll: Option<bool>) -> Self {
-        let (tape, keys) = (Tape::new(&statement), KeyColumns::of(&statement.planned));
+    fn new(statement: Arc<Statement>, place: CursorPlace, scroll: Option<bool>) -> Self {
+        let columns = statement.planned.columns.as_deref().unwrap_or_default();
+        let first_key = columns.iter().position(|c| c.name.starts_with(KEY_COLUMN));
+        let tape = Tape::new(&statement);
         Running {
             statement,
             execution: None,
@@ -90,8 +59,8 @@ impl Running {
             tape,
             at: 0,
             scroll,
-            keys,
-            current: None,
+            first_key,
+            place,
             batch_bytes: 0,
             reliance: None,
         }
@@ -99,19 +68,27 @@ impl Running {
 
     /// Begins a query.
     pub(crate) async fn start(statement: Arc<Statement>, scroll: Option<bool>) -> Result<Self, SqlError> {
+        let place = CursorPlace { scan: CursorScan::begin(&statement), key: None };
         if let StatementPlan::Query(_) = &statement.planned.plan {
             let execution = Some(Execution::start(statement.clone()));
-            return Ok(Running { execution, ..Running::new(statement, scroll) });
+            return Ok(Running { execution, ..Running::new(statement, place, scroll) });
         }
         let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
         let point = point.expect("a query is either run by operators or a point statement");
         let rows = point.run(&statement).await?.0.unwrap_or_default();
-        Ok(Running::over(statement, rows, 0, scroll))
+        place.scan.iter().for_each(|scan| scan.note_read(&statement));
+        Ok(Running::over(statement, rows, (0, place), scroll))
     }
 
     /// Stands at a place among rows that are all there.
-    pub(crate) fn over(statement: Arc<Statement>, rows: Batch, at: u64, scroll: Option<bool>) -> Self {
-        let mut running = Running { at, batch_bytes: rows.heap_size(), ..Running::new(statement, scroll) };
+    pub(crate) fn over(
+        statement: Arc<Statement>,
+        rows: Batch,
+        (at, place): (u64, CursorPlace),
+        scroll: Option<bool>,
+    ) -> Self {
+        let mut running =
+            Running { at, batch_bytes: rows.heap_size(), ..Running::new(statement, place, scroll) };
         running.tape.replace(rows);
         running
     }
@@ -134,17 +111,14 @@ impl Running {
     }
 
     pub(crate) fn has_keys(&self) -> bool {
-        self.keys.is_some()
+        self.place.scan.is_some()
     }
 
     /// The position, for `WHERE CURRENT OF`.
     pub(crate) fn place(&self) -> CursorPlace {
-        match (&self.keys, &self.current) {
-            (Some(keys), Some(key)) if self.is_on_row() => {
-                CursorPlace::Row { table: keys.table, key: key.clone() }
-            }
-            (Some(_), _) => CursorPlace::Nowhere,
-            (None, _) => CursorPlace::OtherRow,
+        CursorPlace {
+            scan: self.place.scan.clone(),
+            key: self.place.key.clone().filter(|_| self.is_on_row()),
         }
     }
 
@@ -153,7 +127,10 @@ impl Running {
         let rows = execution.next().await;
         execution.leave_place();
         match &rows {
-            Ok(Some(batch)) => self.batch_bytes = BATCHES_HELD * batch.heap_size(),
+            Ok(Some(batch)) => {
+                self.batch_bytes = BATCHES_HELD * batch.heap_size();
+                self.place.scan.iter().for_each(|scan| scan.note_read(&self.statement));
+            }
             Ok(None) => (self.execution, self.batch_bytes) = (None, self.batch_bytes / BATCHES_HELD),
             Err(_) => {}
         }
@@ -233,9 +210,10 @@ impl Running {
             self.at -= count as u64 - 1;
             batch.gather(&(0..=first as u32).rev().take(count).collect::<Vec<_>>())
         };
-        let Some(keys) = &self.keys else { return Ok(Some(rows)) };
-        self.current = Some(keys.at(&rows, count - 1, &self.statement));
-        Ok(Some(keys.shown(&rows)))
+        let Some(first_key) = self.first_key else { return Ok(Some(rows)) };
+        self.place.key =
+            Some((first_key..rows.columns().len()).map(|column| rows.get(column, count - 1)).collect());
+        Ok(Some(rows.project(&(0..first_key).collect::<Vec<_>>())))
     }
 
     /// Goes to where a FETCH begins. Returns whether it then moves forward, and over how many rows.

@@ -17,7 +17,7 @@ use meridian_exec::{
     CancelHandle, Closure, MemoryAccount, Owner, Rows, RunProfile, SequenceCall, SessionView, SlotRead,
     Statement, sql_error,
 };
-use meridian_introspection::{AdvisoryAction, AdvisoryCall, CursorPlace};
+use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryKey, DescriptorId};
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
@@ -209,11 +209,6 @@ impl meridian_introspection::SessionInfo for View {
         self.set_setting_as(None, name, value, local)
     }
 
-    fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
-        let info = self.info.lock();
-        info.cursors.iter().find(|known| known.name == cursor).map(|known| known.place.clone())
-    }
-
     fn current_query(&self) -> Option<Arc<str>> {
         Some(self.info.lock().query.clone()).filter(|text| !text.is_empty())
     }
@@ -225,6 +220,10 @@ impl meridian_introspection::SessionInfo for View {
 
 #[async_trait]
 impl SessionView for View {
+    fn cursor_place(&self, cursor: &str) -> Option<meridian_exec::CursorPlace> {
+        self.info.lock().cursors.iter().find(|known| known.name == cursor)?.place.clone()
+    }
+
     fn audit_nested(&self, query: &Query, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
         self.trail.note_nested(&query.planned, &query.text, catalog)
     }

@@ -1,8 +1,12 @@
 //! Transactions at READ COMMITTED outlive drops and rewrites (docs/decisions/0118). Transparent retries are off, so a
 //! transaction that is not carried fails.
 
+#[path = "carry/cursors.rs"]
+mod cursors;
 #[path = "carry/reliance.rs"]
 mod reliance;
+#[path = "carry/series.rs"]
+mod series;
 
 use std::time::Duration;
 
@@ -17,6 +21,11 @@ const DROP: &str = "ALTER TABLE t DROP spare";
 const WAITING_CHANGES: &str = "SELECT count(*) FROM meridian.schema_changes WHERE waits_for IS NOT NULL";
 /// Waits while the tool holds the advisory lock.
 const GATE: &str = "pg_advisory_xact_lock_shared(1)";
+
+/// `MERIDIAN_SEEDS` multiplies the cases of the seeded tests.
+fn seeds() -> u64 {
+    std::env::var("MERIDIAN_SEEDS").map_or(1, |seeds| seeds.parse().unwrap())
+}
 
 /// The first value of the last row, or the SQLSTATE of the error.
 async fn ask(client: &Client, sql: &str) -> String {

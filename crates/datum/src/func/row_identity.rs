@@ -8,7 +8,8 @@ use crate::func::registry::Ty::{Any, Int4, Oid, Text};
 use crate::func::registry::{FunctionDef, def};
 use crate::plain::signature::TID;
 use crate::plain::tid;
-use crate::row::{encode_values, update_mark};
+use crate::row::encode_values;
+use crate::row::update_mark::Mark;
 
 fn digest(values: &[Datum]) -> u128 {
     let mut bytes = Vec::new();
@@ -25,7 +26,9 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
 
 /// `meridian_marked_version(version, mark)`: another number whenever the row has another update mark.
 fn marked_version(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    if args[1].is_null() { Ok(args[0].clone()) } else { version(ctx, args) }
+    let Some(mark) = args[1].as_int() else { return Ok(args[0].clone()) };
+    // RETURNING computes the mark without its sign.
+    version(ctx, &[args[0].clone(), Mark(mark).for_newcomer(false).into()])
 }
 
 /// `meridian_computed_ctid(columns...)`: a `ctid` of six bytes for a row of a system catalog, which has no key.
@@ -54,5 +57,5 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_row_id", &[Any], Text, id).variadic().on_null(),
     def("meridian_row_version", &[Any], Oid, version).variadic().on_null(),
     def("meridian_marked_version", &[Oid, Int4], Oid, marked_version).on_null(),
-    def("meridian_update_mark", &[], Int4, |ctx, _| Ok(update_mark::at(ctx.now()))).stable(),
+    def("meridian_update_mark", &[], Int4, |ctx, _| Ok(Mark::at(ctx.now()).into())).stable(),
 ];

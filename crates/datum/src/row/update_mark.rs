@@ -1,6 +1,8 @@
 //! The field by which an updated row differs from its earlier versions, whatever its values (docs/decisions/0164).
+//!
+//! The mark's sign tells whether the version *continues* the committed row of its key, or is a *newcomer* there
+//! (docs/decisions/0167).
 
-use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::row::encode::write_field;
@@ -9,36 +11,76 @@ use crate::row::{Cursor, TAG_INT};
 /// The identifier of the field. Those of columns begin at 1, so the field comes first and no other field moves.
 pub const FIELD: u32 = 0;
 
-/// So many bits take four bytes in a row.
+/// So many bits and the sign take four bytes in a row.
 const BITS: u32 = 27;
 
-/// The mark of the transaction that began at `now`.
-pub(crate) fn at(now: i64) -> Datum {
-    Datum::Int(now & ((1 << BITS) - 1))
+/// The mark of one version of a row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Mark(pub(crate) i64);
+
+impl Mark {
+    /// The mark of the transaction that began at `now`.
+    pub fn at(now: i64) -> Mark {
+        Mark(now & ((1 << BITS) - 1))
+    }
+
+    /// The mark of a stored row, if it has one.
+    ///
+    /// # Errors
+    /// XX001 if the bytes are no row.
+    pub fn of(row: &[u8]) -> Result<Option<Mark>> {
+        Ok(split(row)?.0)
+    }
+
+    /// `true` if the row may have come to its key in the transaction that wrote it.
+    pub fn is_newcomer(self) -> bool {
+        self.0 < 0
+    }
+
+    /// The same transaction's mark for a newcomer, or for a row that continues.
+    #[must_use]
+    pub fn for_newcomer(self, is_newcomer: bool) -> Mark {
+        if self.is_newcomer() == is_newcomer { self } else { Mark(!self.0) }
+    }
+
+    /// A copy of an encoded row, with this mark in the place of any other.
+    ///
+    /// # Errors
+    /// XX001 if the bytes are no row.
+    pub fn put_on(self, row: &[u8]) -> Result<Vec<u8>> {
+        let (_, columns) = split(row)?;
+        let mut marked = Vec::with_capacity(row.len() + 5);
+        marked.push(row[0]);
+        write_field(FIELD.into(), &self.into(), &mut marked);
+        marked.extend_from_slice(columns);
+        Ok(marked)
+    }
 }
 
-/// A copy of an encoded row without a mark, which has that of the present transaction.
-///
-/// # Panics
-/// If `row` is empty.
-pub fn add(row: &[u8], ctx: &EvalContext) -> Vec<u8> {
-    let mut marked = Vec::with_capacity(row.len() + 5);
-    marked.push(row[0]);
-    write_field(FIELD.into(), &at(ctx.transaction_timestamp), &mut marked);
-    marked.extend_from_slice(&row[1..]);
-    marked
+impl From<Mark> for Datum {
+    fn from(mark: Mark) -> Datum {
+        Datum::Int(mark.0)
+    }
 }
 
-/// The mark of a stored row; NULL if it has none.
+/// `true` if a version is known to be an update of the row that was committed under its key.
 ///
 /// # Errors
 /// XX001 if the bytes are no row.
-pub fn of(row: &[u8]) -> Result<Datum> {
+pub fn continues(row: &[u8]) -> Result<bool> {
+    Ok(Mark::of(row)?.is_some_and(|mark| !mark.is_newcomer()))
+}
+
+/// The mark of an encoded row, and the fields of its columns.
+fn split(row: &[u8]) -> Result<(Option<Mark>, &[u8])> {
     let mut cursor = Cursor { rest: row };
     cursor.byte()?;
+    let fields = cursor.rest;
     // The head of the field is its tag, since its identifier is 0.
-    let is_marked = !cursor.rest.is_empty() && cursor.varint()? == TAG_INT;
-    Ok(if is_marked { Datum::Int(cursor.zigzag()?) } else { Datum::Null })
+    if fields.is_empty() || cursor.varint()? != TAG_INT {
+        return Ok((None, fields));
+    }
+    Ok((Some(Mark(cursor.zigzag()?)), cursor.rest))
 }
 
 #[cfg(test)]
@@ -49,18 +91,22 @@ mod tests {
 
     #[test]
     fn a_mark_leaves_the_columns_as_they_are() {
-        let mut ctx = EvalContext::default();
-        ctx.transaction_timestamp = -1;
         let decoder = RowDecoder::new([(FIELD, DataType::Int4, 0), (1, DataType::Int8, 1)]);
         for value in [Datum::Null, Datum::Int(7)] {
             let (mut row, mut decoded) = (Vec::new(), [Datum::Null, Datum::Null]);
             encode_row([(1, &value)], &mut row);
-            assert_eq!(of(&row).unwrap(), Datum::Null);
-            let marked = add(&row, &ctx);
-            assert_eq!(marked.len(), row.len() + 5);
-            assert_eq!(of(&marked).unwrap(), at(-1));
-            decoder.decode_datums(&marked, &mut decoded).unwrap();
-            assert_eq!(decoded, [at(-1), value]);
+            assert_eq!(Mark::of(&row).unwrap(), None);
+            assert!(!continues(&row).unwrap());
+            let mut marked = row.clone();
+            for is_newcomer in [false, true, false] {
+                let mark = Mark::at(-1).for_newcomer(is_newcomer);
+                marked = mark.put_on(&marked).unwrap();
+                assert_eq!(marked.len(), row.len() + 5);
+                assert_eq!(Mark::of(&marked).unwrap(), Some(mark));
+                assert_eq!(continues(&marked).unwrap(), !is_newcomer);
+                decoder.decode_datums(&marked, &mut decoded).unwrap();
+                assert_eq!(decoded, [mark.into(), value.clone()]);
+            }
         }
     }
 }

@@ -39,6 +39,7 @@ pub(crate) use rows::RowChange;
 pub type Rewrites = std::collections::BTreeMap<TableId, Vec<Departure>>;
 
 /// A storage as it was before its successor replaced it.
+#[derive(Clone, Debug)]
 pub struct Departure {
     /// A catalog that has the storage and its successor.
     pub catalog: Arc<CatalogSnapshot>,
@@ -221,7 +222,7 @@ impl Carry<'_> {
     async fn check_domains(&self, table: &TableDesc, columns: &[usize], changes: &[RowChange]) -> Result<()> {
         for &at in columns {
             let check = with_context(self.statement, |ctx| plan_domain_check(ctx, &table.columns[at].ty))?;
-            for RowChange { before, after } in changes {
+            for RowChange { before, after, .. } in changes {
                 let Some(value) = after.as_ref().map(|row| &row[at]) else { continue };
                 // A rule that is NOT VALID spares the values that were there.
                 if before.as_ref().is_none_or(|row| !same_value(&row[at], value)) {
@@ -260,7 +261,7 @@ fn indexes(table: &TableDesc) -> impl Iterator<Item = (TableId, &IndexDesc)> {
     tables.flat_map(|table| table.all_indexes().map(move |index| (table.storage, index)))
 }
 
-fn row_span(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Span> {
+pub(crate) fn row_span(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Span> {
     Ok(Span::prefix(&Prefix::of(catalog, table, &table.primary)?.start().finish()))
 }
 
@@ -313,12 +314,20 @@ async fn write_entries(stmt: &Statement, index: &IndexWriter, changes: &[RowChan
     let (mut removals, mut additions) = (Vec::new(), Vec::new());
     for changes in changes.chunks(WRITE_ROWS) {
         stmt.checkpoint().await?;
-        for RowChange { before, after } in changes {
+        for RowChange { before, after, mark } in changes {
             if let Some(before) = before {
                 index.removals(before, &mut removals)?;
             }
             if let Some(after) = after.as_ref().filter(|_| index.state != IndexState::DeleteOnly) {
+                let first = additions.len();
                 index.entries(after, &mut additions)?;
+                if let Some(mark) = mark.filter(|_| index.is_table_primary())
+                    && let Some(row) = &mut additions[first].value
+                {
+                    // Under a new primary key, an update of other columns may have become a move.
+                    let has_moved = before.as_ref().is_some_and(|before| index.differs(before, after));
+                    *row = mark.for_newcomer(mark.is_newcomer() || has_moved).put_on(row)?.into();
+                }
                 additions.extend(index.new_claim(before.as_deref(), after)?);
             }
         }

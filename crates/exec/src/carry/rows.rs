@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, ColumnDesc, ObjectId, TableDesc, TableId, TableRef};
+use meridian_datum::row::update_mark::Mark;
 use meridian_datum::{DataType, Datum, Result, decode_values, encode_values};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadLock, ReadOnlyOptions};
 use meridian_plan::same_value;
@@ -25,6 +26,8 @@ pub(crate) struct RowChange {
     pub(crate) before: Option<TableRow>,
     /// The transaction's row.
     pub(crate) after: Option<TableRow>,
+    /// The update mark of `after`, by which the cursors of other sessions recognise the row.
+    pub(crate) mark: Option<Mark>,
 }
 
 /// The committed rows at `at`, or at present.
@@ -112,7 +115,8 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
             if after.is_some() && values.any(|(c, value)| is_added(c) && !same_value(value, &missing(c))) {
                 return Err(outdated_plan());
             }
-            changes.push(RowChange { before, after });
+            let mark = write.value.as_deref().map(Mark::of).transpose()?.flatten();
+            changes.push(RowChange { before, after, mark });
         }
     }
     let Some(rewrite) = rewrite else { return Ok(changes) };
@@ -120,7 +124,9 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
     let convert = |row: Option<TableRow>| row.map(|row| rewrite.convert(&row)).transpose();
     changes
         .into_iter()
-        .map(|RowChange { before, after }| Ok(RowChange { before: convert(before)?, after: convert(after)? }))
+        .map(|RowChange { before, after, mark }| {
+            Ok(RowChange { before: convert(before)?, after: convert(after)?, mark })
+        })
         .collect()
 }
 

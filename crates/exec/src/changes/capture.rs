@@ -74,6 +74,7 @@ impl Statement {
             Written::Updated(rows, _) => self.count_rows(table, Use::Updated, rows.len()),
             Written::Deleted(rows) => self.count_rows(table, Use::Deleted, rows.len()),
         }
+        self.note_keys(table.id, &writer.primary, rows);
         if self.txn.is_large() {
             Box::pin(self.pin_written_tables()).await?;
         }

@@ -319,7 +319,7 @@ pub(super) async fn insert_without_events(
         if are_moved {
             let keys: HashSet<Key> = rows.iter().map(|row| target.key(row)).collect::<Result<_>>()?;
             for write in writes.iter_mut().filter(|write| keys.contains(&write.key)) {
-                target.writer.mark_updated(target.ctx.stmt, write.value.as_mut());
+                target.writer.mark_updated(target.ctx.stmt, write.value.as_mut(), true)?;
             }
         }
         target.ctx.stmt.write(writes).await?;

@@ -175,6 +175,7 @@ impl<T> Loader<T> {
         if target.writer.log.is_none() {
             for (table, rows) in &counts {
                 stmt.count_rows(table, meridian_kv_api::Use::Inserted, *rows);
+                stmt.note_inserted(table.id);
             }
         } else {
             for (batch, _) in &lot {

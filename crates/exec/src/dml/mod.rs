@@ -375,6 +375,7 @@ impl<'a> ModifyOp<'a> {
     }
 
     async fn run(&mut self) -> Result<()> {
+        self.ctx.stmt.find_cursor_rows().await?;
         let interplay = Interplay::of(self.ctx.stmt, self.plan);
         interplay.arrange(self.ctx.stmt).await?;
         if self.plan.is_instead() {

@@ -5,7 +5,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 use meridian_catalog::{IndexId, IndexState, TriggerEvent};
-use meridian_datum::row::update_mark;
+use meridian_datum::row::update_mark::Mark;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
@@ -356,7 +356,10 @@ impl StoredRows {
             let message = format!("index \"{}\" has an entry without row", conflict.index.name);
             return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message));
         };
-        Ok((self.decode(target, IndexId::PRIMARY, &key, &value)?, update_mark::of(&value)?))
+        Ok((
+            self.decode(target, IndexId::PRIMARY, &key, &value)?,
+            Mark::of(&value)?.map_or(Datum::Null, Datum::from),
+        ))
     }
 }
 

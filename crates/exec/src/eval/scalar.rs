@@ -299,6 +299,11 @@ impl Scope<'_> {
                 used.note_setting(name);
             }
         }
+        match function {
+            meridian_introspection::CatalogFunction::CursorValue => return self.stmt().cursor_value(&args),
+            meridian_introspection::CatalogFunction::CursorKey => return self.stmt().cursor_key(&args),
+            _ => {}
+        }
         // A function of this statement may have created the object that is asked about.
         let present = self.stmt().present();
         let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);

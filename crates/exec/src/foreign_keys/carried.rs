@@ -51,7 +51,7 @@ impl Watch {
         }
         for link in self.own.iter().filter(|link| concerns(link)) {
             let mut keys = Vec::new();
-            for RowChange { before, after } in changes {
+            for RowChange { before, after, .. } in changes {
                 let Some(after) = after else { continue };
                 if before.as_ref().is_none_or(|before| pick(before, link.from()) != pick(after, link.from()))
                 {
@@ -62,7 +62,7 @@ impl Watch {
         }
         for link in self.pointing.iter().filter(|link| concerns(link)) {
             let (mut removed, mut changed) = (Vec::new(), Vec::new());
-            for RowChange { before, after } in changes {
+            for RowChange { before, after, .. } in changes {
                 let key = before.as_ref().map(|before| pick(before, link.to()));
                 let Some(key) = key.filter(|key| !key.iter().any(Datum::is_null)) else { continue };
                 match after {

@@ -18,6 +18,7 @@ use crate::available::UsedRights;
 use crate::carry::Footprint;
 use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
+use crate::current_of::{CursorPlace, Step, Tracker};
 use crate::ddl_event::Firing;
 use crate::dml::{Fired, RowMap};
 use crate::large_object::Descriptors;
@@ -45,6 +46,10 @@ struct Log {
     before_statement: LogState,
     /// The descriptors before the statement, if it has used any.
     descriptors_before: Option<Descriptors>,
+    /// The same for the cursors of routines.
+    cursors_before: Option<Cursors>,
+    tracker: Tracker,
+    moves_before: Step,
 }
 
 impl Default for Deferred {
@@ -65,7 +70,7 @@ impl Default for Deferred {
 
 /// How it was at a savepoint.
 #[derive(Clone, Debug)]
-pub struct DeferredMark(Arc<State>, LogState);
+pub struct DeferredMark(Arc<State>, LogState, Step);
 
 #[derive(Clone, Debug, Default)]
 struct State {
@@ -148,7 +153,19 @@ impl Deferred {
 
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
-        change(&mut Arc::make_mut(&mut self.0.state.lock()).cursors)
+        let mut state = self.0.state.lock();
+        self.0.log.lock().cursors_before.get_or_insert_with(|| state.cursors.clone());
+        change(&mut Arc::make_mut(&mut state).cursors)
+    }
+
+    /// Where a cursor of a routine stands, if one has this name.
+    pub(crate) fn cursor_place(&self, name: &str) -> Option<CursorPlace> {
+        let of_loop = self.tracker(|tracker| tracker.place_of_loop(name));
+        of_loop.or_else(|| Some(self.0.state.lock().cursors.open.get(name)?.place()))
+    }
+
+    pub(crate) fn tracker<T>(&self, change: impl FnOnce(&mut Tracker) -> T) -> T {
+        change(&mut self.0.log.lock().tracker)
     }
 
     /// The innermost event whose triggers are running.
@@ -283,7 +300,8 @@ impl Deferred {
     pub fn begin_statement(&self) {
         let log = &mut *self.0.log.lock();
         log.before_statement.clone_from(&log.now);
-        log.descriptors_before = None;
+        (log.descriptors_before, log.cursors_before) = (None, None);
+        log.moves_before = log.tracker.moves.mark();
     }
 
     /// Drops the records of a statement that runs again within its transaction.
@@ -292,8 +310,13 @@ impl Deferred {
         if let Some(before) = before {
             Arc::make_mut(&mut self.0.state.lock()).descriptors = before;
         }
+        let before = self.0.log.lock().cursors_before.take();
+        if let Some(before) = before {
+            Arc::make_mut(&mut self.0.state.lock()).cursors = before;
+        }
         let log = &mut *self.0.log.lock();
         log.now.clone_from(&log.before_statement);
+        log.tracker.moves.roll_back_to(log.moves_before);
     }
 
     /// Notes objects that the plan of the client's statement may not name.
@@ -361,7 +384,7 @@ impl Deferred {
     }
 
     /// `true` if a trigger or a check waits for the commit that did not at the mark.
-    pub(crate) fn has_grown_since(&self, DeferredMark(then, _): &DeferredMark) -> bool {
+    pub(crate) fn has_grown_since(&self, DeferredMark(then, ..): &DeferredMark) -> bool {
         let now = self.0.state.lock().clone();
         let calls: BTreeSet<_> = then.calls.iter().map(|(fired, _)| Arc::as_ptr(fired)).collect();
         let suspects = |state: &State| -> BTreeSet<_> {
@@ -375,7 +398,9 @@ impl Deferred {
 
     /// How it is now.
     pub fn mark(&self) -> DeferredMark {
-        DeferredMark(self.0.state.lock().clone(), self.log())
+        let state = self.0.state.lock().clone();
+        let log = self.0.log.lock();
+        DeferredMark(state, log.now.clone(), log.tracker.moves.mark())
     }
 
     /// `false` if so much is deferred that the copy at the first change after a [`Deferred::mark`] would be costly.
@@ -395,13 +420,18 @@ impl Deferred {
     /// Brings back how it was.
     pub fn restore(&self, mark: &DeferredMark) {
         *self.0.state.lock() = mark.0.clone();
-        self.0.log.lock().now.clone_from(&mark.1);
+        let mut log = self.0.log.lock();
+        log.now.clone_from(&mark.1);
+        log.tracker.moves.roll_back_to(mark.2);
     }
 
-    /// Like [`Deferred::restore`], for a user's savepoint: open large objects keep their places.
+    /// Like [`Deferred::restore`], for a user's savepoint: cursors and open large objects keep their places.
     pub fn roll_back_to(&self, mark: &DeferredMark) {
         let latest = self.0.state.lock().clone();
         self.restore(mark);
+        if !mark.0.cursors.open.is_empty() {
+            self.cursors(|all| all.keep_places(&latest.cursors));
+        }
         if !mark.0.descriptors.is_empty() {
             self.descriptors(|all| all.keep_places(&latest.descriptors));
         }

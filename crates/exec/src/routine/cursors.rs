@@ -9,13 +9,13 @@ use meridian_datum::DataType;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::VariableType;
-use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Target};
 
 use super::Wanted;
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
 use super::variables::{RowValue, Slot};
+use crate::current_of::{CursorPlace, CursorScan, LoopCursor, no_cursor};
 
 /// An open cursor.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl Read {
     fn add(&mut self, batch: &Batch) -> usize {
         for mut row in (0..batch.len()).map(|at| batch.row(at)) {
             if let Some(keys) = &mut self.keys {
-                keys.rows.push(row.split_off(self.rows.fields.len()));
+                keys.push(row.split_off(self.rows.fields.len()));
             }
             self.bytes += row.iter().map(|d| d.heap_size() + size_of::<Datum>()).sum::<usize>();
             self.rows.rows.push(row);
@@ -57,9 +57,15 @@ impl Cursor {
         &self.read.rows.query
     }
 
+    /// The position, for `WHERE CURRENT OF`.
+    pub fn place(&self) -> CursorPlace {
+        let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(at));
+        CursorPlace { scan: self.read.rows.scan.clone(), key: key.cloned() }
+    }
+
     /// Its rows, with all columns that the query has.
     pub fn rows(&self) -> impl Iterator<Item = impl Iterator<Item = &Datum>> {
-        let key = |at: usize| self.read.keys.iter().flat_map(move |keys| &keys.rows[at]);
+        let key = |at: usize| self.read.keys.iter().flat_map(move |keys| &keys[at]);
         self.read.rows.rows.iter().enumerate().map(move |(at, row)| row.iter().chain(key(at)))
     }
 }
@@ -71,6 +77,25 @@ pub struct Cursors {
     pub open: BTreeMap<String, Cursor>,
     /// How many have got a name that no function has chosen.
     unnamed: u64,
+}
+
+impl Cursors {
+    /// After a rollback, moves the cursors back to where they stood before it. PostgreSQL undoes no FETCH either.
+    pub(crate) fn keep_places(&mut self, latest: &Cursors) {
+        for (name, cursor) in &mut self.open {
+            // The copies of a cursor share their holding. Another cursor may have taken the name.
+            if let Some(moved) =
+                latest.open.get(name).filter(|other| Arc::ptr_eq(&other.read.memory, &cursor.read.memory))
+            {
+                cursor.clone_from(moved);
+            }
+        }
+    }
+
+    fn unique_name(&mut self) -> String {
+        self.unnamed += 1;
+        format!("<unnamed portal {}>", self.unnamed)
+    }
 }
 
 impl<'h, 'b> Run<'h, 'b> {
@@ -145,22 +170,54 @@ impl<'h, 'b> Run<'h, 'b> {
         self.host.statement().deferred.cursors(change)
     }
 
+    /// The name that the cursor of a variable gets, unless it is to have a unique one.
+    fn wanted_name(&self, place: Place, variable: &str) -> Option<String> {
+        // Since PostgreSQL 16 a bound cursor has a unique name too, so that routines can't clash.
+        let is_named = self.frame.slot(place.slot).cursor.is_some() && !self.profile.postgres_version.is_18();
+        self.held_name(place).or_else(|| is_named.then(|| variable.to_owned()))
+    }
+
+    fn is_open(&self, name: &str) -> bool {
+        self.host.statement().deferred.cursor_place(name).is_some()
+    }
+
+    /// Adds a cursor to `loop_cursors`, and declares a variable with its name that hides the bound one.
+    pub(super) async fn open_for_loop(
+        &mut self,
+        variable: &'b str,
+        scan: Option<Arc<CursorScan>>,
+    ) -> Result<Arc<LoopCursor>> {
+        let bound =
+            Place { slot: self.frame.find(variable).expect("the cursor's query has run"), field: None };
+        // Earlier releases gave loops no names, so their programs may have several of one name.
+        let name = self.wanted_name(bound, variable).filter(|name| !self.is_open(name));
+        let name = name.unwrap_or_else(|| self.cursors(Cursors::unique_name));
+        let ty = self.frame.type_at(bound).unwrap_or(DataType::Text);
+        let value = self.convert(Datum::from(name.as_str()), &DataType::Text, &ty).await?;
+        self.frame
+            .declare(Slot { cursor: self.frame.slot(bound.slot).cursor, ..Slot::value(variable, ty, value) });
+        let cursor = Arc::new(LoopCursor { name, place: CursorPlace { scan, key: None }.into() });
+        self.loop_cursors.push(cursor.clone());
+        self.list_loop_cursors();
+        Ok(cursor)
+    }
+
+    /// Makes the cursors of the running loops known to the transaction.
+    pub(super) fn list_loop_cursors(&self) {
+        for cursor in &self.loop_cursors {
+            self.host.statement().deferred.tracker(|tracker| tracker.list_loop(cursor));
+        }
+    }
+
     pub(super) async fn open(&mut self, cursor: &Target, what: &Opened, scrolls: bool) -> Result<()> {
         let place = self.frame.place(cursor)?;
-        let name = match self.held_name(place) {
-            Some(name) => name,
-            // Since PostgreSQL 16 a bound cursor has a unique name too, so that routines can't clash.
-            None if self.frame.slot(place.slot).cursor.is_some()
-                && !self.profile.postgres_version.is_18() =>
-            {
-                cursor.path.join(".")
-            }
-            None => self.cursors(|cursors| {
-                cursors.unnamed += 1;
-                format!("<unnamed portal {}>", cursors.unnamed)
-            }),
-        };
-        if self.cursors(|cursors| cursors.open.contains_key(&name)) {
+        // As in `open_for_loop`, a name that the program has not chosen must not clash with a loop's.
+        let name = self.wanted_name(place, &cursor.path.join(".")).filter(|name| {
+            self.held_name(place).is_some()
+                || self.host.statement().deferred.tracker(|tracker| tracker.place_of_loop(name).is_none())
+        });
+        let name = name.unwrap_or_else(|| self.cursors(Cursors::unique_name));
+        if self.is_open(&name) {
             let message = format!("cursor \"{name}\" already in use");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
@@ -174,7 +231,6 @@ impl<'h, 'b> Run<'h, 'b> {
         self.host.statement().memory.check(others + bytes)?;
         let memory = self.host.statement().memory.node().holding();
         memory.set(bytes);
-        self.stand_on(&cursor.path.join("."), keys.as_ref().map(|keys| keys.at(None)));
         let declared = self.frame.slot(place.slot).cursor.map(|declaration| &declaration.what);
         let scrolls = scrolls && !matches!(declared, Some(Declared::Cursor { scrolls: false, .. }));
         let opened =
@@ -267,8 +323,6 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
         let fields = read.rows.fields.clone();
-        let key = read.keys.as_ref().map(|keys| keys.at(row.is_some().then(|| at - 1)));
-        self.stand_on(&cursor.path.join("."), key);
         self.row_count = match direction {
             // The places before the first row and behind the last one have no row.
             Direction::Counted(_) if at != from => (at.abs_diff(from) - usize::from(row.is_none())) as u64,
@@ -280,17 +334,6 @@ impl<'h, 'b> Run<'h, 'b> {
             self.put_row(&into.targets, RowValue { fields, values }).await?;
         }
         Ok(())
-    }
-
-    /// Notes on which of its rows a cursor stands.
-    pub(super) fn stand_on(&mut self, cursor: &str, key: Option<RowValue>) {
-        let Some(key) = key else { return };
-        let name = cursor_row(cursor);
-        if self.frame.find(&name).is_none() {
-            self.frame.declare(Slot::new(name.clone(), VariableType::Record));
-        }
-        let slot = self.frame.find(&name).expect("just declared");
-        self.frame.set_row(slot, key);
     }
 
     pub(super) async fn close(&mut self, cursor: &Target) -> Result<()> {
@@ -330,10 +373,6 @@ impl<'h, 'b> Run<'h, 'b> {
         let values = rows.pop().unwrap_or_else(|| vec![Datum::Null; fields.len()]);
         self.put_row(&into.targets, RowValue { fields, values }).await
     }
-}
-
-fn no_cursor(name: &str) -> SqlError {
-    SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
 }
 
 /// The error of a cursor that cannot go back.

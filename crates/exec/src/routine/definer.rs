@@ -9,13 +9,14 @@ use meridian_catalog::{
     CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableId, VirtualTable,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError};
-use meridian_introspection::{AdvisoryCall, CursorPlace, SessionInfo};
+use meridian_introspection::{AdvisoryCall, SessionInfo};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal};
 use meridian_plan::routine::syntax::Level;
 use tokio::runtime::Handle;
 
 use crate::cancel::CancelHandle;
+use crate::current_of::CursorPlace;
 use crate::run_context::{NO_LOGIN, Owner, RunProfile};
 use crate::session_view::{Rows, SequenceCall, SessionView};
 
@@ -86,10 +87,6 @@ impl SessionInfo for AsOwner {
         self.session.set_setting_as(Some(&self.owner), name, value, local)
     }
 
-    fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
-        self.session.cursor_place(cursor)
-    }
-
     fn current_query(&self) -> Option<Arc<str>> {
         self.session.current_query()
     }
@@ -107,6 +104,10 @@ impl SessionView for AsOwner {
 
     async fn audit_caught(&self, error: &meridian_datum::SqlError) -> Result<()> {
         self.session.audit_caught(error).await
+    }
+
+    fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
+        self.session.cursor_place(cursor)
     }
 
     fn long_statements(&self) -> Option<&Handle> {

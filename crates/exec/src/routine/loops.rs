@@ -8,9 +8,10 @@ use meridian_plan::routine::syntax::{Over, Sql, Step, Target};
 
 use super::Wanted;
 use super::feed::Feed;
-use super::sql::{Keys, apart};
+use super::sql::apart;
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Place, RowValue, Slot};
+use crate::current_of::LoopCursor;
 
 /// What becomes of a loop after a round.
 enum After {
@@ -81,12 +82,13 @@ impl<'h, 'b> Run<'h, 'b> {
             Over::Cursor { variable, cursor, arguments } => {
                 let mut rows = Box::pin(self.bound_rows(cursor, arguments)).await?;
                 let feed = Feed::new(std::mem::take(&mut rows.rows), self.rest.take());
-                let (rows, keys) = apart(rows);
+                let (rows, _) = apart(rows);
                 self.frame.enter(label.unwrap_or(""));
+                let cursor = Box::pin(self.open_for_loop(cursor, rows.scan)).await?;
                 self.frame.declare(Slot::new(variable, VariableType::Record));
                 let target = [Target { path: vec![variable.clone()], subscripts: Vec::new() }];
-                let keys = keys.as_ref().map(|keys| (cursor.as_str(), keys));
-                let done = self.rows(label, &target, (rows.fields, feed), keys, steps).await;
+                let done = self.rows(label, &target, (rows.fields, feed), Some(&cursor), steps).await;
+                self.loop_cursors.pop();
                 self.frame.leave();
                 done
             }
@@ -189,11 +191,11 @@ impl<'h, 'b> Run<'h, 'b> {
         label: Option<&'b str>,
         targets: &[Target],
         (fields, feed): (Fields, Feed),
-        keys: Option<(&str, &Keys)>,
+        cursor: Option<&LoopCursor>,
         steps: &'b [Step],
     ) -> Result<Flow> {
         self.feeds.push(feed);
-        let done = self.fed_rounds(label, targets, &fields, keys, steps).await;
+        let done = self.fed_rounds(label, targets, &fields, cursor, steps).await;
         self.feeds.pop();
         done
     }
@@ -204,17 +206,14 @@ impl<'h, 'b> Run<'h, 'b> {
         label: Option<&str>,
         targets: &[Target],
         fields: &Fields,
-        keys: Option<(&str, &Keys)>,
+        cursor: Option<&LoopCursor>,
         steps: &'b [Step],
     ) -> Result<Flow> {
         let (feed, mut runs, mut end) = (self.feeds.len() - 1, false, Flow::Next);
         while let Some(mut values) = self.feeds[feed].next().await? {
             runs = true;
-            if let Some((cursor, keys)) = keys {
-                self.stand_on(
-                    cursor,
-                    Some(RowValue { fields: keys.fields.clone(), values: values.split_off(fields.len()) }),
-                );
+            if let Some(cursor) = cursor {
+                cursor.place.lock().key = Some(values.split_off(fields.len()));
             }
             self.put_row(targets, RowValue { fields: fields.clone(), values }).await?;
             match self.round(label, steps).await? {

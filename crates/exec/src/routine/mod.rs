@@ -78,6 +78,8 @@ pub struct Outcome {
     pub prepared: Option<Arc<PlannedStatement>>,
     /// For [`Wanted::AsAsked`], the query that has the rows.
     pub rest: Option<Box<Rest>>,
+    /// For the query of a cursor, if its rows have keys.
+    pub scan: Option<Arc<crate::CursorScan>>,
 }
 
 /// Which rows of a statement a routine needs. A statement that writes always runs to its end.

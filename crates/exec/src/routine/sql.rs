@@ -14,8 +14,9 @@ use meridian_plan::{CommandTag, PlannedStatement};
 
 use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
 use super::steps::Run;
-use super::variables::{Fields, Place, RowValue};
+use super::variables::{Fields, Place};
 use super::{Outcome, Wanted};
+use crate::current_of::CursorScan;
 use crate::eval::Row;
 
 /// The rows of a statement with their columns.
@@ -28,6 +29,8 @@ pub(super) struct Rows {
     pub(super) affected: u64,
     /// It gives rows, whether or not there are any.
     pub(super) has_rows: bool,
+    /// See [`Outcome::scan`].
+    pub(super) scan: Option<Arc<CursorScan>>,
 }
 
 impl Rows {
@@ -89,6 +92,8 @@ impl Rows {
 impl<'h, 'b> Run<'h, 'b> {
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Rows> {
         self.read_ahead().await?;
+        // A loop outlives a COMMIT, so the transaction may not know its cursor yet.
+        self.list_loop_cursors();
         self.host.statement().checkpoint().await?;
         if self.profile.is_restricted {
             crate::restricted::check(&query.planned).map_err(|e| in_statement(e, &query.text))?;
@@ -97,7 +102,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
         // It may change settings, also by a function.
         self.is_stale = true;
-        let Outcome { rows, affected, prepared, rest } =
+        let Outcome { rows, affected, prepared, rest, scan } =
             self.host.run(query, params, wanted).await.map_err(|e| in_statement(e, &query.text))?;
         self.rest = rest;
         let (fields, planned) = match prepared {
@@ -110,6 +115,7 @@ impl<'h, 'b> Run<'h, 'b> {
             fields,
             rows,
             affected,
+            scan,
         })
     }
 
@@ -179,6 +185,7 @@ impl<'h, 'b> Run<'h, 'b> {
             rows: Vec::new(),
             affected: 0,
             has_rows: false,
+            scan: None,
         }))
     }
 
@@ -428,20 +435,7 @@ fn has_domain(ty: &DataType) -> bool {
 }
 
 /// The keys of the rows of a cursor.
-#[derive(Clone, Debug)]
-pub(super) struct Keys {
-    pub(super) fields: Fields,
-    pub(super) rows: Vec<Vec<Datum>>,
-}
-
-impl Keys {
-    /// The key of a row, counted from 0; NULLs where there is none.
-    pub(super) fn at(&self, row: Option<usize>) -> RowValue {
-        let values = row.and_then(|row| self.rows.get(row)).cloned();
-        let values = values.unwrap_or_else(|| vec![Datum::Null; self.fields.len()]);
-        RowValue { fields: self.fields.clone(), values }
-    }
-}
+pub(super) type Keys = Vec<Vec<Datum>>;
 
 /// Takes the keys out of the rows of a cursor's query.
 pub(super) fn apart(mut all: Rows) -> (Rows, Option<Keys>) {
@@ -449,9 +443,8 @@ pub(super) fn apart(mut all: Rows) -> (Rows, Option<Keys>) {
     if own == all.fields.len() {
         return (all, None);
     }
-    let (fields, key) = all.fields.split_at(own);
-    let (fields, key): (Fields, Fields) = (fields.into(), key.into());
+    let fields: Fields = all.fields[..own].into();
     let rows = all.rows.iter_mut().map(|row| row.split_off(own)).collect();
     all.fields = fields.with_collations(all.fields.collations().take(own));
-    (all, Some(Keys { fields: key, rows }))
+    (all, Some(rows))
 }

@@ -6,7 +6,6 @@ use futures::future::BoxFuture;
 use meridian_catalog::{Language, Mode, Returns};
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
-use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
 use meridian_plan::routine::{Routine, condition_matches};
 use smallvec::SmallVec;
@@ -40,6 +39,8 @@ pub struct Run<'h, 'b> {
     pub(super) casts: &'b Kept,
     /// The rows of the loops around this place, the innermost last.
     pub(super) feeds: Vec<Feed>,
+    /// The cursors of those loops that have one.
+    pub(super) loop_cursors: Vec<Arc<crate::current_of::LoopCursor>>,
     /// The query that has just been run with [`Wanted::AsAsked`], until its loop or cursor takes it.
     pub(super) rest: Option<Box<Rest>>,
     /// The cursor whose query is still running, by name.
@@ -84,6 +85,7 @@ impl<'h, 'b> Run<'h, 'b> {
             output_slots: Vec::new(),
             casts,
             feeds: Vec::new(),
+            loop_cursors: Vec::new(),
             rest: None,
             open_query: None,
             rows: Vec::new(),
@@ -365,9 +367,6 @@ impl<'h, 'b> Run<'h, 'b> {
                         _ => None,
                     },
                 };
-                if ty == VariableType::Cursor {
-                    self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
-                }
                 let collation = collation.as_ref().map(|name| self.collation(name)).transpose()?.or(of_type);
                 self.frame.declare(Slot { collation, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
@@ -383,7 +382,6 @@ impl<'h, 'b> Run<'h, 'b> {
                 Ok(())
             }
             Declared::Cursor { .. } => {
-                self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
                 let mut slot = Slot::new(&d.name, VariableType::Cursor);
                 slot.cursor = Some(d);
                 self.frame.declare(slot);

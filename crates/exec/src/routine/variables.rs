@@ -512,8 +512,6 @@ impl<'b> Frame<'b> {
                             collation,
                         })
                     }
-                    // The key of a cursor's row exists only once the cursor is open.
-                    Held::Row(None) if slot.name.starts_with('\0') => {}
                     Held::Row(row) if is_bare || !level.label.is_empty() => {
                         let fields = row.as_ref().map(|row| row.fields.clone()).unwrap_or_default();
                         let ty =

@@ -14,6 +14,7 @@ use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 use super::definer::AsOwner;
 use super::{Call, Command, Host, Outcome, Query, Rest, Row, SchemaBefore, SessionMark, Wanted, only_reads};
 use crate::context::{Environment, Statement};
+use crate::current_of::CursorScan;
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
 use crate::run::Execution;
@@ -87,20 +88,21 @@ impl Drop for Within<'_> {
 /// Runs a statement that needs no session: its rows.
 pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wanted) -> Result<Outcome> {
     let planned = &query.planned;
-    let mut outcome = Outcome::default();
+    let mut outcome = Outcome { scan: CursorScan::begin(&statement), ..Outcome::default() };
     if let StatementPlan::Query(_) = &planned.plan {
         let enough = match wanted {
             Wanted::First(rows) if planned.tag == CommandTag::Select && !planned.writes_apart => rows,
             _ => usize::MAX,
         };
         let mut memory = statement.memory.reservation();
-        let mut execution = Execution::start_for(statement, enough);
+        let mut execution = Execution::start_for(statement.clone(), enough);
         while outcome.rows.len() < enough
             && let Some(batch) = execution.next().await?
         {
             if wanted == Wanted::AsAsked && planned.is_read_only && !planned.has_effects {
                 execution.leave_place();
                 outcome.rest = Some(Box::new(Rest { execution, first: Some(batch), callers: None }));
+                outcome.scan.iter().for_each(|scan| scan.note_read(&statement));
                 return Ok(outcome);
             }
             memory.grow(batch.heap_size() + batch.len() * 48)?;
@@ -115,6 +117,7 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
         }
         outcome.affected = affected;
     }
+    outcome.scan.iter().for_each(|scan| scan.note_read(&statement));
     if planned.tag == CommandTag::Select {
         outcome.affected = outcome.rows.len() as u64;
     }

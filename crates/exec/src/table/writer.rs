@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_budget::unchecked;
-use meridian_catalog::{CatalogSnapshot, Direction, Hint, IndexDesc, IndexId, IndexState, Part, TableDesc};
+use meridian_catalog::{
+    CatalogSnapshot, Direction, Hint, IndexDesc, IndexId, IndexState, Part, TableDesc, TableId,
+};
 use meridian_datum::inverted::{Class, Tokens};
 use meridian_datum::plain::near::Lists;
-use meridian_datum::row::update_mark;
+use meridian_datum::row::update_mark::Mark;
 use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
@@ -200,6 +202,11 @@ impl IndexWriter {
     /// Ordinals of the index's own columns.
     pub(crate) fn own_columns(&self) -> impl Iterator<Item = usize> + '_ {
         self.key[..self.own].iter().map(|(o, _)| *o)
+    }
+
+    /// `true` if two full rows differ in the index's own columns.
+    pub(crate) fn differs(&self, old: &[Datum], new: &[Datum]) -> bool {
+        self.own_columns().any(|at| old[at] != new[at])
     }
 
     /// `true` if updating these ordinals can cause a conflict in this index: they include one of its own columns, its
@@ -503,6 +510,7 @@ impl EntryBuffer {
 /// Encodes a row's writes to all indexes of a table.
 #[derive(Clone, Debug)]
 pub struct TableWriter {
+    table: TableId,
     pub primary: IndexWriter,
     /// The secondary indexes, and all of the successor's.
     pub secondary: Vec<IndexWriter>,
@@ -542,6 +550,7 @@ impl TableWriter {
         let generated = Generated::of(catalog, table)?;
         let primary = IndexWriter::new(catalog, table, &table.primary)?;
         Ok(TableWriter {
+            table: table.id,
             primary,
             secondary,
             exclusions,
@@ -652,17 +661,26 @@ impl TableWriter {
                 index.change(old, new, out)?;
             }
             if is_row {
+                let is_newcomer =
+                    index.differs(old, new) || stmt.may_have_replaced(self.table, || index.key(old))?;
                 // The row comes before its pieces.
-                self.mark_updated(stmt, out[from..].iter_mut().find_map(|write| write.value.as_mut()));
+                let row = out[from..].iter_mut().find_map(|write| write.value.as_mut());
+                self.mark_updated(stmt, row, is_newcomer)?;
             }
         }
         Ok(())
     }
 
     /// Adds the transaction's update mark to the value of a row.
-    pub(crate) fn mark_updated(&self, stmt: &Statement, row: Option<&mut Bytes>) {
+    pub(crate) fn mark_updated(
+        &self,
+        stmt: &Statement,
+        row: Option<&mut Bytes>,
+        is_newcomer: bool,
+    ) -> Result<()> {
         if let Some(row) = row.filter(|_| self.marks_updates) {
-            *row = update_mark::add(row, &stmt.eval).into();
+            *row = Mark::at(stmt.eval.transaction_timestamp).for_newcomer(is_newcomer).put_on(row)?.into();
         }
+        Ok(())
     }
 }

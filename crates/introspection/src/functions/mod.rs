@@ -43,7 +43,7 @@ pub use reg::{in_version, parse_reg, reg_input, reg_output, reg_text};
 pub(crate) use reg::{search_schemas, stored_text};
 pub use registry::CatalogFunction;
 pub(crate) use session::UTF8;
-pub use session::{CursorPlace, SYSTEM_USER, SessionInfo, shows_regions};
+pub use session::{SYSTEM_USER, SessionInfo, shows_regions};
 pub use signature::lookup_catalog_function;
 pub(crate) use signature::signatures;
 pub use size::bytes_per_row;
@@ -210,12 +210,12 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::CurrentSetting
         | F::SetConfig
         | F::ListeningChannels
-        | F::CursorKey
         | F::MergeReceipts
         | F::EncodingToChar
         | F::CharToEncoding
         | F::ClientEncoding
         | F::DatabaseEncoding => session::evaluate(function, args, scope),
+        F::CursorKey | F::CursorValue => panic!("the executor knows where cursors stand"),
         F::False => Ok(Datum::Bool(false)),
         F::IsStandby => Ok(Datum::Bool(scope.session.setting("in_hot_standby").is_some_and(|on| on == "on"))),
         F::Never => Ok(Datum::Null),

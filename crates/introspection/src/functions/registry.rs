@@ -3,7 +3,7 @@
 use super::signature::{A, R, Signature};
 
 macro_rules! catalog_functions {
-    ($($(#[$doc:meta])* $variant:ident -> $result:ident: $($name:literal($($arg:ident),*)),+;)*) => {
+    ($($(#[$doc:meta])* $variant:ident -> $result:ident: $($name:literal($($arg:ident),*)),*;)*) => {
         /// A function that is evaluated with a [`CatalogSnapshot`](meridian_catalog::CatalogSnapshot) and a session.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
         pub enum CatalogFunction {
@@ -19,7 +19,7 @@ macro_rules! catalog_functions {
         }
 
         pub(super) const SIGNATURES: &[Signature] = &[
-            $($(Signature { name: $name, args: &[$(A::$arg),*], function: CatalogFunction::$variant },)+)*
+            $($(Signature { name: $name, args: &[$(A::$arg),*], function: CatalogFunction::$variant },)*)*
         ];
     };
 }
@@ -100,8 +100,11 @@ catalog_functions! {
     Notify -> Void: "pg_notify"(Text, Text);
     /// What the session listens to, of which `pg_listening_channels` makes rows.
     ListeningChannels -> TextArray: "meridian_listening_channels"();
-    /// A column of the key of the row on which a cursor stands, as text: for `WHERE CURRENT OF`.
+    /// A column of the key of the row on which a cursor stands, as text.
     CursorKey -> Text: "meridian_cursor_key"(Text, Oid, Int4);
+    /// A part of the key that `WHERE CURRENT OF` has found. Only plans call it: with the number of the clause, that of the
+    /// part, and a NULL whose type replaces the result's.
+    CursorValue -> Text:;
     /// Whether the commits of a receipt have outlived all failovers.
     ReceiptOutcome -> Text: "meridian.outcome"(Text);
     /// A receipt for the commits of two others.

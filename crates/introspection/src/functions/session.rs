@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, SHOW_REGIONS, TableId};
+use meridian_catalog::{CatalogSnapshot, SHOW_REGIONS};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, absent, parse_text};
 
 use super::{CatalogFunction, Scope, describe};
@@ -57,11 +57,6 @@ pub trait SessionInfo {
             .unwrap_or_default()
     }
 
-    /// Where one of its cursors stands.
-    fn cursor_place(&self, _cursor: &str) -> Option<CursorPlace> {
-        None
-    }
-
     /// `meridian.merge_receipts`
     fn merge_receipts(&self, _first: &str, _second: &str) -> Result<String> {
         Err(SqlError::unsupported("meridian.merge_receipts in this place"))
@@ -88,22 +83,6 @@ pub fn shows_regions(session: &dyn SessionInfo) -> bool {
 
 /// The name under which a session keeps `SYSTEM_USER` among its settings. No client can set a name with a blank.
 pub const SYSTEM_USER: &str = "system user";
-
-/// Where a cursor stands.
-#[derive(Clone, Debug)]
-pub enum CursorPlace {
-    /// Before the first row or behind the last.
-    Nowhere,
-    /// On a row that is none of one table.
-    OtherRow,
-    /// On a row of a table, with its key as text.
-    Row {
-        /// The table.
-        table: u32,
-        /// The key.
-        key: Vec<Option<String>>,
-    },
-}
 
 /// UTF8 in PostgreSQL's numbering.
 pub(crate) const UTF8: i64 = 6;
@@ -205,7 +184,6 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let [first, second] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
             Datum::from(session.merge_receipts(first, second)?)
         }
-        F::CursorKey => cursor_key(args, scope)?,
         F::EncodingToChar => {
             let number = args[0].as_int().and_then(|number| usize::try_from(number).ok());
             Datum::from(number.and_then(|number| ENCODINGS.split(' ').nth(number)).unwrap_or_default())
@@ -225,30 +203,6 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
 /// What `version()` answers. Clients parse the number behind the first word.
 fn version(version: meridian_datum::PostgresVersion) -> String {
     format!("PostgreSQL {} (Meridian {})", version.release(), env!("CARGO_PKG_VERSION"))
-}
-
-fn cursor_key(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
-    let cursor = args[0].as_str().unwrap_or_default();
-    let wanted = args[1].as_int().unwrap_or_default() as u32;
-    let at = args[2].as_int().unwrap_or_default() as usize;
-    match scope.session.cursor_place(cursor) {
-        Some(CursorPlace::Row { table, key }) if table == wanted && at < key.len() => {
-            Ok(key.into_iter().nth(at).flatten().map_or(Datum::Null, Datum::from))
-        }
-        Some(CursorPlace::Nowhere) => {
-            let message = format!("cursor \"{cursor}\" is not positioned on a row");
-            Err(SqlError::new(SqlState::INVALID_CURSOR_STATE, message))
-        }
-        Some(_) => {
-            let table = scope.snapshot.table(TableId(wanted)).map_or("", |t| t.name.as_str());
-            let message = format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{table}\"");
-            Err(SqlError::new(SqlState::INVALID_CURSOR_STATE, message))
-        }
-        None => {
-            let message = format!("cursor \"{cursor}\" does not exist");
-            Err(SqlError::new(SqlState::INVALID_CURSOR_NAME, message))
-        }
-    }
 }
 
 fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {

@@ -303,6 +303,10 @@ impl KvTxn for MemoryTxn {
         self.local.lock().view.swap_snapshot(at)
     }
 
+    fn newest_locked(&self) -> Timestamp {
+        self.local.lock().view.newest_seen()
+    }
+
     fn take_snapshot(&self) {
         let now = self.inner.lock().now();
         self.local.lock().view.take_snapshot(|| Ok(now));

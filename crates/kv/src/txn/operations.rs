@@ -114,6 +114,10 @@ impl KvTxn for Txn {
         self.live.state.lock().view.swap_snapshot(at)
     }
 
+    fn newest_locked(&self) -> Timestamp {
+        self.live.state.lock().view.newest_seen()
+    }
+
     fn take_snapshot(&self) {
         let mut state = self.live.state.lock();
         // A load reads under locks.

@@ -1,10 +1,10 @@
 //! `WHERE CURRENT OF cursor`.
 //!
-//! The query of a cursor gives the keys of its rows behind its own columns, if each of these is a row of one table. The condition
-//! compares them with those of the table that is written.
+//! The query of a cursor gives the keys of its rows behind its own columns, if each of these is a row of one table. The executor
+//! finds the key that the cursor's row has now, and the condition compares it with those of the table that is written.
 
 use meridian_catalog::{CatalogSnapshot, Relation, TableRef};
-use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
@@ -12,10 +12,11 @@ use super::partition::row_id;
 use super::scope::Scope;
 use super::select::Item;
 use super::{Binder, conjunction, disjunction, name_of, names_of};
+use crate::cursor::{CurrentOf, CursorKeys, KeyLayout, place_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::parse::markers::current_of;
-use crate::routine::{KEY_COLUMN, cursor_row};
+use crate::routine::KEY_COLUMN;
 
 /// The cursor that a condition names.
 pub(super) fn cursor_of(condition: &ast::Expr) -> Option<&str> {
@@ -25,7 +26,7 @@ pub(super) fn cursor_of(condition: &ast::Expr) -> Option<&str> {
 impl Binder<'_> {
     /// The keys of the rows of a cursor, for its SELECT list.
     pub(super) fn key_items(
-        &self,
+        &mut self,
         select: &ast::Select,
         locks: &[ast::LockClause],
         scope: &Scope<'_>,
@@ -76,10 +77,15 @@ impl Binder<'_> {
             Some(Item::new(value, format!("{KEY_COLUMN}{at}"), (table.id.oid(), 0)))
         };
         // Without its place in a family, a row of a descendant would pass for one of the parent.
-        if identity.has_members() && of_family.is_none() && !is_only {
+        if identity.places.contains(&width) && of_family.is_none() && !is_only {
             return Ok(Vec::new());
         }
-        Ok(identity.places.iter().enumerate().map(item).collect::<Option<_>>().unwrap_or_default())
+        let Some(items) = identity.places.iter().enumerate().map(item).collect() else {
+            return Ok(Vec::new());
+        };
+        let layout = KeyLayout { table: table.clone(), places: identity.places };
+        self.effects.cursors.keys = Some(CursorKeys { layout, are_locked: !locks.is_empty() });
+        Ok(items)
     }
 
     /// The condition that a row of the table is the one on which a cursor stands.
@@ -96,6 +102,20 @@ impl Binder<'_> {
             ));
         };
         let tableoid = || if is_routed { Expr::column(cols[width], DataType::Oid) } else { oid_of(table) };
+        let clause = self.effects.cursors.current_of.len();
+        self.effects.cursors.current_of.push(CurrentOf {
+            cursor: cursor.to_owned(),
+            variable: self.cursor_variable(cursor),
+            layout: KeyLayout { table: table.clone(), places: identity.places.clone() },
+            goes_below: is_routed,
+        });
+        let found = |place: usize| {
+            let at =
+                identity.places.iter().position(|own| *own == place).expect("keys are made of the places");
+            let number = |n: usize| Expr::Const(Datum::Int(n as i64), DataType::Int4);
+            let args = vec![number(clause), number(at), Expr::null(type_at(table, place))];
+            Expr::Session { function: CatalogFunction::CursorValue, args }
+        };
         let mut arms = Vec::new();
         for (key, members) in &identity.keys {
             // A write to the table alone has only the table's own key, which comes first.
@@ -104,10 +124,10 @@ impl Binder<'_> {
             let mut pairs = Vec::new();
             for place in key {
                 let column = Expr::column(cols[*place], type_at(table, *place));
-                pairs.push((column, self.cursor_value(cursor, table, &identity, *place)?));
+                pairs.push((column, found(*place)));
             }
             if identity.has_members() {
-                pairs.push((tableoid(), self.cursor_value(cursor, table, &identity, width)?));
+                pairs.push((tableoid(), found(width)));
             }
             let same = self.equal_pairs(pairs, 0)?;
             if !is_routed || identity.keys.len() == 1 {
@@ -119,40 +139,18 @@ impl Binder<'_> {
         Ok(disjunction(arms))
     }
 
-    /// The value that the cursor's row has at one of the identity's places.
-    fn cursor_value(
-        &mut self,
-        cursor: &str,
-        table: &TableRef,
-        identity: &Identity,
-        place: usize,
-    ) -> Result<Expr> {
-        let at = identity.places.iter().position(|own| *own == place).expect("keys are made of the places");
-        let ty = type_at(table, place);
-        // A cursor of the routine that the statement stands in comes before the session's.
-        let variables = self.ctx.variables;
-        let wanted = cursor_row(cursor);
-        let Some(row) = variables.0.iter().position(|row| *row.name == *wanted) else {
-            let args = vec![
-                Expr::Const(Datum::from(cursor), DataType::Text),
-                oid_of(table),
-                Expr::Const(Datum::Int(at as i64), DataType::Int4),
-            ];
-            let text = Expr::Session { function: CatalogFunction::CursorKey, args };
-            return self.coerce(text, &ty, CastContext::Explicit, 0);
-        };
-        let key = &variables.0[row].values;
-        if key.len() != identity.places.len() || key[at].ty.of_values() != ty {
-            return Err(not_a_scan(cursor, &table.name));
-        }
-        let before: usize = variables.0[..row].iter().map(|row| row.values.len()).sum();
-        Ok(Expr::Param { index: before + at, ty })
+    /// The routine's cursor variable of this name.
+    fn cursor_variable(&self, name: &str) -> Option<Expr> {
+        let mut all = self.ctx.variables.0.iter().flat_map(|row| &row.values).enumerate();
+        let (index, variable) = all.find(|(_, variable)| variable.is_bare && *variable.name == *name)?;
+        let ty = DataType::from_name("refcursor").expect("a built-in type");
+        (variable.ty.of_values() == ty).then_some(Expr::Param { index, ty })
     }
 }
 
 /// What tells apart the rows of a table and of the tables below it.
 ///
-/// A place is the ordinal of a column, or one of the two behind the columns: `tableoid` and the row id.
+/// Places are those of a [`KeyLayout`].
 struct Identity {
     /// The places that a cursor keeps. The table's own key comes first.
     places: Vec<usize>,
@@ -167,7 +165,10 @@ impl Identity {
     }
 
     fn of_own_key(table: &TableRef) -> Identity {
-        Identity { places: table.key_ordinals(), keys: vec![(table.key_ordinals(), Vec::new())] }
+        let mut places = table.key_ordinals();
+        // The history of a row lies in its partition.
+        places.extend(table.partitioning.is_some().then_some(table.columns.len()));
+        Identity { places, keys: vec![(table.key_ordinals(), Vec::new())] }
     }
 
     fn of_family(snapshot: &CatalogSnapshot, table: &TableRef) -> Option<Identity> {
@@ -185,17 +186,10 @@ impl Identity {
         if members.is_empty() {
             return Some(Identity::of_own_key(table));
         }
-        let width = table.columns.len();
-        places.push(width);
+        places.push(table.columns.len());
         let mut keys: Vec<(Vec<usize>, Vec<TableRef>)> = Vec::new();
         for member in members {
-            let place = |ordinal: &usize| {
-                let own = &member.columns[*ordinal];
-                if row_id(member) == Some(*ordinal) {
-                    return Some(width + 1);
-                }
-                table.columns.iter().position(|c| c.name == own.name && c.ty == own.ty && !c.hidden)
-            };
+            let place = |ordinal: &usize| place_of(table, member, *ordinal);
             let key: Vec<usize> = member.key_ordinals().iter().map(place).collect::<Option<_>>()?;
             for place in &key {
                 if !places.contains(place) {
@@ -225,9 +219,4 @@ fn type_at(table: &TableRef, place: usize) -> DataType {
 
 fn oid_of(table: &TableRef) -> Expr {
     Expr::Const(Datum::Int(i64::from(table.id.oid())), DataType::Oid)
-}
-
-fn not_a_scan(cursor: &str, table: &str) -> SqlError {
-    let message = format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{table}\"");
-    SqlError::new(SqlState::INVALID_CURSOR_STATE, message)
 }

@@ -36,6 +36,7 @@ pub(crate) struct Effects {
     pub(crate) calls_routine: bool,
     /// The statement calls a volatile user-defined routine, which may write.
     pub(crate) calls_volatile: bool,
+    pub(crate) cursors: crate::cursor::CursorPlan,
 }
 
 impl Effects {

@@ -69,6 +69,9 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
                 _ => format!("{name}({})", list(x, args, names)),
             }
         }
+        Expr::Session { function: meridian_introspection::CatalogFunction::CursorValue, .. } => {
+            "CURRENT OF cursor".to_owned()
+        }
         Expr::Session { function, args } => {
             format!("{}({})", format!("{function:?}").to_lowercase(), list(x, args, names))
         }

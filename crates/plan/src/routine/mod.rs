@@ -154,11 +154,6 @@ pub fn labelled_row(label: &str, record: &str) -> String {
 /// The names of a cursor's columns that are the key of its row's table begin with it.
 pub const KEY_COLUMN: &str = "\0key";
 
-/// The row of variables that is the key of the row on which a routine's cursor stands.
-pub fn cursor_row(cursor: &str) -> String {
-    format!("\0\0{cursor}")
-}
-
 impl Variables {
     /// The types of the parameters.
     pub fn types(&self) -> Vec<DataType> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use meridian_catalog::{CatalogSnapshot, JobPhase, Numbered, TableDesc};
 use meridian_datum::row::append_column;
+use meridian_datum::row::update_mark::Mark;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::table::lacks_numbers;
 use meridian_exec::{SequenceCall, is_retry, sql_error};
@@ -173,7 +174,8 @@ impl Walk<'_> {
             match row {
                 None => missed.push(key.clone()),
                 Some(row) if lacks_numbers(&row, &self.numbering.columns)? => {
-                    let mut row = row.to_vec();
+                    // The mark tells open cursors that this is still their row.
+                    let mut row = Mark::of(&row)?.unwrap_or_default().for_newcomer(false).put_on(&row)?;
                     for (numbered, values) in self.numbering.columns.iter().zip(&self.drawn) {
                         append_column(&mut row, numbered.column.0, &Datum::Int(values[writes.len()]))?;
                     }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogCache, CatalogGuard, CatalogSnapshot, ObjectId, TableDesc, TableId};
+use meridian_catalog::{CatalogCache, CatalogGuard, CatalogSnapshot, ObjectId, TableDesc, TableId, TableRef};
 use meridian_datum::Result;
-use meridian_exec::{Departure, Rewrites, outdated_plan};
+use meridian_exec::{Deferred, Departure, Rewrites, outdated_plan};
 use meridian_types::{Duration, Timestamp};
 
 /// The versions of the catalog from a transaction's own to the one in force.
@@ -30,17 +30,21 @@ impl History<'_> {
         Ok(rewrites)
     }
 
-    /// Checks that each primary key of the tables still names the same row.
+    /// Tells the transaction's cursors through which storages the rows of these tables have passed.
     ///
     /// # Errors
     /// A conflict if a rewrite may have given a row another key.
-    pub(super) async fn check_keys(&self, tables: &[ObjectId]) -> Result<()> {
-        for (from, to) in self.moves(tables) {
-            let keeps_keys =
-                |left: &Departure| left.catalog.table(to.id).is_some_and(|table| table.passes_keys_on());
-            // WHERE CURRENT OF cannot name the rows of a materialized view.
-            if to.materialized.is_none() && !self.departures(from, to).await?.iter().all(keeps_keys) {
-                return Err(outdated_plan());
+    pub(super) async fn keep_keys(&self, tables: &[ObjectId], deferred: &Deferred) -> Result<()> {
+        // WHERE CURRENT OF cannot name the rows of a materialized view.
+        for (from, to) in self.moves(tables).into_iter().filter(|(_, to)| to.materialized.is_none()) {
+            let (mut storage, mut since) = (to.storage, self.newest.valid_from());
+            while storage != from.storage {
+                let (left, departure) = self.departure_for(to.id, storage, since).await?;
+                if !left.passes_keys_on() {
+                    return Err(outdated_plan());
+                }
+                (storage, since) = (left.storage, departure.at);
+                deferred.note_kept_keys(storage, departure);
             }
         }
         Ok(())
@@ -58,23 +62,32 @@ impl History<'_> {
 
     /// The storages that a table has left between two versions, in their order.
     async fn departures(&self, from: &TableDesc, to: &TableDesc) -> Result<Vec<Departure>> {
-        let next_storage = |table: &TableDesc| table.successor.as_ref().map(|next| next.table.storage);
         let (mut departures, mut storage, mut since) = (Vec::new(), to.storage, self.newest.valid_from());
         while storage != from.storage {
-            let catalog = if next_storage(from) == Some(storage) {
-                since = self.old_at;
-                self.old.clone()
-            } else {
-                since = self.moved_at(to.id, storage, since).await?.prev();
-                self.catalog_at(since).await?
-            };
-            // TRUNCATE and rewrites under a lock have no successor.
-            let table = catalog.table(to.id).filter(|table| next_storage(table) == Some(storage));
-            storage = table.ok_or_else(outdated_plan)?.storage;
-            departures.push(Departure { catalog, at: since });
+            if next_storage(from) == Some(storage) {
+                departures.push(Departure { catalog: self.old.clone(), at: self.old_at });
+                break;
+            }
+            let (left, departure) = self.departure_for(to.id, storage, since).await?;
+            (storage, since) = (left.storage, departure.at);
+            departures.push(departure);
         }
         departures.reverse();
         Ok(departures)
+    }
+
+    /// The table at the last timestamp before it got the storage that it has at `high`.
+    async fn departure_for(
+        &self,
+        id: TableId,
+        storage: TableId,
+        high: Timestamp,
+    ) -> Result<(TableRef, Departure)> {
+        let at = self.moved_at(id, storage, high).await?.prev();
+        let catalog = self.catalog_at(at).await?;
+        // TRUNCATE and rewrites under a lock have no successor.
+        let table = catalog.table(id).filter(|table| next_storage(table) == Some(storage));
+        Ok((table.ok_or_else(outdated_plan)?.clone(), Departure { catalog, at }))
     }
 
     /// The activation at which a table got the storage that it has at `high`. The table's own `valid_from` does not tell,
@@ -105,4 +118,8 @@ impl History<'_> {
     async fn catalog_at(&self, at: Timestamp) -> Result<Arc<CatalogSnapshot>> {
         self.cache.at(at).await.map_err(|_| outdated_plan())
     }
+}
+
+fn next_storage(table: &TableDesc) -> Option<TableId> {
+    table.successor.as_ref().map(|next| next.table.storage)
 }

@@ -153,6 +153,15 @@ async fn a_portal_is_moved_before_it_is_executed() {
 }
 
 #[tokio::test]
+async fn where_current_of_sees_where_the_protocol_has_moved_a_cursor() {
+    let (_world, mut s) = world().await;
+    last(&mut s, &["begin", "declare c cursor for select x from t order by x", "fetch c"]).await;
+    s.execute("c", 1, &mut TextSink::default()).await.unwrap();
+    let told = last(&mut s, &["delete from t where current of c returning x"]).await;
+    assert_eq!(told, "[x]\n2\nDELETE 1\n(T)\n");
+}
+
+#[tokio::test]
 async fn execute_has_the_result_of_what_it_names() {
     let (_world, mut s) = world().await;
     last(&mut s, &["prepare z as select x from t where x = 2"]).await;
