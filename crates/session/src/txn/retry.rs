@@ -325,11 +325,12 @@ impl Txn {
 
     /// `true` if a replayed step need not repeat its answer. At READ COMMITTED a plain read promises nothing about
     /// later times. After a write it does: it may show the transaction's own rows, which the replay has computed again.
-    /// So it does under a table's lock, where the client may rely on the rows that it has seen.
+    /// So it does under a table's lock, where the client may rely on the rows that it has seen, and beside a routine's
+    /// cursor, from which a stable function may have fetched the row of a later WHERE CURRENT OF.
     fn may_differ(&self, step: &Step, weakest: Isolation) -> bool {
         let Action::Run(call) = &step.action else { return false };
         let has_written = self.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0) || self.has_draft();
-        let is_binding = has_written || self.guards.has_table_locks;
+        let is_binding = has_written || self.guards.has_table_locks || self.deferred.has_cursors();
         self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !is_binding
     }
 
