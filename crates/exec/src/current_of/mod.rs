@@ -125,7 +125,8 @@ impl Statement {
         };
         let concerns =
             |scan: &CursorScan| scan.tables.contains(&target.id) || is_written(scan.keys.layout.table.id);
-        let Current { scan, values, is_portal } = self.current_row(name, &target.name, &concerns)?;
+        let Current { scan, values, is_portal } =
+            self.current_row((name, clause.variable.is_some()), &target.name, &concerns)?;
         let (then, key) =
             scan.keys.layout.row(&scan.catalog, &values).ok_or_else(|| not_a_scan(name, &target.name))?;
         let Some(table) = self.catalog.table(then.id).filter(|table| is_written(table.id)) else {
@@ -155,17 +156,19 @@ impl Statement {
         })
     }
 
-    /// The row of a cursor whose scan `concerns` the table.
+    /// The row of a cursor whose scan `concerns` the table. A routine and the client may each have a cursor of one name.
+    /// As in FETCH, a variable then means the routine's, and a plain name the client's.
     fn current_row(
         &self,
-        name: &str,
+        (name, is_variable): (&str, bool),
         table: &str,
         concerns: &dyn Fn(&CursorScan) -> bool,
     ) -> Result<Current> {
-        let of_routine = self.deferred.cursor_place(name);
-        let is_portal = of_routine.is_none();
-        let CursorPlace { scan, key } =
-            of_routine.or_else(|| self.session.cursor_place(name)).ok_or_else(|| no_cursor(name))?;
+        let (CursorPlace { scan, key }, is_portal) =
+            match (self.deferred.cursor_place(name), self.session.cursor_place(name)) {
+                (Some(place), portal) if is_variable || portal.is_none() => (place, false),
+                (_, portal) => (portal.ok_or_else(|| no_cursor(name))?, true),
+            };
         let scan = scan.filter(|scan| concerns(scan)).ok_or_else(|| not_a_scan(name, table))?;
         let values = key.ok_or_else(|| {
             SqlError::new(
@@ -194,7 +197,7 @@ impl Statement {
         let id = TableId(oid as u32);
         let called = self.catalog.table(id).map_or("", |table| table.name.as_str());
         let Current { scan, values, .. } =
-            self.current_row(name, called, &|scan| scan.keys.layout.table.id == id)?;
+            self.current_row((name, false), called, &|scan| scan.keys.layout.table.id == id)?;
         let table = &scan.keys.layout.table;
         let ordinal = *table.key_ordinals().get(at as usize).ok_or_else(|| not_a_scan(name, called))?;
         Ok(match &values[at as usize] {

@@ -25,6 +25,8 @@ pub struct Cursor {
     pub at: usize,
     /// It can go back.
     pub scrolls: bool,
+    /// A rollback has brought it back after it was closed or handed to the client, so `at` may not be its last row.
+    is_revived: bool,
 }
 
 /// What its query has given.
@@ -60,7 +62,7 @@ impl Cursor {
     /// The position, for `WHERE CURRENT OF`.
     pub fn place(&self) -> CursorPlace {
         let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(at));
-        CursorPlace { scan: self.read.rows.scan.clone(), key: key.cloned() }
+        CursorPlace { scan: self.read.rows.scan.clone(), key: key.filter(|_| !self.is_revived).cloned() }
     }
 
     /// Its rows, with all columns that the query has.
@@ -84,10 +86,11 @@ impl Cursors {
     pub(crate) fn keep_places(&mut self, latest: &Cursors) {
         for (name, cursor) in &mut self.open {
             // The copies of a cursor share their holding. Another cursor may have taken the name.
-            if let Some(moved) =
-                latest.open.get(name).filter(|other| Arc::ptr_eq(&other.read.memory, &cursor.read.memory))
-            {
-                cursor.clone_from(moved);
+            match latest.open.get(name) {
+                Some(moved) if Arc::ptr_eq(&moved.read.memory, &cursor.read.memory) => {
+                    cursor.clone_from(moved)
+                }
+                _ => cursor.is_revived = true,
             }
         }
     }
@@ -190,7 +193,9 @@ impl<'h, 'b> Run<'h, 'b> {
         let bound =
             Place { slot: self.frame.find(variable).expect("the cursor's query has run"), field: None };
         // Earlier releases gave loops no names, so their programs may have several of one name.
-        let name = self.wanted_name(bound, variable).filter(|name| !self.is_open(name));
+        let name = self
+            .wanted_name(bound, variable)
+            .filter(|name| !self.is_open(name) && self.host.statement().session.cursor_place(name).is_none());
         let name = name.unwrap_or_else(|| self.cursors(Cursors::unique_name));
         let ty = self.frame.type_at(bound).unwrap_or(DataType::Text);
         let value = self.convert(Datum::from(name.as_str()), &DataType::Text, &ty).await?;
@@ -233,8 +238,12 @@ impl<'h, 'b> Run<'h, 'b> {
         memory.set(bytes);
         let declared = self.frame.slot(place.slot).cursor.map(|declaration| &declaration.what);
         let scrolls = scrolls && !matches!(declared, Some(Declared::Cursor { scrolls: false, .. }));
-        let opened =
-            Cursor { read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory) }), at: 0, scrolls };
+        let opened = Cursor {
+            read: Arc::new(Read { rows, keys, bytes, memory: Arc::new(memory) }),
+            at: 0,
+            scrolls,
+            is_revived: false,
+        };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
         self.open_query = rest.map(|rest| (name.clone(), rest));
         // A constant that has its name is left alone.
@@ -316,6 +325,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 return Some(Err(only_forward()));
             }
             let from = std::mem::replace(&mut open.at, to.clamp(0, count + 1) as usize);
+            open.is_revived = false;
             Some(Ok((from, open.clone())))
         });
         let Some((from, Cursor { read, at, .. })) = moved.transpose()? else {

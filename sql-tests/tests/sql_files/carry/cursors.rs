@@ -134,6 +134,27 @@ async fn the_cursor_of_a_routine_keeps_its_row() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cursors_of_routines_and_clients_are_not_confused() {
+    let mut cases = Cases::start("cursors-names").await;
+    let routine = |body: &str| {
+        format!(
+            "DO $$ DECLARE k CURSOR FOR SELECT id FROM t WHERE id > 3; c refcursor := 'k'; BEGIN {body}; END $$"
+        )
+    };
+    // PostgreSQL refuses a second cursor of one name, and earlier releases do not.
+    cases.begin("", DECLARE).await;
+    cases.app(&routine("FOR r IN k LOOP UPDATE t SET a = 0 WHERE CURRENT OF c; END LOOP"), "").await;
+    cases.app("SELECT sum(id) FROM t WHERE a = 0", "1").await;
+    cases.app(&routine("OPEN k; MOVE k; DELETE FROM t WHERE CURRENT OF k"), "").await;
+    cases.app(DELETE, "1").await;
+    cases.commit("SELECT sum(spare) FROM t", "10").await;
+
+    cases.begin("", &routine("OPEN k; MOVE k")).await;
+    cases.app(&format!("SAVEPOINT s; FETCH k; ROLLBACK TO s; {DELETE}"), "24000").await;
+    cases.end();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_history_of_a_row_goes_through_rewrites() {
     let mut cases = Cases::start("cursors-rewrites").await;
     let serial = "ALTER TABLE t ADD n serial";
