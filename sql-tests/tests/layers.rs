@@ -215,10 +215,9 @@ fn only_the_retry_loop_restarts_a_transaction() {
     }
 }
 
-/// A 40001 that is not made by `SqlError::conflict` would never be retried. Only WHERE CURRENT OF wants that, because a
-/// retry would put the client's cursor on the row that has taken its key.
+/// A 40001 that is not made by `SqlError::conflict` would never be retried.
 #[test]
 fn conflicts_have_one_constructor() {
     let files = files_that_name("crates", "SERIALIZATION_FAILURE");
-    assert_eq!(files, ["datum/src/error.rs", "datum/src/state.rs", "exec/src/current_of/mod.rs"]);
+    assert_eq!(files, ["datum/src/error.rs", "datum/src/state.rs"]);
 }

@@ -122,6 +122,12 @@ impl SqlError {
         error
     }
 
+    /// Sends a conflict to the client, for a transaction whose retry would hide a wrong result.
+    pub fn without_retry(mut self) -> Self {
+        self.0.is_conflict = false;
+        self
+    }
+
     /// Names the transaction that has won a conflict.
     pub fn with_wounder(mut self, wounder: Option<Wounder>) -> Self {
         self.0.wounder = wounder;

@@ -223,12 +223,8 @@ fn rewritten(cursor: &str, table: &str) -> SqlError {
 }
 
 fn lost_row(cursor: &str, is_retried: bool) -> SqlError {
-    let message = "could not serialize access due to concurrent update";
-    let error = if is_retried {
-        SqlError::conflict(message)
-    } else {
-        SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-    };
+    let error = SqlError::conflict("could not serialize access due to concurrent update");
+    let error = if is_retried { error } else { error.without_retry() };
     error
         .with_detail(format!(
             "The row of cursor \"{cursor}\" may have been replaced, or given another primary key."
