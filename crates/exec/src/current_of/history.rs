@@ -21,7 +21,7 @@ const PAGE_BYTES: usize = 4 << 20;
 /// The weakest lock of a write. It takes the newest row, whatever the statement's snapshot is.
 const LOCK: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::PLAIN };
 
-/// What has become of a row.
+/// The state of a cursor's row after the commits since its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     /// It has kept its key, whatever its other values are.
@@ -49,7 +49,7 @@ struct Period {
     until: Timestamp,
 }
 
-/// What one commit has done to a primary key, beyond an update in place. A regional table stores the key in any region.
+/// One commit's change of a primary key, beyond an update in place. A regional table stores the key in any region.
 #[derive(Default)]
 struct Event {
     /// The stored key has lost its row.

@@ -1,4 +1,4 @@
-//! What a transaction keeps so that cursors, its own and those of others, can tell the rows of a key apart.
+//! A transaction's records by which cursors, its own and those of others, tell the rows of a key apart.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -36,7 +36,7 @@ pub(crate) struct Tracker {
     loops: Vec<Weak<LoopCursor>>,
 }
 
-/// What the transaction has done to the keys of a table.
+/// The transaction's changes to the set of a table's keys.
 #[derive(Clone, Copy, Debug, Default)]
 struct Turnover {
     has_vacated: bool,
