@@ -80,7 +80,7 @@ impl Session {
         if self.portals.get(name).is_some() {
             return Err(duplicate_portal(name));
         }
-        self.preserve_cursor_snapshots().await?;
+        self.preserve_cursors(query).await?;
         let statement = Arc::new(self.statement(query, params)?);
         let plan = plan_of_cursor(query);
         let locks = !query.is_read_only && !query.writes_by_calls;

@@ -199,10 +199,11 @@ impl Session {
             .is_some_and(|t| t.restart_statement(error, drawn_before, &self.locks, &self.sequences))
     }
 
-    /// At READ COMMITTED the next statement moves the snapshot, so open cursors read their remaining rows first.
-    pub(crate) async fn preserve_cursor_snapshots(&mut self) -> Result<(), SqlError> {
+    /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
+    /// COMMITTED any statement, since it moves the snapshot.
+    pub(crate) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
         let moves = self.transaction.as_ref().is_some_and(|t| t.kv.is_some() && t.reads == Reads::Statement);
-        if moves && self.portals.any(Portal::has_pending_reads) {
+        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads) {
             Box::pin(self.materialize_cursors()).await?;
         }
         Ok(())
@@ -270,9 +271,7 @@ impl Session {
             Box::pin(self.defer_ddl(defer, plan, rows.as_ref(), describes, sink)).await?;
             return Ok(Flow::Done);
         }
-        if !planned.is_read_only && self.portals.any(Portal::has_pending_reads) {
-            Box::pin(self.materialize_cursors()).await?;
-        }
+        self.preserve_cursors(planned).await?;
         if let StatementPlan::Ddl(ddl) = &planned.plan {
             self.check_unused(ddl)?;
             if let Some(t) = &mut self.transaction {
@@ -285,7 +284,6 @@ impl Session {
             Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
         }
-        self.preserve_cursor_snapshots().await?;
         let statement = self.statement(planned, params)?;
         match &planned.plan {
             StatementPlan::Query(_) | StatementPlan::PointSelect(_)

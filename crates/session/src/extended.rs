@@ -13,13 +13,11 @@ use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescriptio
 use crate::cache::CachedPlan;
 use crate::execute::command_tag;
 use crate::portal::{Portal, PortalState};
-use crate::rerun::Work;
 use crate::running::Running;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement};
-use crate::step_kind::restarts_alone;
 use crate::txn::in_failed_transaction;
-use crate::txn::journal::{Call, LoneStep};
+use crate::txn::journal::{Call, LoneRequest};
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -379,18 +377,37 @@ impl Session {
                 self.load_past_catalog(parsed).await?;
             }
             portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
-            let can_suspend = max_rows > 0 && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
+            // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
+            let is_limited = max_rows > 0 && portal.rows.is_some();
+            let can_suspend = is_limited && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
             if !can_suspend || crate::walk::applies(self, &portal.plan) {
                 return self.execute_whole(name, portal, sink).await;
             }
             self.check_failed(&portal.plan.planned)?;
+        } else {
+            self.begin_pipeline(sink);
         }
+        let lone = portal.unopened().filter(|_| self.is_lone(&portal.plan.planned)).map(|opens| {
+            self.begin_lone(LoneRequest::Fetch { portal: name.to_owned(), max_rows, opens }, sink)
+        });
+        let result = Box::pin(self.execute_part(name, portal, max_rows, sink)).await;
+        self.end_lone(lone, result, sink).await
+    }
+
+    /// Sends up to `max_rows` rows of a portal, with statistics, audit log and journal.
+    pub(crate) async fn execute_part(
+        &mut self,
+        name: &str,
+        portal: Portal,
+        max_rows: u32,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
         let audited = begins.then(|| crate::audit::begin(self, &plan.planned, || plan.text())).transpose()?;
         let begun = self.clock.begin_run();
         let start = sink.position();
         crate::trips::begin_fetch(self);
-        let result = Box::pin(self.fetch_journaled(name, portal, max_rows, sink)).await;
+        let result = self.fetch_journaled(name, portal, max_rows, sink).await;
         let result = crate::trips::check_statement(self, &plan, result, start, sink);
         if let Some(shape) = &plan.shape {
             let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
@@ -413,34 +430,16 @@ impl Session {
         mut portal: Portal,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let start = sink.position();
-        let is_first = self.transaction.as_ref().is_some_and(|t| !t.is_explicit && !t.has_run);
         let params = std::mem::take(&mut portal.params);
-        let mut lone = (is_first && restarts_alone(&portal.plan.planned)).then(|| LoneStep {
-            call: Call {
-                plan: portal.plan.clone(),
-                params: params.clone(),
-                rows: portal.rows.clone(),
-                describes: false,
-            },
-            seed: self.volatile.new_seed(self.clock.started),
-            drawn: Vec::new(),
-            output: start..start,
+        let lone = self.is_lone(&portal.plan.planned).then(|| {
+            let (plan, rows) = (portal.plan.clone(), portal.rows.clone());
+            self.begin_lone(
+                LoneRequest::Run(Call { plan, params: params.clone(), rows, describes: false }),
+                sink,
+            )
         });
-        self.volatile.pinned = lone.as_ref().map(|step| step.seed);
         let result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
-        self.volatile.pinned = None;
-        let flow = match (result, &mut lone) {
-            (Err(e), Some(step)) if is_retry(&e) => {
-                self.retry(e, Work::Lone { step, commits: false }, Some(start), sink).await?
-            }
-            (result, _) => result?,
-        };
-        if let (Some(step), Some(t)) = (&mut lone, &mut self.transaction) {
-            step.drawn = self.sequences.drawn();
-            step.output.end = sink.position();
-            t.journal.lone = lone;
-        }
+        let flow = self.end_lone(lone, result, sink).await?;
         // Control statements may have ended the transaction and all portals with it.
         let tag = command_tag(&portal.plan.planned.tag, 0, 0);
         portal.state = PortalState::Done(tag);
@@ -460,17 +459,42 @@ impl Session {
         crate::carry::before_portal(self, &portal.plan.planned).await?;
         portal.plan = self.refresh(&portal.plan)?;
         let planned = portal.plan.planned.clone();
-        self.preserve_cursor_snapshots().await?;
+        self.check_room(&planned)?;
+        self.note_commits_apart(&planned);
+        self.preserve_cursors(&planned).await?;
         let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
         let reliance = crate::carry::begin_portal(self, &planned);
         let mut running = self.serve(std::pin::pin!(Running::start(statement, Some(false)))).await?;
+        // As in PostgreSQL, a write is complete before its first row is sent. Drivers may never fetch the others.
+        if planned.tag != Tag::Select {
+            self.serve(std::pin::pin!(running.finish())).await?;
+        }
         running.reliance = reliance;
         portal.state = PortalState::Running(Box::new(running));
         Ok(())
     }
 
-    /// Sends up to `max_rows` rows of a portal, and starts it first if it is new.
+    /// Sends up to `max_rows` rows of a portal. A new one is started first, and restarted alone if the store allows that.
     pub(crate) async fn fetch(
+        &mut self,
+        name: &str,
+        portal: &mut Portal,
+        max_rows: u32,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let start = sink.position();
+        loop {
+            let drawn = matches!(portal.state, PortalState::New).then(|| self.begin_restartable());
+            match (self.send_rows(name, portal, max_rows, sink).await, drawn) {
+                (Err(e), Some(drawn)) if self.restart_statement(&e, drawn) && sink.rewind(start) => {
+                    portal.state = PortalState::New;
+                }
+                (outcome, _) => return outcome,
+            }
+        }
+    }
+
+    async fn send_rows(
         &mut self,
         name: &str,
         portal: &mut Portal,

@@ -11,15 +11,52 @@
 //! serializable.
 
 use meridian_datum::SqlError;
+use meridian_exec::is_retry;
+use meridian_plan::PlannedStatement;
 
 use crate::api::{Flow, ResultSink};
 use crate::rerun::Work;
 use crate::session::Session;
-use crate::step_kind::Kind;
+use crate::step_kind::{Kind, restarts_alone};
 use crate::txn::digest::digest_of;
-use crate::txn::journal::{Action, Ending, Journal, LoneStep, Lost, Step};
+use crate::txn::journal::{Ending, Journal, LoneRequest, LoneStep, Lost, Step};
 
 impl Session {
+    /// `true` for the first statement of an implicit transaction, if a conflict may restart it from scratch.
+    pub(crate) fn is_lone(&self, planned: &PlannedStatement) -> bool {
+        self.transaction.as_ref().is_some_and(|t| !t.is_explicit && !t.has_run) && restarts_alone(planned)
+    }
+
+    /// Fixes the seed of a lone statement that is about to run.
+    pub(crate) fn begin_lone(&mut self, request: LoneRequest, sink: &dyn ResultSink) -> LoneStep {
+        let (seed, start) = (self.volatile.new_seed(self.clock.started), sink.position());
+        self.volatile.pinned = Some(seed);
+        LoneStep { request, seed, drawn: Vec::new(), output: start..start }
+    }
+
+    /// Retries a lone statement if its `result` is a conflict, and keeps it for a conflict at Sync.
+    pub(crate) async fn end_lone(
+        &mut self,
+        mut lone: Option<LoneStep>,
+        result: Result<Flow, SqlError>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        let Some(step) = &mut lone else { return result };
+        self.volatile.pinned = None;
+        let start = step.output.start;
+        let flow = match result {
+            Err(e) if is_retry(&e) => {
+                self.retry(e, Work::Lone { step, commits: false }, Some(start), sink).await?
+            }
+            result => result?,
+        };
+        if let Some(t) = &mut self.transaction {
+            (step.drawn, step.output.end) = (self.sequences.drawn(), sink.position());
+            t.journal.lone = lone;
+        }
+        Ok(flow)
+    }
+
     fn take_lone_step(&mut self) -> Option<LoneStep> {
         self.transaction.as_mut()?.journal.lone.take()
     }
@@ -35,15 +72,15 @@ impl Session {
 
     /// At the second Execute before a Sync, digests the answer of the first and makes it an ordinary step.
     pub(crate) fn begin_pipeline(&mut self, sink: &mut dyn ResultSink) {
-        let Some(LoneStep { call, seed, drawn, output }) = self.take_lone_step() else { return };
-        if self.lost() != Some(Lost::NoBlock) || self.kind(&call.plan) != Kind::Step {
+        let Some(LoneStep { request, seed, drawn, output }) = self.take_lone_step() else { return };
+        if self.lost() != Some(Lost::NoBlock) || self.kind(request.plan()) != Kind::Step {
             return;
         }
         let Some(t) = self.transaction.as_mut().filter(|t| !t.is_explicit) else { return };
         let Some(sent) = sink.appended(output.start) else { return };
         let answer = digest_of(&sent[..(output.end - output.start) as usize]);
         t.journal = Journal::default();
-        self.note_step(Step { action: Action::Run(call), seed, drawn, answer, ending: Ending::Done });
+        self.note_step(Step { action: request.into(), seed, drawn, answer, ending: Ending::Done });
     }
 
     /// Retries a lone statement whose commit at Sync has met `conflict`. `end` is the sink position when Sync arrived.
@@ -69,13 +106,20 @@ impl Session {
         commits: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let call = &mut step.call;
-        if let Some((parsed, _)) = &call.plan.source {
+        if let Some((parsed, _)) = &step.request.plan().source {
             self.load_past_catalog(parsed).await?;
         }
-        call.refresh(self)?;
-        self.volatile.pinned = Some(step.seed);
-        let result = self.run_plan(&call.plan, call.params.clone(), call.rows.clone(), false, sink).await;
+        let result = match &mut step.request {
+            LoneRequest::Run(call) => {
+                call.refresh(self)?;
+                self.volatile.pinned = Some(step.seed);
+                self.run_plan(&call.plan, call.params.clone(), call.rows.clone(), false, sink).await
+            }
+            LoneRequest::Fetch { portal, max_rows, opens } => {
+                self.volatile.pinned = Some(step.seed);
+                self.execute_part(portal, opens.open(), *max_rows, sink).await
+            }
+        };
         self.volatile.pinned = None;
         result?;
         if commits { self.end_implicit(sink).await } else { Ok(()) }

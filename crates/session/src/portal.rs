@@ -193,6 +193,10 @@ pub(crate) struct Unopened {
 }
 
 impl Unopened {
+    pub(crate) fn plan(&self) -> &Arc<CachedPlan> {
+        &self.plan
+    }
+
     pub(crate) fn params(&self) -> &[Datum] {
         &self.params
     }

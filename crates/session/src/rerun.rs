@@ -76,7 +76,7 @@ impl Work<'_> {
     fn plan(&self) -> Option<&CachedPlan> {
         match self {
             Work::Autocommit(statement) => Some(&statement.plan),
-            Work::Lone { step, .. } => Some(&step.call.plan),
+            Work::Lone { step, .. } => Some(step.request.plan()),
             Work::Step(Call { plan, .. }) | Work::Fetch { plan, .. } => Some(plan),
             Work::CopyData { kept, .. } | Work::CopyDone { kept, .. } => Some(&kept.call.plan),
             Work::Several { .. } | Work::Commit | Work::Login => None,

@@ -18,7 +18,6 @@ use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
 use crate::execute::write_placeholder;
-use crate::portal::Portal;
 use crate::session::Session;
 pub(crate) use commands::Calls;
 
@@ -139,13 +138,10 @@ impl TopLevel<'_> {
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
                 session.send_notices(planned, self.sink);
-                if !planned.is_read_only && session.portals.any(Portal::has_pending_reads) {
-                    Box::pin(session.materialize_cursors()).await?;
-                }
+                session.preserve_cursors(planned).await?;
                 session.check_room(planned)?;
                 let drawn = session.begin_restartable();
                 loop {
-                    session.preserve_cursor_snapshots().await?;
                     // This checks privileges and the access mode.
                     let statement =
                         Arc::new(session.statement(planned, params.clone())?.drawing_from(&self.statement));

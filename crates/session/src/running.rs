@@ -8,9 +8,9 @@ use std::sync::Arc;
 use meridian_datum::{Batch, SqlError};
 use meridian_exec::routine::only_forward;
 use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Statement, Tape};
+use meridian_plan::StatementPlan;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
-use meridian_plan::{CommandTag, StatementPlan};
 
 use crate::carry::Reliance;
 use crate::txn::journal::is_transient;
@@ -164,12 +164,9 @@ impl Running {
     }
 
     /// Ends a first fetch. Drivers fetch one row to get a lone result and never come back, so this finds the end of a
-    /// write or of a function's call. A query that locks rows is not read ahead, because that could wait.
+    /// function's call. A query that locks rows is not read ahead, because that could wait.
     pub(crate) async fn end_reliance_if_done(&mut self) -> Result<(), SqlError> {
-        let planned = &self.statement.planned;
-        if planned.tag != CommandTag::Select {
-            self.keep().await?;
-        } else if planned.writes_by_calls && self.tape.count() == 1 {
+        if self.statement.planned.writes_by_calls && self.tape.count() == 1 {
             self.keep_batch().await?;
         }
         self.reliance.take_if(|_| self.execution.is_none());

@@ -56,6 +56,7 @@ pub(crate) mod results;
 mod retry;
 mod rights;
 mod routine_work;
+mod row_limits;
 mod rows_read;
 mod scaffolds;
 mod schedules;

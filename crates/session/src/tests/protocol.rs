@@ -100,10 +100,10 @@ async fn a_portal_is_suspended_and_resumed() {
     let mut sink = TextSink::default();
     s.execute("p", 4, &mut sink).await.unwrap();
     assert_eq!(sink.out, "1\n2\n3\n4\nSUSPENDED\n");
-    sink.out.clear();
+    let first = sink.out.len();
     s.execute("p", 5, &mut sink).await.unwrap();
     s.execute("p", 5, &mut sink).await.unwrap();
-    assert_eq!(sink.out, "5\n6\n7\n8\n9\nSUSPENDED\n10\nSELECT 1\n");
+    assert_eq!(&sink.out[first..], "5\n6\n7\n8\n9\nSUSPENDED\n10\nSELECT 1\n");
     s.sync(&mut sink).await.unwrap();
     assert!(s.describe_portal("p").is_err(), "portals end with their transaction");
 }

@@ -87,11 +87,37 @@ pub(crate) struct Step {
 
 /// The first Execute of an implicit transaction. Most transactions have no second one, so its answer is not digested.
 pub(crate) struct LoneStep {
-    pub(crate) call: Call,
+    pub(crate) request: LoneRequest,
     pub(crate) seed: Seed,
     pub(crate) drawn: Vec<Drawn>,
     /// The position of its answer in the sink.
     pub(crate) output: Range<u64>,
+}
+
+/// The actions that can begin an implicit transaction of the extended protocol.
+pub(crate) enum LoneRequest {
+    Run(Call),
+    Fetch { portal: String, max_rows: u32, opens: Unopened },
+}
+
+impl LoneRequest {
+    pub(crate) fn plan(&self) -> &Arc<CachedPlan> {
+        match self {
+            LoneRequest::Run(call) => &call.plan,
+            LoneRequest::Fetch { opens, .. } => opens.plan(),
+        }
+    }
+}
+
+impl From<LoneRequest> for Action {
+    fn from(request: LoneRequest) -> Action {
+        match request {
+            LoneRequest::Run(call) => Action::Run(call),
+            LoneRequest::Fetch { portal, max_rows, opens } => {
+                Action::Fetch { portal, max_rows, opens: Some(opens) }
+            }
+        }
+    }
 }
 
 /// The reason why a transaction cannot be replayed.
