@@ -2,7 +2,9 @@
 
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableRef};
 use crate::ids::ObjectId;
-use crate::privilege::Authority;
+use crate::notes::Part;
+use crate::object::Object;
+use crate::privilege::{Authority, Privileges};
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// The extension's name.
@@ -11,6 +13,8 @@ pub const PG_CRON: &str = "pg_cron";
 /// The relations whose contents belong to the user, so that dumps have them.
 const WITH_DATA: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];
 const VIEWS: [&str; 3] = ["job_ids", "own_jobs", "writable_jobs"];
+/// The columns of `writable_jobs` that a role may set in its own jobs.
+const CHOSEN_BY_CALLER: [&str; 5] = ["jobname", "schedule", "command", "database", "active"];
 const ROUTINES: [&str; 6] =
     ["schedule", "schedule_in_database", "unschedule", "alter_job", "database_name", "store_job"];
 
@@ -29,6 +33,25 @@ impl CatalogSnapshot {
         let database =
             self.database(database).filter(|database| database.notes.extensions.contains_key(PG_CRON))?;
         Some(Cron { catalog: self, database, schema: self.schema(database.id, "cron")? })
+    }
+
+    /// The most that roles other than the owner may do with a view of the extension; `None` for other objects.
+    ///
+    /// The views pass the policy of `cron.job` by, so any further write could make a job for another role. Neither
+    /// `pg_write_all_data` nor a GRANT on all tables of the schema may add one.
+    pub(crate) fn cron_view_privileges(&self, id: ObjectId, part: Part) -> Option<Privileges> {
+        let view @ Object::View(_) = self.object(id)? else { return None };
+        let is_chosen_by_caller =
+            || CHOSEN_BY_CALLER.iter().any(|name| view.column(name).map(Part::Column) == Some(part));
+        let writes = match view.head().name.as_str() {
+            "own_jobs" => Privileges::DELETE,
+            "writable_jobs" if is_chosen_by_caller() => Privileges::INSERT.and(Privileges::UPDATE),
+            "writable_jobs" | "job_ids" => Privileges::NONE,
+            _ => return None,
+        };
+        let schema = self.schema_by_id(view.head().schema)?;
+        let cron = self.cron(&self.database_by_id(schema.database)?.name)?;
+        (cron.schema.id == schema.id).then(|| Privileges::SELECT.and(writes))
     }
 }
 

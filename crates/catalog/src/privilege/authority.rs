@@ -201,6 +201,8 @@ impl Authority {
             if list.0.iter().any(|entry| entry.implies_maintain(owner)) {
                 granted = granted.and(Privileges::MAINTAIN);
             }
+        } else if let Some(most) = snapshot.cron_view_privileges(id, part) {
+            return granted.and(self.predefined(kind)).common(most);
         }
         granted.and(self.predefined(kind)).common(kind.all())
     }

@@ -13,13 +13,13 @@ use crate::Scheduler;
 use crate::planted::{Bug, PLANTED};
 
 /// Moves the clock to the first second of a later minute. It then stands still, since it is far ahead of the machine's.
-fn pass_minutes(world: &World, minutes: u64) {
+pub(super) fn pass_minutes(world: &World, minutes: u64) {
     let into_minute = world.kv.now().unwrap().latest().as_nanos() % 60_000_000_000;
     world.kv.advance(meridian_types::Duration::from_nanos((minutes * 60 + 1) * 1_000_000_000 - into_minute));
 }
 
 /// A node looks at the declarations, and takes the jobs that are due.
-async fn adopt(world: &World) -> BoxFuture<'static, ()> {
+pub(super) async fn adopt(world: &World) -> BoxFuture<'static, ()> {
     Scheduler::of(&world.factory).look().await.unwrap();
     let services = world.factory.job_services().unwrap();
     let jobs = services.adopt_jobs(0).await.unwrap();
@@ -101,7 +101,7 @@ async fn the_check_of_j2_finds_planted_bugs() {
 }
 
 /// Lets a minute pass, with all runs in it.
-async fn next_minute(world: &World) {
+pub(super) async fn next_minute(world: &World) {
     adopt(world).await.await;
     pass_minutes(world, 1);
     adopt(world).await.await;
@@ -193,4 +193,41 @@ async fn a_schedule_reports_its_failures_and_its_pause() {
     pass_minutes(&world, 10);
     let paused = statuses(&world).await.remove(0);
     assert!(paused.is_paused && paused.held_up >= 480 && paused.overdue == 0, "{paused:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_privilege_on_tables_reaches_the_jobs_of_another_role() {
+    for grant in [
+        "grant pg_write_all_data to loader",
+        "grant usage on schema cron to loader; grant select, insert, update, delete on all tables in schema cron to loader",
+    ] {
+        let world = World::new().await;
+        let mut session = world.session().await;
+        for sql in [
+            "create extension pg_cron",
+            "create user loader",
+            grant,
+            "select cron.schedule('@daily', 'select 1')",
+        ] {
+            run(&mut session, sql).await;
+        }
+        run(&mut session, "set role loader; select cron.schedule('mine', '@daily', 'select 2')").await;
+        let for_root = "(jobid, schedule, command, username) values (9, '@daily', 'select 3', 'root')";
+        for sql in [
+            &format!("insert into cron.job {for_root}"),
+            &format!("insert into cron.own_jobs {for_root}"),
+            &format!("insert into cron.writable_jobs {for_root}"),
+            "update cron.own_jobs set username = 'root'",
+            "insert into cron.own_jobs (jobid, schedule, command) values (1, '', '')
+                on conflict (jobid) do update set command = 'select 3'",
+            "insert into cron.writable_jobs (jobid, schedule, command) values (1, '', '')
+                on conflict (jobid) do update set username = 'loader'",
+            "delete from cron.job_ids",
+        ] {
+            let out = run_block(&mut session, sql).await;
+            assert!(out.starts_with("ERROR 42501"), "{grant}; {sql}: {out}");
+        }
+        run(&mut session, "select cron.unschedule('mine'); reset role").await;
+        assert_eq!(value(&mut session, "select string_agg(command, ',') from cron.job").await, "select 1");
+    }
 }
