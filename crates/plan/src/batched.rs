@@ -41,6 +41,13 @@ impl ParsedStatement {
             _ => Err(refused("this statement")),
         }
     }
+
+    /// The DELETE of a row TTL. Its condition is bound like a CHECK, so that no later function, operator or cast of a
+    /// user changes its meaning.
+    #[must_use]
+    pub fn as_expiry(&self) -> ParsedStatement {
+        ParsedStatement { is_expiry: true, ..self.clone() }
+    }
 }
 
 /// The write of an UPDATE or a DELETE, and the plan of its rows.

@@ -20,6 +20,7 @@ mod counters;
 mod ctid;
 mod cursors;
 mod differential;
+mod expiry;
 mod foreign_keys;
 mod forks;
 mod gates;

@@ -2,10 +2,15 @@
 
 use meridian_catalog::{PartitionKey, TableId, TableRef};
 use meridian_datum::{Result, SqlError};
+use sqlparser::ast;
 
+use super::definition::definition_of;
+use super::expr::Clause;
 use super::{Binder, BoundQuery};
+use crate::PlanContext;
 use crate::batched::refused;
-use crate::logical::{LogicalAction, Rel};
+use crate::expr::Expr;
+use crate::logical::{ColId, LogicalAction, Rel};
 
 impl Binder<'_> {
     /// The tables that the batches walk: the target, and the tables below it if the write goes to them.
@@ -39,6 +44,22 @@ impl Binder<'_> {
             }
         }
         Ok(tables.iter().map(|table| table.id).collect())
+    }
+
+    /// Binds the condition of a row TTL over the target's columns, with built-in names only.
+    pub(super) fn expiry_condition(
+        &mut self,
+        condition: &ast::Expr,
+        table: &TableRef,
+        cols: &[ColId],
+    ) -> Result<Expr> {
+        let ctx = PlanContext::fixed(self.ctx.snapshot, self.ctx.eval);
+        let definition = definition_of(ctx.snapshot, table);
+        let mut bound = Binder::new(&ctx, self.source).bind_stored(condition, &definition, Clause::Check)?;
+        crate::lower::partial::place(&mut bound, cols);
+        // The policies for SELECT apply to a DELETE that reads a column.
+        self.effects.accesses.note_read_by(&bound);
+        Ok(bound)
     }
 }
 

@@ -166,6 +166,8 @@ pub(crate) struct Binder<'a> {
     clauses: &'a ExtraClauses,
     /// See [`update_mark::names_xmin`].
     names_xmin: bool,
+    /// See [`ParsedStatement::as_expiry`].
+    is_expiry: bool,
     pub(crate) resolver: Resolver<'a>,
     pub(crate) effects: Effects,
     params: Params,
@@ -213,6 +215,7 @@ impl<'a> Binder<'a> {
             source,
             clauses: &NO_CLAUSES,
             names_xmin: false,
+            is_expiry: false,
             resolver: Resolver::new(ctx),
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
@@ -235,6 +238,7 @@ impl<'a> Binder<'a> {
         Binder {
             clauses: &statement.clauses,
             names_xmin: update_mark::names_xmin(statement),
+            is_expiry: statement.is_expiry,
             only_defines: statement.only_defines,
             ..Binder::new(ctx, &statement.source)
         }

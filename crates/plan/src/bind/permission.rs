@@ -303,6 +303,11 @@ impl Accesses {
         self.read_origins.insert(column.origin);
     }
 
+    /// Notes the columns of an expression that another binder has bound.
+    pub(super) fn note_read_by(&mut self, expr: &crate::expr::Expr) {
+        expr.collect_cols(&mut self.read);
+    }
+
     /// The columns of a relation that have been named so far.
     pub(super) fn named_columns(&self, relation: ObjectId) -> Vec<ColumnId> {
         let own = self.read_origins.range((relation.0, 0)..=(relation.0, i16::MAX));

@@ -93,7 +93,10 @@ impl Binder<'_> {
         let (joined, others) = self.other_tables(using, parent)?;
         let mut scope = Scope::child(parent);
         scope.from = target.join(others.clone())?;
-        let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
+        let selected = match d.selection.as_ref() {
+            Some(condition) if self.is_expiry => vec![self.expiry_condition(condition, &table, &old_cols)?],
+            selection => self.selection(selection, &table, &old_cols, &scope)?,
+        };
         self.bind_postponed(&mut rel, postponed, &selected)?;
         let rows = Returned {
             changes: Changes::Deletes,

@@ -148,6 +148,8 @@ pub struct ParsedStatement {
     pub(crate) keeps_keys: bool,
     /// See [`Self::in_batches`].
     pub(crate) is_batched: bool,
+    /// See [`Self::as_expiry`].
+    pub(crate) is_expiry: bool,
     /// The statement belongs to a routine that is being created, and its plan will not run.
     pub(crate) only_defines: bool,
     /// Derived from `syntax`. Every execution reads it, and the copy saves a cache miss.
@@ -405,6 +407,7 @@ fn parse_statement(
         hints: None,
         keeps_keys: false,
         is_batched: false,
+        is_expiry: false,
         only_defines: false,
     };
     let Some(options) = explain else { return Ok(parsed(syntax)) };

@@ -105,7 +105,7 @@ impl<'a> CronTables<'a> {
         );
         let run = self.query(&begin).await?.first().and_then(|row| row.first()?.as_int());
         let run = run.ok_or_else(|| SqlError::internal("a run has got no number"))?;
-        let ran = run_statement(self.log_in(job).await, running, &job.statement, true).await;
+        let ran = run_statement(self.log_in(job).await, running, &job.statement).await;
         let (status, message) = match &ran {
             Ok(Some(CommandTag::Select(1))) => ("succeeded", "1 row".to_owned()),
             Ok(Some(CommandTag::Select(rows))) => ("succeeded", format!("{rows} rows")),

@@ -1,11 +1,13 @@
 //! Row TTL: a schedule of a partitioned DELETE, as the table's owner.
 
-use meridian_catalog::{CatalogSnapshot, TableDesc, quote_ident, settings_in};
-use meridian_datum::Result;
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogSnapshot, Job, JobWork, TableDesc, TableId, quote_ident, settings_in};
+use meridian_datum::{Result, SqlError};
 use meridian_schema::{Declaration, ScheduleSource};
 use meridian_types::Timestamp;
 
-use crate::api::SessionParams;
+use crate::api::{Flow, ResultSink, SessionParams};
 use crate::factory::SessionFactory;
 use crate::roles::Login;
 use crate::session::Session;
@@ -71,4 +73,36 @@ pub(super) fn open(
     factory
         .open_as(SessionParams { user, database, ..SessionParams::default() }, login)
         .map(crate::role_limits::of_job)
+}
+
+/// Runs the [`statement`] of a run. Its condition ignores the session's search path, which its triggers keep.
+pub(super) async fn run(session: &mut Session, statement: &str, sink: &mut dyn ResultSink) -> Result<Flow> {
+    let parsed =
+        meridian_plan::parse(statement)?.pop().ok_or_else(|| SqlError::internal("a run has no statement"))?;
+    session.begin_statement(parsed.text.clone());
+    session.begin(false);
+    session.lease().await?;
+    let plan = Arc::new(session.plan(&Arc::new(parsed.as_expiry()), &[])?);
+    session.run_in_transaction(&plan, Vec::new(), sink).await
+}
+
+/// The TTL from which a job was derived.
+pub(crate) struct Rule {
+    table: TableId,
+    owner: String,
+    statement: String,
+}
+
+impl Rule {
+    /// `None` for a job that is no expiry.
+    pub(crate) fn of(job: &Job) -> Option<Rule> {
+        let table = job.table.filter(|_| job.work == JobWork::PartitionedDml { is_expiry: true })?;
+        Some(Rule { table, owner: job.session.user.clone(), statement: job.statement.clone() })
+    }
+
+    /// `true` if a run that began now would have the same role and, but for its bound, the same statement.
+    pub(crate) fn is_in_force(&self, catalog: &CatalogSnapshot) -> bool {
+        let present = catalog.table(self.table).and_then(|table| declaration_until(catalog, table, ""));
+        present.is_some_and(|run| run.user == self.owner && self.statement.starts_with(&run.statement))
+    }
 }

@@ -22,6 +22,7 @@ use crate::jobs::{NoSink, heed_cancellation};
 use crate::planted::{Bug, has};
 use crate::session::{Origin, Session};
 use cron::CronTables;
+pub(crate) use expiry::Rule;
 
 /// How often a node compares the schedules with their declarations.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -132,12 +133,11 @@ impl Scheduler {
                 let statement = expiry::statement(&catalog, source, trusted).ok_or_else(|| {
                     SqlError::internal("a schedule is declared by neither a table nor a row")
                 })?;
-                unless_outage(run_statement(session, running, &statement, true).await)?
+                unless_outage(run_statement(session, running, &statement).await)?
             }
-            // A backup that is under way is completed.
-            (None, _) => unless_outage(
-                run_statement(self.factory.open_for(&job), running, &job.statement, false).await,
-            )?,
+            (None, _) => {
+                unless_outage(run_statement(self.factory.open_for(&job), running, &job.statement).await)?
+            }
         };
         Ok((begun, RunOutcome::Ran(ran), declaration))
     }
@@ -155,15 +155,24 @@ async fn run_statement(
     session: Result<Session>,
     running: &Arc<Running>,
     statement: &str,
-    can_cancel: bool,
 ) -> Result<Option<CommandTag>> {
     let (mut session, mut sink) = (session?, NoSink::default());
     if !has(Bug::RunIsNotFenced) {
         session.origin = Origin::Runner(running.clone());
     }
     let (cancel, supervisor) = (session.cancel_handle(), session.supervisor());
+    let source = ScheduleSource::of(&running.job());
+    // A backup that is under way is completed.
+    let can_cancel = source != ScheduleSource::Backup;
     let ran = {
-        let mut query = Box::pin(session.simple_query(statement, &mut sink));
+        let mut query = Box::pin(async {
+            match source {
+                ScheduleSource::Expiry(_) => expiry::run(&mut session, statement, &mut sink).await,
+                ScheduleSource::Cron(..) | ScheduleSource::Backup => {
+                    session.simple_query(statement, &mut sink).await
+                }
+            }
+        });
         tokio::select! {
             biased;
             ran = supervisor.request(query.as_mut()) => ran,

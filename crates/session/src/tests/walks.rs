@@ -269,3 +269,41 @@ async fn jobs_of_rows_wait_for_the_cluster_version() {
         run(&mut session, sql).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_table_that_joins_during_a_job_has_only_its_moved_rows_changed() {
+    let partitioned =
+        " partition by range (id); create table low partition of t for values from (0) to (1000)";
+    for (layout, joins) in [
+        (partitioned, "create table late partition of t default"),
+        (
+            partitioned,
+            "create table late (like t including all); alter table t attach partition late default",
+        ),
+        ("", "create table late (primary key (id)) inherits (t)"),
+    ] {
+        let world = World::new().await;
+        let (mut session, mut holder) = (world.session().await, world.session().await);
+        run(&mut session, &format!("create table t (id int primary key, n int){layout}")).await;
+        run(&mut session, "insert into t select g, 0 from generate_series(1, 200) g").await;
+        run(&mut holder, "begin; select from t where id = 50 for update").await;
+        let id = submit(&world, "update t set n = n + 1").await;
+        while value(&mut session, "select sum(n) from t").await == "0" {
+            run_for(&world, id, Duration::from_secs(20)).await;
+        }
+        run(&mut holder, "rollback").await;
+        run(&mut session, joins).await;
+        run(
+            &mut session,
+            "insert into late values (1000, 0); update t set id = id + 1000 where id in (1, 200)",
+        )
+        .await;
+        run_for(&world, id, FOR_EVER).await;
+        assert_eq!(job(&world, id).await.state, JobState::Succeeded, "{joins}");
+        assert_eq!(
+            value(&mut session, "select array_agg(array[id, n]) from t where n <> 1").await,
+            "{{1000,0}}",
+            "{joins}"
+        );
+    }
+}

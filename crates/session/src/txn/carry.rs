@@ -22,6 +22,8 @@ pub(crate) type Written = Mutex<Vec<(TableId, u64)>>;
 pub(crate) struct CarryState {
     /// The transaction may write and has several statements. A lone statement is simply run again.
     pub(crate) is_on: bool,
+    /// The transaction's work is derived from its catalog, so it must not commit under another.
+    pub(crate) is_forbidden: bool,
     /// Rows were read or written since the clock was last compared with the catalog's limit.
     pub(crate) is_running: bool,
     /// The catalog version on which a statement has run although a used object had changed.
@@ -121,6 +123,7 @@ impl Txn {
     /// `false` for a transaction that is never carried. Older nodes record no barriers, and wait for no carried rows.
     fn allows_carry(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
+            && !self.carry.is_forbidden
             && !self.deferred.is_tentative()
             && !self.available.is_at_base()
     }

@@ -15,6 +15,7 @@ use meridian_exec::{Statement, is_retry, sql_error};
 use meridian_keys::JobId;
 use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_plan::ParsedStatement;
+use meridian_plan::batched::refused;
 use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
 use meridian_types::{Key, Span, limits};
 use tokio::time::Instant;
@@ -25,6 +26,7 @@ use crate::cache::CachedPlan;
 use crate::factory::SessionFactory;
 use crate::jobs::{NoSink, heed_cancellation};
 use crate::planted::{Bug, has};
+use crate::schedules::Rule;
 use crate::session::{Origin, Session};
 
 /// A batch ends with the page that brings its rows to so many bytes.
@@ -42,7 +44,11 @@ pub(crate) struct Walker {
     parsed: Arc<ParsedStatement>,
     types: Vec<DataType>,
     params: Vec<Datum>,
+    /// The tables that `plan` writes. One that has joined during the job has no keys ahead, so only rows that move
+    /// there are changed.
     tables: BTreeSet<TableId>,
+    /// The rule of row TTL that the job carries out.
+    rule: Option<Rule>,
     plan: Option<Arc<CachedPlan>>,
     size: BatchSize,
     /// Failed attempts since the last commit.
@@ -65,6 +71,8 @@ enum Attempt {
     Committed { checkpoint: Checkpoint, is_last: bool, worked: Duration },
     /// The stored checkpoint is further than expected: a commit with an unknown outcome has succeeded.
     Outdated(Checkpoint),
+    /// The table's TTL has changed. Its next run goes by the new rule.
+    Repealed,
     /// The statement or its commit has failed. `key` names the row of a batch of one.
     Failed { error: SqlError, key: Option<String> },
 }
@@ -111,12 +119,15 @@ impl Walker {
         }
         let parsed = meridian_plan::parse(&job.statement)?.pop();
         let parsed = parsed.ok_or_else(|| SqlError::internal("a job has no statement"))?.in_batches()?;
+        let rule = Rule::of(&job);
+        let parsed = if rule.is_some() { parsed.as_expiry() } else { parsed };
         let mut session = factory.open_for(&job)?;
         session.origin = Origin::Runner(running.clone());
         Ok(Walker {
             session,
             id: job.id,
-            tables: walk.storages.keys().copied().map(TableId).collect(),
+            tables: BTreeSet::new(),
+            rule,
             walk,
             parsed: Arc::new(parsed),
             types,
@@ -128,7 +139,7 @@ impl Walker {
     }
 
     async fn walk(&mut self, walks: &Walks<'_>, running: &Running) -> Result<Directive> {
-        let statement = self.begin().await?;
+        let Some(statement) = self.begin().await? else { return Ok(Directive::Go) };
         let spans = self.session.serve(Box::pin(spans_to_walk(&statement, &self.tables)).as_mut()).await?;
         drop(statement);
         self.session.roll_back().await;
@@ -142,7 +153,7 @@ impl Walker {
             let attempt = supervisor.request(Box::pin(self.try_batch(&checkpoint, stretch)).as_mut()).await;
             self.session.roll_back().await;
             let next = match attempt? {
-                Attempt::Committed { is_last: true, .. } => return Ok(Directive::Go),
+                Attempt::Committed { is_last: true, .. } | Attempt::Repealed => return Ok(Directive::Go),
                 Attempt::Committed { checkpoint, worked, .. } => {
                     self.size.succeed(worked, begun.elapsed());
                     checkpoint
@@ -221,23 +232,30 @@ impl Walker {
         Ok(stretch)
     }
 
-    /// Begins a transaction, and the statement in it. Privileges are checked as they are now.
-    async fn begin(&mut self) -> Result<Statement> {
+    /// Begins a transaction, and the statement in it. Privileges are checked as they are now. Returns `None` if the
+    /// job's rule is no longer in force.
+    async fn begin(&mut self) -> Result<Option<Statement>> {
         let session = &mut self.session;
         session.begin_statement(self.parsed.text.clone());
         session.begin(false);
-        if let Some(t) = session.transaction.as_mut().filter(|_| self.setbacks >= OPTIMISTIC_ATTEMPTS) {
+        let t = session.transaction.as_mut().expect("the transaction is open");
+        if self.setbacks >= OPTIMISTIC_ATTEMPTS {
             t.continue_routine(None, 1);
         }
+        // A change of the table then fails the commit, and the next attempt compares the rule again.
+        t.carry.is_forbidden = self.rule.is_some();
         session.lease().await?;
+        if self.rule.as_ref().is_some_and(|rule| !rule.is_in_force(&session.snapshot())) {
+            return Ok(None);
+        }
         let plan = match self.plan.take().filter(|plan| self.session.is_current(plan)) {
             Some(plan) => plan,
             None => self.plan_again()?,
         };
-        self.session.statement(&self.plan.insert(plan).planned, self.params.clone())
+        self.session.statement(&self.plan.insert(plan).planned, self.params.clone()).map(Some)
     }
 
-    fn plan_again(&self) -> Result<Arc<CachedPlan>> {
+    fn plan_again(&mut self) -> Result<Arc<CachedPlan>> {
         let (plan, catalog) = (self.session.plan(&self.parsed, &self.types)?, self.session.snapshot());
         let has_moved = |(table, storage): (&u32, &u32)| {
             catalog.table(TableId(*table)).is_some_and(|table| table.storage.0 != *storage)
@@ -247,6 +265,9 @@ impl Walker {
         } else if signature(&plan.planned, &catalog) != self.walk.signature {
             "the table, or a column that the statement uses, was changed during partitioned DML"
         } else {
+            let (write, _) = plan.planned.batched_write().ok_or_else(|| refused("this statement"))?;
+            let written = catalog.written_tables(&write.table, write.routing.is_some());
+            self.tables = written.iter().map(|table| table.id).collect();
             return Ok(Arc::new(plan));
         };
         Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
@@ -255,7 +276,7 @@ impl Walker {
     /// # Errors
     /// The statement cannot be planned or may not run, whatever its rows.
     async fn try_batch(&mut self, expected: &Checkpoint, stretch: Stretch) -> Result<Attempt> {
-        let statement = self.begin().await?;
+        let Some(statement) = self.begin().await? else { return Ok(Attempt::Repealed) };
         let mut key = None;
         Ok(match self.run_batch(statement, expected, stretch, &mut key).await {
             Ok(attempt) => attempt,
