@@ -96,7 +96,7 @@ drills: release
 	./sql-tests/drills/alerts
 	./sql-tests/drills/logins
 	./sql-tests/drills/at_rest --services
-	MERIDIAN_BEFORE="$$(./sql-tests/release-before)" ./sql-tests/drills/keys
+	MERIDIAN_BEFORE="$$(./sql-tests/release-before 86d919e)" ./sql-tests/drills/keys
 	./sql-tests/drills/regions
 	./sql-tests/drills/postgres
 	./sql-tests/drills/set_back_publisher

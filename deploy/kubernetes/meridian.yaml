@@ -83,7 +83,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: meridian
-          image: meridian:0.4.0
+          image: meridian:0.5.0
           args:
             - start
             - --data=/var/lib/meridian/node

@@ -3,7 +3,7 @@
 #   deploy/oci/build && docker compose -f deploy/oci/compose.yaml up -d
 #   psql postgresql://root@127.0.0.1:15432/defaultdb        (also 15433 and 15434; the console is at http://127.0.0.1:18080)
 x-node: &node
-  image: meridian:0.4.0
+  image: meridian:0.5.0
   # `docker stop` kills after 10 s, which is what a node may take.
   stop_grace_period: 15s
   restart: on-failure

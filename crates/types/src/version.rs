@@ -147,8 +147,9 @@ pub struct Spoken {
 }
 
 impl Spoken {
-    /// The versions of this build. Version 2 stays, because the folders of every release must open.
-    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::Catalog4.version() };
+    /// The versions of this build. Version 2 stays, because the folders of every release must open. Versions up to 4
+    /// are released, so a new gate gets version 5.
+    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Version(5) };
 
     /// What simulated nodes of a build after this one speak.
     pub const REHEARSAL: Spoken = Spoken { newest: Gate::Rehearsal.version(), ..Spoken::BUILD };
