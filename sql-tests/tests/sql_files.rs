@@ -2,39 +2,22 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "sql_files/carry.rs"]
 mod carry;
-#[path = "sql_files/conflicts.rs"]
 mod conflicts;
-#[path = "sql_files/console.rs"]
 mod console;
-#[path = "sql_files/features.rs"]
 mod features;
-#[path = "sql_files/levels.rs"]
 mod levels;
-#[path = "sql_files/loads.rs"]
 mod loads;
-#[path = "sql_files/locks.rs"]
 mod locks;
-#[path = "sql_files/messages.rs"]
 mod messages;
-#[path = "sql_files/plans.rs"]
 mod plans;
-#[path = "sql_files/records.rs"]
 mod records;
-#[path = "sql_files/reference.rs"]
 mod reference;
-#[path = "sql_files/regions.rs"]
 mod regions;
-#[path = "sql_files/retries.rs"]
 mod retries;
-#[path = "sql_files/timeouts.rs"]
 mod timeouts;
-#[path = "sql_files/tpcc.rs"]
 mod tpcc;
-#[path = "sql_files/wire_types.rs"]
 mod wire_types;
-#[path = "sql_files/workloads.rs"]
 mod workloads;
 
 use std::path::{Path, PathBuf};

@@ -1,30 +1,17 @@
 //! Every planted bug of whole nodes must be found within a stated number of seeds.
 
-#[path = "nodes/blocks.rs"]
 mod blocks;
-#[path = "nodes/changes.rs"]
 mod changes;
-#[path = "nodes/clocks.rs"]
 mod clocks;
-#[path = "nodes/disks.rs"]
 mod disks;
-#[path = "nodes/far.rs"]
 mod far;
-#[path = "nodes/future.rs"]
 mod future;
-#[path = "nodes/links.rs"]
 mod links;
-#[path = "nodes/outages.rs"]
 mod outages;
-#[path = "nodes/reads.rs"]
 mod reads;
-#[path = "nodes/residence.rs"]
 mod residence;
-#[path = "nodes/sites.rs"]
 mod sites;
-#[path = "nodes/turns.rs"]
 mod turns;
-#[path = "nodes/votes.rs"]
 mod votes;
 
 use meridian_kv::Planted as Gateway;

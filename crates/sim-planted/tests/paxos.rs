@@ -1,6 +1,5 @@
 //! Every planted bug of the Paxos core must be found within a stated number of seeds.
 
-#[path = "paxos/accepts.rs"]
 mod accepts;
 
 use meridian_paxos::Planted;

@@ -11,7 +11,7 @@ use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::bank::{Load, create_bank, single_i64};
+use super::bank::{Load, create_bank, single_i64};
 
 /// What a subscriber has.
 #[derive(Clone, Default)]

@@ -1,11 +1,8 @@
 //! Transactions at READ COMMITTED outlive drops and rewrites (docs/decisions/0118). Transparent retries are off, so a
 //! transaction that is not carried fails.
 
-#[path = "carry/cursors.rs"]
 mod cursors;
-#[path = "carry/reliance.rs"]
 mod reliance;
-#[path = "carry/series.rs"]
 mod series;
 
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_sql_tests::{Cluster, ClusterKind, connect};
 use tokio_postgres::Client;
 
-use crate::retries::number;
+use super::retries::number;
 
 const TABLES: &str =
     "CREATE TABLE a (id int PRIMARY KEY, n bigint); CREATE TABLE b (id int PRIMARY KEY, n bigint);

@@ -9,7 +9,7 @@ use meridian_sql_tests::{Cluster, ClusterKind, connect};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 
-use crate::retries::number;
+use super::retries::number;
 
 /// More than two lots.
 const ROWS: i64 = 150_000;

@@ -9,7 +9,7 @@ use futures::SinkExt;
 use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use crate::retries::{metric, number};
+use super::retries::{metric, number};
 
 const LOCKS: &str = "SELECT count(*) FROM meridian.locks WHERE granted";
 const WAITERS: &str = "SELECT count(*) FROM meridian.locks WHERE NOT granted";

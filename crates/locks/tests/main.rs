@@ -1,0 +1,4 @@
+//! The lock table under scripted and random requests.
+
+mod random;
+mod trace;

@@ -1,0 +1,4 @@
+//! Seeds of the simulated cores.
+
+mod cluster;
+mod paxos;

@@ -1,0 +1,6 @@
+//! Tests of real processes, and of the workspace's structure.
+
+mod faults;
+mod features;
+mod layers;
+mod sql_files;
