@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_datum::Result;
 use meridian_exec::trim_change_log;
-use meridian_types::Gate;
+use meridian_types::{Gate, Spoken};
 
 use crate::factory::SessionFactory;
 
@@ -55,10 +55,12 @@ impl SessionFactory {
         }
     }
 
-    /// Opens the catalog's gates of version 4 once the cluster has that version. Never returns.
+    /// Opens the catalog's gates from version 4 on, each once the cluster has its version. Never returns.
     async fn follow_upgrade(&self) {
-        let (shared, gate) = (&self.shared, Gate::Catalog4);
-        while !shared.catalog.latest().has(gate) {
+        let (shared, versions) = (&self.shared, Gate::Catalog4.version()..=Spoken::BUILD.newest);
+        let is_closed =
+            |gate: &Gate| versions.contains(&gate.version()) && !shared.catalog.latest().has(*gate);
+        while let Some(gate) = Gate::ALL.into_iter().find(is_closed) {
             tokio::time::sleep(LOOK_FOR_GATE).await;
             // Version 4 implies the gates of version 3, so the change log begins first.
             if shared.server.cluster.has(gate)
