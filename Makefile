@@ -2,14 +2,15 @@
 CARGO  ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 PHASE  := ./deploy/phase
+TESTS  := env CARGO=$(CARGO) ./sql-tests/test
 
 # Every build selects the same crates. Cargo unifies features over the selection, and another one would compile all of
-# SQL again. The benches and the planted bugs bring features of their own.
-CRATES := --locked --workspace --exclude meridian-benches --exclude meridian-sim-planted
-# The build that `demo` and `test` share (docs/decisions/0007).
-DEMO   := --profile demo $(CRATES)
+# SQL again. The benches bring features of their own.
+CRATES := --locked --workspace --exclude meridian-benches
+# The build that `demo` and the tests share. It has the planted bugs, switched off (docs/decisions/0007).
+DEMO   := --profile demo $(CRATES) --features planted-bugs
 
-.PHONY: setup release install deb demo slt test chaos failover drills migrations applications differential check lint clippy fmt bench figures
+.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential check lint clippy fmt bench figures
 
 setup:
 	@./deploy/setup
@@ -29,19 +30,32 @@ deb: release
 	./deploy/setup deb
 	./deploy/debian/build
 
+# The tarball, the Debian package and the wheel, with their checksums, in $(TARGET)/dist.
+dist: release
+	@test "$(LAYOUT)" = off || $(TARGET)/release/meridian version | grep -qF '(code laid out)' || \
+		{ echo 'The release has no code layout. `make dist LAYOUT=off` packs it all the same.' >&2; exit 1; }
+	@./deploy/setup dist
+	@$(PHASE) packages ./deploy/dist/build $(TARGET)/release/meridian $(TARGET)/dist
+
 demo: setup
 	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian
 	@echo 'This is the demo build, which compiles quickly. `make release` builds a server that runs quicker.' >&2
 	$(TARGET)/demo/meridian demo
 
-# The loop for editing: an unoptimised, incremental build, and the files F on a cluster each.
-slt: setup
-	@test -n "$(F)" || { echo 'usage: make slt F=sql-tests/sql/views.slt' >&2; exit 2; }
-	@$(PHASE) "dev build" $(CARGO) build $(CRATES) --bin meridian --bin slt
-	MERIDIAN_BIN=$(TARGET)/debug/meridian $(TARGET)/debug/slt demo $(F)
+# The loop for editing: the test, SQL file, drill or phase T on an unoptimised, incremental build. A has its arguments.
+t: setup
+	@$(TESTS) one "$(T)" $(A)
 
+slt: T = $(F)
+slt: t
+
+# Unit tests, SQL files and a few seeds. A phase that has passed on the same inputs runs again only with AGAIN=1.
 test: setup
-	@CARGO=$(CARGO) $(PHASE) "make test" ./sql-tests/test
+	@$(PHASE) "make test" $(TESTS) tiers quick
+
+# Also the faults of real processes, the planted bugs and all seeds.
+test-all: setup
+	@$(PHASE) "make test-all" $(TESTS) tiers quick full
 
 # On demand: more seeds of the simulations, every workload under every fault on real processes and on the network
 # between them, the drills of backups and of a standby, and a cluster that grows to 5 GB (needs 30 GB of disk).
@@ -49,8 +63,8 @@ chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --seed 1 --count 50 --quiet --faults all,misses
 	$(TARGET)/release/meridian sim --for 60s
-	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --test whole_nodes
-	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --lib random_backups
+	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test whole_nodes
+	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --lib random_backups
 	$(CARGO) build --release $(CRATES) --bin chaos --bin slt
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
@@ -91,6 +105,7 @@ failover: release
 # Compose and Kubernetes (docs/checking.md says what they need), the console in a browser (needs chromium), every alert
 # in Prometheus, logins and key services, and an upgrade from the release before.
 drills: release
+	./sql-tests/drills/dist
 	./sql-tests/drills/manual
 	./sql-tests/drills/production
 	./sql-tests/drills/alerts
@@ -137,9 +152,12 @@ lint:
 		{ echo 'read CARGO_MANIFEST_DIR when the test runs, with std::env::var' >&2; exit 1; }
 	$(CARGO) fmt --all --check
 	./deploy/lint-python
+	./deploy/lint-workflows
 
+# The second run checks the code as a release has it, without the planted bugs. The bench keeps all other features.
 clippy: setup
 	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --profile demo --locked --workspace --exclude meridian-sim-planted --bin meridian --bench store -- -D warnings
 
 fmt:
 	$(CARGO) fmt --all

@@ -616,7 +616,8 @@ impl Drop for Cluster {
 pub(crate) fn consecutive_ports(n: usize) -> Vec<u16> {
     const FIRST: u16 = 10_000;
     const BLOCK: u16 = 16;
-    const BLOCKS: u16 = 1_400;
+    // The ports above are for the drills, which run beside the tests.
+    const BLOCKS: u16 = 800;
     static HELD: Mutex<Vec<File>> = Mutex::new(Vec::new());
     assert!(n <= usize::from(BLOCK));
 

@@ -1,0 +1,134 @@
+"""The one list of phases. Each kind begins with its longest, so that the short ones fill the end of a run."""
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from cargo import Target
+from phase import ALL_CORES, CI, FULL, QUICK, ROOT, SPARE, Phase
+
+SHARED = ROOT.parent / "shared"
+EVERYTHING = (".",)
+SCRIPTS = ("benches", "deploy", "sql-tests", ":!*.rs", ":!sql-tests/phases")
+
+
+class Part(NamedTuple):
+    """The tests of a program whose names contain `pattern`. An empty one takes all that no other part has."""
+
+    pattern: str
+    tier: str
+    cores: float
+    threads: int = 2
+
+
+# A program that is not listed runs whole in the quick tier, so no test can be left out.
+UNLISTED = [Part("", QUICK, 1)]
+PARTS = {
+    "sql-tests/tests": [Part("faults::", FULL, 1.2, threads=3), Part("", QUICK, 1, threads=3)],
+    "session/src": UNLISTED,
+    "sim-planted/tests": [Part("", FULL, SPARE)],
+    "sim-nodes/tests": [Part("", FULL, SPARE), Part("without_faults_everything_succeeds", QUICK, SPARE)],
+    "sim/tests": [Part("", FULL, SPARE)],
+}
+# The other programs read only their own folder and `deploy`.
+READ_EVERYTHING = {"cli/src", "sql-tests/tests", "types/tests"}
+
+
+def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]:
+    order = [*PARTS, *(target.label for target in programs)]
+    for target in sorted(programs, key=lambda target: order.index(target.label)):
+        parts = PARTS.get(target.label, UNLISTED)
+        rest = [f"--skip={part.pattern}" for part in parts if part.pattern]
+        for part in parts:
+            filters = [part.pattern] if part.pattern else rest
+            yield Phase(
+                f"{target.label} {part.pattern}".rstrip(" :"),
+                part.tier,
+                shlex.join([str(programs[target]), f"--test-threads={part.threads}", *filters]),
+                part.cores,
+                programs=[programs[target], *([server] if target.folder.name == "sql-tests" else [])],
+                reads=EVERYTHING if target.label in READ_EVERYTHING else [str(target.folder), "deploy"],
+                folder=target.folder,
+                variables=target.variables,
+                counts_tests=True,
+            )
+
+
+def scripts(server: Path) -> Iterator[Phase]:
+    def check(name: str, command: str, cores: float, pages: Sequence[str] = (), after: Sequence[str] = ()) -> Phase:
+        return Phase(name, CI, command, cores, programs=[server], reads=[*SCRIPTS, *pages], after=after)
+
+    def drill(name: str, command: str, cores: float, pages: Sequence[str] = (), after: Sequence[str] = ()) -> Phase:
+        return check(name, f"PORT=$port sql-tests/drills/{command}", cores, pages, after)
+
+    def compare(name: str, arguments: str, cores: float, pages: Sequence[str] = ()) -> Phase:
+        command = f"POSTGRES_PORT=$port MERIDIAN_PORT=$((port + 1)) sql-tests/differential {arguments}"
+        return replace(check(name, command, cores, pages), programs=[server, server.with_name("differential")])
+
+    def beside_18(phase: Phase) -> Phase:
+        return replace(phase, command=f"sql-tests/beside-18 env {phase.command}")
+
+    def simulate(name: str, tier: str, arguments: str) -> Phase:
+        return Phase(name, tier, f'"$MERIDIAN_BIN" sim {arguments}', SPARE, programs=[server], reads=())
+
+    yield Phase("the runner of phases", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/phases")
+    yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
+    yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
+    yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
+    yield Phase("build of 0.4", CI, "sql-tests/release-before", SPARE)
+    # The last release that knows no encryption must refuse an encrypted folder.
+    yield Phase("build of 0.3", CI, "sql-tests/release-before 86d919e", SPARE)
+    yield Phase("clippy", CI, "make clippy", SPARE)
+
+    if SHARED.is_dir():
+        outside = check("outside cases", '.ci/outside "$MERIDIAN_BIN" ../shared', ALL_CORES, [".ci"])
+        yield replace(outside, programs=[server, SHARED / "faults"])
+        command = 'PG_PORT=$port HTTP_PORT=$((port + 100)) ../shared/compat/check "$MERIDIAN_BIN"'
+        yield Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
+
+    yield drill("operators at random", "operators 1 3 rehearse set_back fail_over", 0.6)
+    yield drill("alerts", "alerts --quick", 0.4)
+    yield drill("packages", "dist", 0.8, ["docs/tutorial.md", "docs/testing.md"])
+    yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.4"])
+    before = '--before "$(sql-tests/release-before 86d919e)"'
+    yield drill("encryption at rest", f"at_rest {before}", 0.8, after=["build of 0.3"])
+    yield drill("the standby's page", "standby", 0.4, ["docs/standby.md"])
+    yield drill("losses of power", "power --port $port --losses 3", 0.8)
+    yield drill("losses of power without the log's syncs", "power --port $port --without-log-syncs", 0.8)
+    yield drill("flipped bits", "bits 20000 3", 0.6)
+    yield drill("random migrations", "blocks --port $port 1 20", 0.6)
+    yield drill("random streams", "streams 1 3", 0.6)
+    yield drill("distributed joins", "joins", 1)
+    yield drill("the page for production", "production", 0.4, ["docs"])
+    yield drill("an import with planted differences", "postgres quick", 0.6)
+    yield drill("the audit log", "audit", 0.4)
+    yield drill("the console's past", "history", 0.4)
+    yield beside_18(drill("logins by LDAP and tokens", "logins --quick", 0.4))
+    yield drill("key services", "keys quick", 0.4)
+    yield drill("priorities and limits", "priorities", 1)
+    yield drill("the debug archive", "debug-zip", 0.4)
+    yield drill("tutorial", "tutorial", 0.4, ["docs/tutorial.md"])
+    yield drill("the cart's tutorial", "cart", 0.4, ["docs/tutorial-cart.md"])
+    yield drill("chrony's configuration", "chrony", 0.2)
+
+    ports = "POSTGRES_PORT=$port MERIDIAN_PG_PORT=$((port + 1))"
+    yield check("migration tools", f"{ports} sql-tests/migrations/run --short", 0.8)
+    yield check("applications", "APPLICATIONS_PORT=$port sql-tests/applications/run dbmate sequel minion", 0.8)
+    yield compare("rows and calls of random statements", "work 1000 1 --counts", 1, ["docs/cliffs.md"])
+    yield compare("every built-in object", "census", 1)
+    yield beside_18(compare("every built-in object of 18", "census", 1))
+    yield compare("random statements of fixed seeds", "300 1 20", 0.8)
+    yield compare("random statements from the cache", "cache 10000 1", 0.8)
+    yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
+    yield compare("every setting by every route", "scripts 1 1 settings", 0.8)
+    files = "instead_of.slt composites.slt time_zones.slt"
+    yield compare("statements in other surroundings", f"surroundings 1 3 {files}", 0.8)
+    yield compare("sqlsmith and random DDL", "fuzz 300 1 2", 0.8)
+    yield compare("random dumps", "dumps 1 2", 0.8)
+    yield compare("the catalogs' rows", "catalogs", 0.8)
+    # A new seed's finding is older than the change under test, and is for the next change to mend.
+    yield replace(compare("random statements of new seeds", "60", 0.8), reads=None, is_advisory=True)
+    # It draws its own ports, which may be another phase's.
+    yield check("the layout's training load", 'deploy/layout/train.py "$MERIDIAN_BIN" --seconds 2', ALL_CORES)

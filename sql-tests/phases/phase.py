@@ -1,0 +1,44 @@
+"""A phase is one command that passes or fails."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
+
+# The tiers: `make test` runs the first, `make test-all` the first two, and CI all.
+QUICK, FULL, CI = TIERS = ("quick", "full", "ci")
+
+# The `cores` of a phase that has no time limits. It fills the others' gaps, at the lowest priority.
+SPARE = 0.0
+# The `cores` of a phase with tight time limits.
+ALL_CORES = float("inf")
+
+
+@dataclass(frozen=True)
+class Phase:
+    name: str
+    tier: str
+    # A line for bash. `$port` is the first of 200 ports that no other running phase has.
+    command: str
+    # The cores that it keeps busy on average. Phases run side by side while their sum fits the machine.
+    cores: float
+    # The built files that it runs.
+    programs: Sequence[Path] = ()
+    # Git's pathspecs of the files that it reads. With `None`, a pass says nothing about the next run.
+    reads: Sequence[str] | None = None
+    # The phases that must pass before it starts.
+    after: Sequence[str] = ()
+    folder: Path = ROOT
+    variables: Mapping[str, str] = field(default_factory=dict)
+    # It runs Rust's test harness, which passes also if a filter leaves no test.
+    counts_tests: bool = False
+    # A failure is shown, but does not fail the run.
+    is_advisory: bool = False
+
+    @property
+    def slug(self) -> str:
+        return re.sub(r"\W+", "-", self.name).strip("-")
