@@ -38,13 +38,16 @@ fn build() -> cc::Build {
 }
 
 /// Compiles and links what the bindings lack. No code calls `listener.cc`, so the linker is told to keep it.
-pub(crate) fn shims(sources: &Path) -> Result<()> {
-    const SOURCES: [&str; 2] = ["build/listener.cc", "build/encrypted_env.cc"];
+pub(crate) fn shims(sources: &Path, library_links_runtime: bool) -> Result<()> {
+    const SOURCES: [&str; 3] = ["build/listener.cc", "build/arc4random.cc", "build/encrypted_env.cc"];
     for source in SOURCES {
         println!("cargo::rerun-if-changed={source}");
     }
     let mut build = build();
     build.include(sources.join("rocksdb/include")).files(SOURCES).link_lib_modifier("+whole-archive");
+    if library_links_runtime {
+        build.cpp_link_stdlib(None);
+    }
     Ok(build.try_compile("meridian_shims")?)
 }
 
@@ -68,6 +71,12 @@ impl Compiler {
         let version =
             version.map_err(|error| format!("can't run {}: {error}", self.tool.path().display()))?;
         Ok(format!("{} {:?}", String::from_utf8_lossy(&version.stdout), self.tool.args()))
+    }
+
+    /// The linker's flag for the C++ runtime. It is static if the compiler has that, so that a package needs only glibc.
+    pub(crate) fn runtime(&self) -> Result<&'static str> {
+        let found = self.tool.to_command().arg("-print-file-name=libstdc++.a").output()?;
+        Ok(if found.stdout.starts_with(b"/") { "-l:libstdc++.a" } else { "-lstdc++" })
     }
 
     /// Compiles the missing objects into `folder`, as many at once as cargo runs jobs.

@@ -25,10 +25,11 @@ fn main() -> Result<()> {
     println!("cargo::rerun-if-env-changed=ROCKSDB_COMPILE");
     println!("cargo::rustc-check-cfg=cfg(own_rocksdb_build)");
     let sources = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
-    compile::shims(&sources)?;
     let crate_compiles =
         env::var("ROCKSDB_COMPILE").is_ok_and(|v| v == "1" || v.eq_ignore_ascii_case("true"));
-    if crate_compiles || env::var("ROCKSDB_LIB_DIR").as_deref() != Ok(PROVIDED_HERE) {
+    let is_own = !crate_compiles && env::var("ROCKSDB_LIB_DIR").as_deref() == Ok(PROVIDED_HERE);
+    compile::shims(&sources, is_own)?;
+    if !is_own {
         return Ok(());
     }
 
@@ -44,7 +45,7 @@ fn main() -> Result<()> {
     lock.lock()?;
 
     compiler.compile_missing(&units, &folder)?;
-    let library = write_library(&units, &folder)?;
+    let library = write_library(&units, &folder, compiler.runtime()?)?;
     println!("cargo::rustc-link-search=native={}", folder.display());
     println!("cargo::rustc-cfg=own_rocksdb_build");
     // Cargo runs this script again if the folder is deleted.
@@ -62,10 +63,10 @@ fn shared_folder() -> Result<PathBuf> {
 
 /// Writes the file that `-lrocksdb` finds: a linker script, because an archive can't name the libraries that it needs,
 /// and GNU ld does not look back at those that came earlier on its command line.
-fn write_library(units: &[Unit], folder: &Path) -> Result<PathBuf> {
+fn write_library(units: &[Unit], folder: &Path, runtime: &str) -> Result<PathBuf> {
     let objects: String =
         units.iter().map(|unit| format!("\"{}\"\n", unit.object(folder).display())).collect();
-    let script = format!("INPUT(\n{objects}-l:liblz4.a -lstdc++\n)\n");
+    let script = format!("INPUT(\n{objects}-l:liblz4.a {runtime}\n)\n");
     let path = folder.join("librocksdb.a");
     if fs::read_to_string(&path).ok().as_ref() != Some(&script) {
         fs::write(&path, script)?;

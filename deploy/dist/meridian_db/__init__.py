@@ -1,0 +1,7 @@
+"""Runs Meridian for an application's tests. docs/testing.md shows how."""
+
+from .client import SqlError
+from .cluster import Cluster, StartError, binary
+from .database import Database
+
+__all__ = ["Cluster", "Database", "SqlError", "StartError", "binary"]
