@@ -1,4 +1,5 @@
 //! `#[async_trait]` for the traits of this workspace: an `async fn` becomes a method that returns a boxed future.
+//! `#[boxed]` does the same for one function outside a trait.
 //!
 //! ```text
 //! async fn put(&self, name: &str, bytes: Bytes) -> T
@@ -31,6 +32,25 @@ pub fn async_trait(options: TokenStream, item: TokenStream) -> TokenStream {
     }
 }
 
+/// Boxes the future of one `async fn`, so that its code is compiled only in its own crate.
+///
+/// An unboxed future is compiled again in each crate that awaits it, with all the futures that it awaits in turn. A
+/// call costs one allocation.
+#[proc_macro_attribute]
+pub fn boxed(options: TokenStream, item: TokenStream) -> TokenStream {
+    syn::parse_macro_input!(options as syn::parse::Nothing);
+    let mut function = syn::parse_macro_input!(item as syn::ImplItemFn);
+    let boxed = match function.sig.asyncness {
+        Some(_) => box_method(&mut function.attrs, &mut function.sig, Some(&mut function.block)),
+        None => Err(Error::new_spanned(&function.sig, "`boxed` is for an `async fn`")),
+    };
+    match boxed {
+        // An inlined copy would take the future to its caller's crate after all.
+        Ok(()) => quote!(#[inline(never)] #function).into(),
+        Err(error) => error.into_compile_error().into(),
+    }
+}
+
 fn box_methods(item: &mut Item) -> Result<()> {
     match item {
         Item::Trait(declared) => declared.items.iter_mut().try_for_each(|item| match item {
@@ -54,7 +74,10 @@ fn box_method(
         return Ok(());
     }
     if !signature.generics.params.is_empty() {
-        return Err(Error::new_spanned(&signature.generics, "a method of `async_trait` can't be generic"));
+        return Err(Error::new_spanned(
+            &signature.generics,
+            "a function with a boxed future can't be generic",
+        ));
     }
     let output: Type = match &signature.output {
         ReturnType::Default => parse_quote!(()),
@@ -125,6 +148,8 @@ impl VisitMut for BorrowForCall {
         if let ReceiverKind::Reference(_, lifetime, _) = &mut receiver.kind {
             lifetime.get_or_insert_with(|| parse_quote!('call));
         }
+        // A receiver with a type, such as `self: &Arc<Self>`.
+        syn::visit_mut::visit_receiver_mut(self, receiver);
     }
 
     fn visit_type_reference_mut(&mut self, reference: &mut TypeReference) {

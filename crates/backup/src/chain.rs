@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_types::{Duration, Timestamp};
 
@@ -63,6 +64,7 @@ impl Found {
 ///
 /// # Errors
 /// The folder can't be read.
+#[boxed]
 pub async fn backups(folder: &dyn Folder) -> Result<Vec<Found>> {
     Survey::list(folder, "").await?.read_all(folder).await
 }
@@ -79,6 +81,7 @@ pub(crate) async fn is_completed(folder: &dyn Folder, path: &str) -> Result<bool
 ///
 /// # Errors
 /// The file can't be written.
+#[boxed]
 pub async fn mark(folder: &dyn Folder, path: &str, about: &str, is_completed: bool) -> Result<()> {
     let text = format!("{about}{}", if is_completed { COMPLETED } else { "" });
     folder.put(&format!("{path}{BEGUN}"), text.into()).await
@@ -89,6 +92,7 @@ pub async fn mark(folder: &dyn Folder, path: &str, about: &str, is_completed: bo
 ///
 /// # Errors
 /// A file can't be removed.
+#[boxed]
 pub async fn remove(folder: &dyn Folder, chain: &str) -> Result<()> {
     let mut files = folder.list(chain).await?;
     let first = format!("{chain}/{chain}{MANIFEST}");
@@ -107,6 +111,7 @@ pub async fn remove(folder: &dyn Folder, chain: &str) -> Result<()> {
 ///
 /// # Errors
 /// The first one that is not.
+#[boxed]
 pub async fn check_sizes(folder: &dyn Folder, chain: &[Manifest]) -> Result<()> {
     let Some(first) = chain.first() else { return Ok(()) };
     let there: HashMap<String, u64> = folder.list(&first.chain).await?.into_iter().collect();
@@ -275,6 +280,7 @@ impl File {
 ///
 /// # Errors
 /// The first file that is missing or damaged.
+#[boxed]
 pub async fn check(folder: &dyn Folder, manifest: &Manifest) -> Result<u64> {
     let mut entries = 0;
     // In an encrypted chain the mark is authenticated, too.

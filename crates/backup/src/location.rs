@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use bytes::Bytes;
 use meridian_master_key::MasterKey;
 use tokio::sync::OnceCell;
@@ -84,6 +84,7 @@ impl Location {
     ///
     /// # Errors
     /// As for [`crate::open`].
+    #[boxed]
     pub async fn open(url: &str, key_use: KeyUse) -> Result<Arc<Location>> {
         Ok(Location::over(crate::open(url).await?, key_use))
     }
@@ -109,6 +110,7 @@ impl Location {
     ///
     /// # Errors
     /// The folder can't be read.
+    #[boxed]
     pub async fn is_encrypted(&self, chain: &str) -> Result<bool> {
         let known = self.chain(chain);
         if let Some(is_encrypted) = known.is_encrypted.get() {
@@ -125,6 +127,7 @@ impl Location {
     ///
     /// # Errors
     /// The key does not open it.
+    #[boxed]
     pub async fn keys(&self, chain: &str) -> Result<Option<ChainKeys>> {
         Ok(self.unlock(chain).await?.map(|unlocked| unlocked.keys.clone()))
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::boxed;
 use futures::{StreamExt, TryStreamExt, stream};
 use meridian_types::{Duration, Timestamp};
 
@@ -36,6 +37,7 @@ impl Survey {
     ///
     /// # Errors
     /// The folder cannot be read.
+    #[boxed]
     pub async fn list(folder: &dyn Folder, chain: &str) -> Result<Survey> {
         let mut survey = Survey::default();
         for (path, _) in folder.list(chain).await? {
@@ -69,6 +71,7 @@ impl Survey {
     ///
     /// # Errors
     /// The folder cannot be read.
+    #[boxed]
     pub async fn read_all(mut self, folder: &dyn Folder) -> Result<Vec<Found>> {
         self.read(folder, None, false).await?;
         Ok(self.found)
@@ -78,6 +81,7 @@ impl Survey {
     ///
     /// # Errors
     /// The folder cannot be read.
+    #[boxed]
     pub async fn read_heads(&mut self, folder: &dyn Folder) -> Result<()> {
         self.read(folder, None, true).await
     }

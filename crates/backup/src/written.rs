@@ -1,5 +1,7 @@
 //! The last steps of a backup that is being written: the check before its manifest, and its removal after a failure.
 
+use async_trait::boxed;
+
 use crate::chain::{check_sizes, read_index};
 use crate::{BackupError, BackupPlan, Folder, Manifest, Result};
 
@@ -8,6 +10,7 @@ use crate::{BackupError, BackupPlan, Folder, Manifest, Result};
 ///
 /// # Errors
 /// The first of these that fails.
+#[boxed]
 pub async fn check_written(folder: &dyn Folder, manifest: &Manifest) -> Result<()> {
     check_sizes(folder, std::slice::from_ref(manifest)).await?;
     if let Some(file) = manifest.files.last() {
@@ -29,6 +32,7 @@ fn has_manifest(files: &[(String, u64)]) -> bool {
 ///
 /// # Errors
 /// A file cannot be removed.
+#[boxed]
 pub async fn remove_unfinished(folder: &dyn Folder, plan: &BackupPlan) -> Result<()> {
     if plan.is_sealed {
         return Ok(());

@@ -9,6 +9,7 @@
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use async_trait::boxed;
 use futures::future::try_join_all;
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
@@ -175,6 +176,7 @@ impl<'a> Check<'a> {
     }
 
     /// Reads a page of rows. Returns the entries that break W-2, and the rest of the span.
+    #[boxed]
     pub async fn unclaimed(&self, span: Span) -> Result<(Vec<Unclaimed>, Option<Span>)> {
         let (page, next) = self.row_page(span).await?;
         let (rows, mut found) = (self.rows_of(&page)?, Vec::new());
@@ -253,6 +255,7 @@ impl<'a> Check<'a> {
     }
 
     /// Looks for the row or the entry by which an index and its table differ.
+    #[boxed]
     async fn culprit(&self, index: &Index<'_>) -> Result<Disagreement> {
         let Entries { table, index: desc, writer } = &index.entries;
         let mut rest = Some(self.row_span.clone());

@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_catalog::{TableId, TriggerEvent};
 use meridian_datum::{Datum, Result};
 use parking_lot::Mutex;
@@ -149,6 +150,7 @@ impl Statement {
     ///
     /// # Errors
     /// 23503 and the like: the statement as a whole is refused.
+    #[boxed]
     pub async fn settle(&self) -> Result<()> {
         while let Some(event) = self.events.next() {
             self.checkpoint().await?;

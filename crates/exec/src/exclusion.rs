@@ -7,6 +7,7 @@
 //!
 //! Other operators have no such order. A new row is then compared with all that agree on the columns with `=`.
 
+use async_trait::boxed;
 use meridian_catalog::Timing;
 use std::cmp::Ordering;
 
@@ -279,6 +280,7 @@ impl Exclusion {
     ///
     /// # Errors
     /// 23P01 for the first two that may not be together.
+    #[boxed]
     pub async fn check_all(
         &self,
         stmt: &Statement,

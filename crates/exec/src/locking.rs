@@ -1,5 +1,6 @@
 //! Locks of whole tables, for LOCK TABLE and for schema changes.
 
+use async_trait::boxed;
 use meridian_catalog::TableDesc;
 use meridian_datum::Result;
 use meridian_kv_api::{KvError, KvTxn, Locking, ReadLock, ScanRequest};
@@ -9,6 +10,7 @@ use crate::context::Statement;
 use crate::table::Prefix;
 
 /// Locks all rows of a table and every place between them: the store locks what a scan has passed over.
+#[boxed]
 pub async fn lock_table(statement: &Statement, table: &TableDesc, locking: Locking) -> Result<()> {
     let prefix = Prefix::of(&statement.catalog, table, &table.primary)?;
     if statement.txn.id().is_none() {
@@ -28,6 +30,7 @@ pub async fn lock_table(statement: &Statement, table: &TableDesc, locking: Locki
 }
 
 /// Locks all keys of a span and the gaps between them. Returns the number of keys.
+#[boxed]
 pub async fn lock_span(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<usize, KvError> {
     // Under `read_staleness`, a write's locking reads would otherwise take no locks.
     txn.leave_locks(false);

@@ -113,7 +113,7 @@ impl CompiledPoint {
         }
         let has_keys = matches!(&stmt.planned.plan, StatementPlan::PointInsert(m) if m.has_keys);
         if has_keys || !self.writer.exclusions.is_empty() {
-            Box::pin(stmt.settle()).await?;
+            stmt.settle().await?;
         }
         Ok(outcome)
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, DatabaseDesc, DatabaseId, Slot, SlotReader};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -60,6 +61,7 @@ impl Slots {
     ///
     /// # Errors
     /// The clock can't be read.
+    #[boxed]
     pub async fn is_lost(&self, slot: &Slot, catalog: &CatalogSnapshot) -> Result<bool> {
         let now = self.now()?;
         if slot.is_lost(now, self.kept_at(now)?) || slot.has_forked(self.kv.site().runs.as_ref()) {
@@ -107,6 +109,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42710 where there is one of the name.
+    #[boxed]
     pub async fn create(&self, slot: &Slot) -> Result<()> {
         for gone in self.every().await? {
             if gone.is_gone(self.now()?) {
@@ -130,6 +133,7 @@ impl Slots {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn await_prepared(&self, database: DatabaseId) -> Result<()> {
         let mut open = crate::two_phase::unfinished_in(&*self.kv, database.0).await?;
         while !open.is_empty() {
@@ -144,6 +148,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where there is none, 55006 while another session reads for it.
+    #[boxed]
     pub async fn drop(&self, name: &str, reader: Option<SlotReader>) -> Result<()> {
         self.change(name, |found, now, is_again| match found {
             Some(slot) => slot.check_free(reader, now).map(|()| (None, ())),
@@ -157,6 +162,7 @@ impl Slots {
     ///
     /// # Errors
     /// 55006
+    #[boxed]
     pub async fn check_idle(&self, database: &DatabaseDesc) -> Result<()> {
         let now = self.now()?;
         let slots = self.list().await?;
@@ -176,6 +182,7 @@ impl Slots {
     ///
     /// # Errors
     /// 55006 while a session reads for one.
+    #[boxed]
     pub async fn drop_all_of(&self, database: DatabaseId) -> Result<()> {
         for slot in self.list().await?.iter().filter(|slot| slot.database == database) {
             match self.drop(&slot.name, None).await {
@@ -190,6 +197,7 @@ impl Slots {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn find(&self, name: &str) -> Result<Option<Slot>> {
         let row = records::read(&*self.kv, key(name).encode()).await?;
         let slot = row.map(|row| Slot::decode(name, &row)).transpose()?;
@@ -201,6 +209,7 @@ impl Slots {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn list(&self) -> Result<Vec<Slot>> {
         let mut slots = self.every().await?;
         let now = self.now()?;
@@ -212,6 +221,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where there is no such slot, 55000 where it is lost.
+    #[boxed]
     pub async fn check_history(&self, name: &str, from: Timestamp) -> Result<()> {
         let site = self.kv.site();
         // A node that has just woken may not have begun its run yet.
@@ -241,6 +251,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where the slot was dropped, 55006 where another session has it, 55000 where it is lost.
+    #[boxed]
     pub async fn store_sent(&self, name: &str, reader: SlotReader, at: Timestamp) -> Result<Timestamp> {
         let store = |slot: &mut Slot, now: TtInterval| {
             slot.check_free(Some(reader), now)?;
@@ -257,6 +268,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where there is none, 55006 while another session has it, 55000 where it is lost or of another database.
+    #[boxed]
     pub async fn take(&self, name: &str, database: DatabaseId, reader: SlotReader) -> Result<Slot> {
         self.held(name, |slot, now| {
             if slot.database != database {
@@ -272,6 +284,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where the slot was dropped, 55006 where another session has it since.
+    #[boxed]
     pub async fn renew(&self, name: &str, reader: SlotReader, confirmed: Option<Timestamp>) -> Result<Slot> {
         self.held(name, |slot, now| slot.renew(reader, now, confirmed)).await
     }
@@ -280,6 +293,7 @@ impl Slots {
     ///
     /// # Errors
     /// 42704 where there is none, 55006 while a session has it, 55000 where it would go back.
+    #[boxed]
     pub async fn advance(&self, name: &str, up_to: Timestamp) -> Result<Slot> {
         self.held(name, |slot, now| {
             slot.check_free(None, now)?;
@@ -298,6 +312,7 @@ impl Slots {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn release(&self, name: &str, reader: SlotReader) -> Result<()> {
         self.change(name, |found, _, _| {
             let released = found.map(|mut slot| {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_catalog::{DatabaseId, FOLLOW_LEASE, Followed, Follower, Subscription};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -54,6 +55,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 42710 where there is one of the name.
+    #[boxed]
     pub async fn create(&self, new: &Subscription, followed: &Followed) -> Result<()> {
         let keys = [key(new.database, &new.name), followed_key(new.oid)];
         records::change(&*self.kv, keys, |[subscription, places], is_again| {
@@ -72,6 +74,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn find(&self, database: DatabaseId, name: &str) -> Result<Option<Subscription>> {
         let row = records::read(&*self.kv, key(database, name)).await?;
         row.map(|row| self.decode(database, name, &row)).transpose()
@@ -81,6 +84,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn list(&self) -> Result<Vec<Subscription>> {
         let rows = records::read_all(&*self.kv, SystemKey::subscriptions()).await?;
         let subscription = |(key, row): (Key, Bytes)| match SystemKey::decode(key.as_bytes()) {
@@ -97,6 +101,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn followed(&self, oid: u32) -> Result<Followed> {
         let row = records::read(&*self.kv, followed_key(oid)).await?;
         row.map_or_else(|| Ok(Followed::default()), |row| Followed::decode(&row))
@@ -144,6 +149,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 42704 where there is none, 42710 where the name is taken.
+    #[boxed]
     pub async fn rename(&self, database: DatabaseId, name: &str, to: &str) -> Result<()> {
         records::change(&*self.kv, [key(database, name), key(database, to)], |[old, new], is_again| {
             match (old.take(), &new) {
@@ -168,6 +174,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 42704 where there is none.
+    #[boxed]
     pub async fn drop(&self, of: &Subscription) -> Result<()> {
         let keys = [key(of.database, &of.name), followed_key(of.oid)];
         records::change(&*self.kv, keys, |[subscription, places], is_again| {
@@ -184,6 +191,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 42704 where it was dropped.
+    #[boxed]
     pub async fn claim(&self, of: &Subscription, node: NodeId, token: u64) -> Result<Option<Followed>> {
         let now = self.now()?;
         let keys = [key(of.database, &of.name), followed_key(of.oid)];
@@ -208,6 +216,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 55006 where it shall not, or another statement says how.
+    #[boxed]
     pub async fn renew(&self, of: &Subscription, token: u64, caught_up: Option<Timestamp>) -> Result<()> {
         let now = self.now()?;
         self.held(of, token, |subscription| {
@@ -228,6 +237,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 55006 where another one follows already.
+    #[boxed]
     pub async fn release(&self, of: &Subscription, token: u64, error: Option<(String, bool)>) -> Result<()> {
         self.held(of, token, |subscription| {
             subscription.follower = None;
@@ -263,6 +273,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 55006 where another node follows.
+    #[boxed]
     pub async fn pass(&self, of: &Subscription, followed: &Followed) -> Result<()> {
         records::change(&*self.kv, [followed_key(of.oid)], |[row], _| {
             let known = row.as_ref().map(|row| Followed::decode(row)).transpose()?;
@@ -279,6 +290,7 @@ impl Subscriptions {
     ///
     /// # Errors
     /// 55006 where another node follows.
+    #[boxed]
     pub async fn note(txn: &dyn KvTxn, of: &Subscription, followed: &Followed) -> Result<()> {
         let key = followed_key(of.oid);
         let row = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 
 struct Word<'a>(&'a str);
 
@@ -70,4 +70,15 @@ fn unused_arguments_live_until_the_future_ends() {
 fn returns_are_coerced_to_the_declared_type() {
     let shown = |number| finish(String::new().shown(number)).to_string();
     assert_eq!([shown(0), shown(1)], ["none", "2"]);
+}
+
+#[boxed]
+async fn holders(counted: &Arc<()>, _unused: Arc<()>) -> usize {
+    Arc::strong_count(counted)
+}
+
+#[test]
+fn a_boxed_function_keeps_its_arguments_too() {
+    let counted = Arc::new(());
+    assert_eq!(finish(holders(&counted, counted.clone())), 2);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
@@ -270,6 +270,7 @@ impl ClusterAdmin {
     }
 
     /// Every shard in the map, in order of keys.
+    #[boxed]
     pub async fn descriptors(&self) -> Result<Vec<ShardDescriptor>, KvError> {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
         let txn = self.gateway.begin_read_only(options);
@@ -295,6 +296,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the map can't be read, or none of those nodes knows the shard.
+    #[boxed]
     pub async fn whole_map(&self) -> Result<Vec<ShardDescriptor>, KvError> {
         let core = &self.gateway.core;
         let mut tries = Tries::new();
@@ -320,6 +322,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// It may not or does not answer, it has no voter, the leader is not found, or a transaction would lose its locks.
+    #[boxed]
     pub async fn lead_from(&self, group: GroupId, node: NodeId) -> Result<(), KvError> {
         if !self.nodes.may_lead(node).await? {
             return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
@@ -328,6 +331,7 @@ impl ClusterAdmin {
     }
 
     /// Hands the leadership of a shard to one of its voters.
+    #[boxed]
     pub async fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> Result<(), KvError> {
         let shard = self.shard_of(group).await?;
         if shard.voters().all(|voter| voter != node) {

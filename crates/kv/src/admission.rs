@@ -4,6 +4,7 @@
 //! transaction that takes the id, whichever node is asked, however often. Ids ascend, so that of two nodes at one address
 //! the later one is known.
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::{Counter, SystemKey};
 use meridian_kv_api::{KvError, KvWrite};
@@ -26,6 +27,7 @@ fn decode_node(stored: &[u8]) -> Result<NodeId, KvError> {
 impl ClusterAdmin {
     /// The id of the node that has `folder`: the one that it was given before, or a new one above every earlier one and
     /// above `above`.
+    #[boxed]
     pub async fn admit(&self, folder: FolderId, above: NodeId) -> Result<NodeId, KvError> {
         // The first nodes were numbered without the counter, and the caller has forgotten those of them that are gone.
         let above = nodes::gone(&self.gateway).await?.into_iter().fold(above, NodeId::max);

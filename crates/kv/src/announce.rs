@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::join_all;
 use meridian_keys::Counter;
 use meridian_kv_api::{
@@ -51,6 +52,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be reached.
+    #[boxed]
     pub async fn restock(&self) -> Result<(), KvError> {
         if !self.has_far_nodes() || !self.gateway.site_role().writes() {
             return Ok(());

@@ -21,6 +21,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use async_trait::boxed;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_kv_api::{KvError, RetryReason};
 use meridian_rpc::{Call, CallError};
@@ -189,6 +190,7 @@ impl Tries {
     }
 
     /// Pauses after a leader reported a full disk, or fails with [`KvError::DiskFull`] if that lasts.
+    #[boxed]
     async fn pause_for_room(&mut self, core: &Core) -> Result<(), KvError> {
         let now = Instant::now();
         if now - *self.no_room.get_or_insert(now) >= limits::ROOM_PATIENCE {
@@ -197,6 +199,7 @@ impl Tries {
         self.wait_limits.unless_stopped(tokio::time::sleep(core.jitter(limits::OVERLOAD_PAUSE))).await
     }
 
+    #[boxed]
     async fn pause_for(&mut self, core: &Core, pause: Duration, detail: &'static str) -> Result<(), KvError> {
         let now = Instant::now();
         // A long gap means that a shard was working on the request, so a new series starts.
@@ -381,6 +384,7 @@ impl Core {
 
     /// Searches until a replica confirms that it leads the shard. Only one search per shard runs at a time, so that
     /// thousands of waiting transactions do not flood the nodes.
+    #[boxed]
     async fn search(&self, shard: &Shard, tries: &mut Tries) -> Result<(), Failure> {
         self.search_in_turn(shard, tries).await.map_err(|failure| self.name_absent_regions(shard, failure))
     }

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_kv_api::{KvError, KvWrite, NodeInfo};
 use meridian_paxos::MemberKind;
@@ -90,6 +91,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn leaving(&self) -> Result<BTreeSet<NodeId>, KvError> {
         if self.gateway.core.has(Planted::ForgetLeaving) {
             return Ok(BTreeSet::new());
@@ -120,6 +122,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be reached.
+    #[boxed]
     pub async fn is_vacated(&self, node: NodeId) -> Result<bool, KvError> {
         self.note_leaving(node, LEAVING_FOR).await?;
         Ok(self.whole_map().await?.iter().all(|shard| kind_of(shard, node).is_none()))
@@ -130,6 +133,7 @@ impl ClusterAdmin {
     /// # Errors
     /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard
     /// has no quorum.
+    #[boxed]
     pub async fn move_one_away(&self, node: NodeId) -> Result<usize, KvError> {
         self.note_leaving(node, LEAVING_FOR).await?;
         let renew = async {

@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvWrite, Lessee};
@@ -66,6 +67,7 @@ pub fn numbered(record: Bytes, found: Option<&[u8]>) -> Bytes {
 ///
 /// # Errors
 /// The system shard can't be written.
+#[boxed]
 pub async fn number_starts(gateway: &Gateway) -> Result<(), KvError> {
     change(gateway, gateway.core.node, |record| _ = record.entry(STARTED).or_insert(1.into())).await.map(drop)
 }
@@ -122,6 +124,7 @@ pub(crate) async fn suspend(gateway: &Gateway, node: NodeId, lease: Duration) ->
 ///
 /// # Errors
 /// The system shard can't be written, or the clock can't be read.
+#[boxed]
 pub async fn reinstate(gateway: &Gateway, told_ahead: Duration) -> Result<(), KvError> {
     let core = &gateway.core;
     let fresh = core.now()?.latest().as_nanos();

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
@@ -69,6 +70,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where fewer would, and where the shard has no quorum.
+    #[boxed]
     pub async fn remove_surplus(&self, group: u64, node: NodeId, votes_min: usize) -> Result<(), KvError> {
         self.finish_move(group).await?;
         self.change(group, (node, None), votes_min).await
@@ -117,6 +119,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard has no quorum, or needs that vote.
+    #[boxed]
     pub async fn pass_vote(
         &self,
         group: u64,

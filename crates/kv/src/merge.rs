@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
@@ -69,6 +70,7 @@ impl Gateway {
 
 impl ClusterAdmin {
     /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
+    #[boxed]
     pub async fn merge(&self, key: &Key, urgency: Urgency) -> Result<(), KvError> {
         let (core, mut tries) = (&self.gateway.core, Tries::new());
         let (mut attempts, mut sealed) = (0, None);
@@ -177,6 +179,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard or the shard map does not answer in time.
+    #[boxed]
     pub async fn split_by_itself(&self, key: Key, urgency: Urgency) -> Result<(), KvError> {
         let group = async {
             let group = self.new_group().await?;
@@ -211,6 +214,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn is_automatic(&self, group: GroupId) -> Result<bool, KvError> {
         Ok(annotations::get(&self.gateway, Annotation::Automatic, group).await?.is_some())
     }

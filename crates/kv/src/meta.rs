@@ -6,6 +6,7 @@
 //! The shards' logs are authoritative, and the map is updated after them. Just after a split, a lookup therefore finds
 //! the parent, which answers `WrongShard`; see `repair`.
 
+use async_trait::boxed;
 use bytes::{BufMut, Bytes};
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
 use meridian_kv_api::KvError;
@@ -168,12 +169,12 @@ impl Core {
             if let Some(route) = wanted.cached(&self.router) {
                 return Ok(route);
             }
-            // Boxed to keep the future small on a cache hit.
-            self.router.lookup_trips.join(Box::pin(self.look_up(wanted, tries))).await?;
+            self.router.lookup_trips.join(self.look_up(wanted, tries)).await?;
         }
     }
 
     /// Reads the part of the shard map that is wanted into the cache.
+    #[boxed]
     async fn look_up(&self, wanted: Wanted<'_>, tries: &mut Tries) -> Result<(), KvError> {
         if self.find_in_region(wanted).await && wanted.cached(&self.router).is_some() {
             return Ok(());
@@ -287,6 +288,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The node has no such replica, or it cannot read at that time.
+    #[boxed]
     pub async fn local_map(&self, at: Timestamp) -> Result<Vec<ShardDescriptor>, KvError> {
         let (mut all, mut rest) = (Vec::new(), (!self.core.has(Planted::ForgetMap)).then(meta_span));
         while let Some(span) = rest {

@@ -1,6 +1,7 @@
 //! The moves of replicas that the cluster begins by itself: a row that says which are under way, so that the next
 //! placer finishes them, and which ended lately, so that operators see what went on.
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, MoveInfo, ReadBound, ReadOnlyOptions};
@@ -51,6 +52,7 @@ fn decode(stored: Option<&Bytes>) -> Vec<MoveInfo> {
 ///
 /// # Errors
 /// The system shard can't be read.
+#[boxed]
 pub async fn recorded(gateway: &Gateway) -> Result<Vec<MoveInfo>, KvError> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
     let stored = gateway.begin_read_only(options).get(key(), Locking::SHARED).await?;
@@ -61,6 +63,7 @@ pub async fn recorded(gateway: &Gateway) -> Result<Vec<MoveInfo>, KvError> {
 ///
 /// # Errors
 /// The system shard can't be written.
+#[boxed]
 pub async fn record(gateway: &Gateway, step: &MoveInfo) -> Result<(), KvError> {
     let change = |stored: Vec<Option<Bytes>>| {
         let mut moves = decode(stored.first().and_then(Option::as_ref));

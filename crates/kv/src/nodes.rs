@@ -22,6 +22,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
@@ -70,6 +71,7 @@ pub fn may_plan(record: Option<&[u8]>) -> bool {
 }
 
 /// Every record, in the order of ids.
+#[boxed]
 pub async fn records(gateway: &Gateway) -> Result<Vec<(NodeId, Value)>, KvError> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
     records_in(&*gateway.begin_read_only(options), Locking::SHARED).await
@@ -87,12 +89,14 @@ pub(crate) async fn records_in(txn: &dyn KvTxn, locking: Locking) -> Result<Vec<
 }
 
 /// The nodes that may have planned something which they have not yet committed.
+#[boxed]
 pub async fn planners(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
     let all = records(gateway).await?;
     Ok(all.into_iter().filter(|(_, record)| record[SILENT] != true).map(|(node, _)| node).collect())
 }
 
 /// The nodes that are to be no more.
+#[boxed]
 pub async fn gone(gateway: &Gateway) -> Result<BTreeSet<NodeId>, KvError> {
     let all = records(gateway).await?;
     Ok(all.into_iter().filter(|(_, record)| record[MARK] == true).map(|(node, _)| node).collect())
@@ -116,11 +120,13 @@ async fn set(gateway: &Gateway, node: NodeId, name: &str) -> Result<(), KvError>
 }
 
 /// Marks a node as one that is to be no more.
+#[boxed]
 pub async fn mark(gateway: &Gateway, node: NodeId) -> Result<(), KvError> {
     set(gateway, node, MARK).await
 }
 
 /// Waits until those that are marked can't plan any more, and writes it down. Any node may do so, and again.
+#[boxed]
 pub async fn silence(gateway: &Gateway, schema_lease: Duration) -> Result<(), KvError> {
     let all = records(gateway).await?;
     let is_over = |record: &Value| record[MARK] == true && record[SILENT] != true;

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
@@ -162,6 +163,7 @@ impl Gateway {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard of the map does not answer in time.
+    #[boxed]
     pub async fn begin_map(&self, first: &[ShardDescriptor]) -> Result<(), KvError> {
         let mut attempts = Attempts::of(self);
         loop {

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use futures::future::{try_join, try_join_all};
 use meridian_keys::{Counter, Pretty, SystemKey, system_span};
@@ -144,6 +145,7 @@ impl ClusterAdmin {
     /// # Errors
     /// [`KvError::Unavailable`] where one of `lost` answers, another node does not, no shard needs it, or the shard map is
     /// beyond help. Nothing is changed then.
+    #[boxed]
     pub async fn recover_from(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, KvError> {
         let plan = plan(&self.survivors(lost).await?, lost);
         if plan.gone.iter().any(|span| span.start == Key::MIN) {
@@ -277,6 +279,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn is_recovering(&self) -> Result<bool, KvError> {
         Ok(annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some())
     }
@@ -285,6 +288,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// A shard, or the shard map, does not answer in time.
+    #[boxed]
     pub async fn restore_voters(&self) -> Result<(), KvError> {
         if !self.is_recovering().await? {
             return Ok(());

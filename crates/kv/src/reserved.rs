@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_kv_api::{KvError, KvWrite};
 use serde_json::{Map, Value, json};
@@ -23,6 +24,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be written.
+    #[boxed]
     pub async fn note_reserved(&self, storages: &BTreeSet<u64>, time: Duration) -> Result<(), KvError> {
         let (key, now) = (Annotation::Reserved.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
         let until = now + meridian_types::Duration::from(time);
@@ -40,6 +42,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn reserved(&self) -> Result<BTreeSet<u64>, KvError> {
         let note = annotations::get(&self.gateway, Annotation::Reserved, ROOT_GROUP).await?;
         let entries = entries(note, self.gateway.core.now()?.earliest().as_nanos());

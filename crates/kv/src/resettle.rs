@@ -8,6 +8,7 @@
 //!
 //! Invariant: no voter leaves before the map names all voters. Otherwise a search could miss the shard.
 
+use async_trait::boxed;
 use meridian_keys::root_row;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_paxos::MemberKind;
@@ -70,6 +71,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard has no leader.
+    #[boxed]
     pub async fn current(&self, key: &Key) -> Result<ShardDescriptor, KvError> {
         self.ask_leader(key).await.map(|update| update.descriptor().clone())
     }
@@ -116,6 +118,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// One of its shards has no leader.
+    #[boxed]
     pub async fn is_empty(&self, span: &Span) -> Result<bool, KvError> {
         Ok(self.outermost(span, false).await?.is_none())
     }
@@ -124,6 +127,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// As for [`ClusterAdmin::split_by_itself`].
+    #[boxed]
     pub async fn split_near(&self, key: Key, urgency: Urgency) -> Result<(), KvError> {
         if !self.gateway.core.has_home(&key) {
             return self.split_by_itself(key, urgency).await;
@@ -142,6 +146,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// A shard has no leader, or transactions are in the way. The borders above stay.
+    #[boxed]
     pub async fn split_all(&self, mut keys: Vec<Key>, urgency: Urgency) -> Result<(), KvError> {
         // From the right, so that no split waits for the election of a new group.
         keys.sort_by(|a, b| b.cmp(a));
@@ -194,6 +199,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard or the shard map has no leader, or a new member does not catch up.
+    #[boxed]
     pub async fn resettle(&self, key: &Key, choose: Chooser<'_>) -> Result<(), KvError> {
         let (core, mut tries) = (&self.gateway.core, Tries::new());
         let mut known = self.ask_leader(key).await?;

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use async_trait::boxed;
 use futures::future::try_join_all;
 use meridian_kv_api::{KvError, ScrubInfo};
 use meridian_paxos::MemberKind;
@@ -217,6 +218,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where a replica does not answer, or the shard changes meanwhile.
+    #[boxed]
     pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<(), KvError> {
         self.compare_and_mend(shard, rate, &mut false).await
     }
@@ -285,6 +287,7 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn scrub_notes(&self) -> Result<BTreeMap<GroupId, ScrubInfo>, KvError> {
         let all = annotations::all(&self.gateway, Annotation::Scrub).await?;
         Ok(all.into_iter().map(|(group, note)| (group, decode(group, &note))).collect())

@@ -3,6 +3,7 @@
 //! Nodes shift the timestamps of versions, and know nothing of values. Before any node serves again, one transaction
 //! clamps the timestamps inside records to the present, begins a new history, and notes that the past is given up.
 
+use async_trait::boxed;
 use bytes::{Buf, Bytes};
 use meridian_keys::{SystemKey, change_log, system_span};
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, Runs, ScanRequest};
@@ -119,6 +120,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The system keyspace cannot be read or written, or another node was quicker. Call it again.
+    #[boxed]
     pub async fn complete_shift(&self, total: Duration, clamp_record: ClampRecord) -> Result<(), KvError> {
         let gateway = self.ungated();
         let snapshot =

@@ -8,6 +8,7 @@
 
 use std::time::Duration as StdDuration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions};
@@ -128,6 +129,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
+    #[boxed]
     pub async fn load_trusted_time(&self) -> Result<(), KvError> {
         let stored = self.stored_trusted_time().await?.filter(|_| !self.core.has(Planted::TrustAtStart));
         let clock = self.core.now()?.earliest();
@@ -147,6 +149,7 @@ impl Gateway {
     }
 
     /// Advances and stores the trusted time for ever.
+    #[boxed]
     pub async fn keep_trusted_time(self) {
         let mut was_lagging = false;
         loop {

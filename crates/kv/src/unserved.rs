@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_trait::boxed;
 use futures::StreamExt;
 use meridian_rpc::CallError;
 use meridian_rpc::admin::UnservedShard;
@@ -136,6 +137,7 @@ impl Gateway {
     }
 
     /// Probes the suspects for ever, and logs when shards become unserved and when all serve again.
+    #[boxed]
     pub async fn probe_suspects(self) {
         let mut logged = BTreeSet::new();
         loop {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use tokio::runtime::Handle;
 
 use crate::client::Client;
@@ -51,6 +52,7 @@ impl Examiner {
     ///
     /// # Errors
     /// The secret is wrong, is not one for the role, or cannot be verified.
+    #[boxed]
     pub async fn check(
         &self,
         client: &Client<'_>,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use async_trait::boxed;
 use parking_lot::RwLock;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -200,6 +201,7 @@ impl AccessRules {
     ///
     /// # Errors
     /// No rule fits, the rule rejects, or the certificate does not satisfy it.
+    #[boxed]
     pub async fn demand(&self, client: &Client<'_>) -> Result<Demand, Refusal> {
         let Some(set) = self.in_force() else { return Ok(usual(client)) };
         let unmatched = "no pg_hba.conf entry for";

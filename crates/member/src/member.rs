@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use async_trait::boxed;
 use meridian_catalog::CatalogCache;
 use meridian_catalog::{Licence, Reinstate};
 use meridian_keys::SystemKey;
@@ -253,6 +254,7 @@ impl Member {
     ///
     /// # Errors
     /// The catalog or the clock cannot be read.
+    #[boxed]
     pub async fn hear(&self, news: CatalogNews) -> Result<(), meridian_catalog::CatalogError> {
         match news {
             CatalogNews::Version(version) => self.catalog.publish(version).await,
@@ -283,6 +285,7 @@ impl Member {
     ///
     /// # Errors
     /// The node was decommissioned, or its build is too old.
+    #[boxed]
     pub async fn serve(
         self: &Arc<Self>,
         first: Option<Vec<NodeId>>,
@@ -317,6 +320,7 @@ impl Member {
     ///
     /// # Errors
     /// As for [`Member::serve`].
+    #[boxed]
     pub async fn joined(&self) -> Result<(), Refused> {
         let mut outcome = self.joined.subscribe();
         let outcome = *outcome.wait_for(Option::is_some).await.expect("the member holds the sender");
@@ -457,6 +461,7 @@ impl Member {
     ///
     /// # Errors
     /// The system shard can't be read.
+    #[boxed]
     pub async fn gone(&self) -> Result<BTreeSet<NodeId>, KvError> {
         nodes::gone(&self.gateway).await
     }
@@ -466,6 +471,7 @@ impl Member {
     ///
     /// # Errors
     /// The system shard can't be read or written.
+    #[boxed]
     pub async fn silence_the_gone(&self) -> Result<(), KvError> {
         nodes::silence(&self.gateway, SCHEMA_LEASE.into()).await
     }
@@ -475,6 +481,7 @@ impl Member {
     ///
     /// # Errors
     /// As for [`ClusterAdmin::move_one_away`].
+    #[boxed]
     pub async fn decommission(&self, node: NodeId) -> Result<Option<usize>, KvError> {
         let is_vacated = self.cluster.is_vacated(node).await?;
         // A base must not lose its replicas, nor a tentative write its only log.
@@ -537,6 +544,7 @@ impl Member {
 
     /// Hands every shard that this node leads to another replica of it, and says how many are left. Shards do not follow
     /// their clients to this node any more, until it starts again.
+    #[boxed]
     pub async fn drain(&self) -> u64 {
         self.drained.store(true, Ordering::Release);
         let urgency = Urgency::commanded();

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_rpc::peer::{Links, Transport, set_current_turn};
 use meridian_storage::StorageError;
@@ -130,6 +131,7 @@ impl Simulated {
 
     /// Advances the node until it stops. The clock's oscillator has to count the runtime's time
     /// ([`crate::Oscillator::of_runtime`]).
+    #[boxed]
     pub async fn run(self: Arc<Self>) {
         while let Some(wait) = self.advance() {
             tokio::time::timeout(wait.max(MILLISECOND).into(), self.woken.notified()).await.ok();

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
 use meridian_login::{AccessRules, Cause, Client, Demand, Refusal};
@@ -91,6 +92,7 @@ impl Attempt {
     ///
     /// # Errors
     /// The rules refuse the client, or the role of its certificate does not exist.
+    #[boxed]
     pub async fn demand(&mut self, client: &Client<'_>, role_exists: bool) -> Result<Demand, SqlError> {
         let demand = self.rules.demand(client).await;
         let demand = match demand {
@@ -142,6 +144,7 @@ impl Attempt {
     ///
     /// # Errors
     /// The audit log is stalled, and the client must be refused.
+    #[boxed]
     pub async fn log_in(&mut self, pid: i32) -> Result<(), SqlError> {
         self.pid = pid;
         self.log(LoginOutcome::Login).await?;
@@ -150,6 +153,7 @@ impl Attempt {
     }
 
     /// Logs a refusal, and returns the error that the client gets.
+    #[boxed]
     pub async fn refuse(&mut self, error: SqlError) -> SqlError {
         self.log_refusal(&error).await.err().unwrap_or(error)
     }

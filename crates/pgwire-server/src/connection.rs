@@ -311,7 +311,7 @@ where
             // The client sent these before it learned that its COPY had failed.
             (Mode::Normal, Message::CopyData(_) | Message::CopyDone | Message::CopyFail(_)) => {}
             (Mode::Normal, Message::Query(query)) => {
-                let result = Box::pin(self.session.simple_query(query, &mut self.sink)).await;
+                let result = self.session.simple_query(query, &mut self.sink).await;
                 return self.after_simple(result).await;
             }
             (Mode::Normal, Message::FunctionCall(function, call)) => {
@@ -363,7 +363,7 @@ where
     /// Handles the messages of the extended protocol, except Flush and Sync.
     async fn extended(&mut self, message: Message<'_>) -> Result<(), SqlError> {
         match message {
-            Message::Parse(parse) => Box::pin(self.parse(parse)).await,
+            Message::Parse(parse) => self.parse(parse).await,
             Message::Bind(bind) => self.bind(bind).await,
             Message::Describe(describe) => self.describe(&describe),
             Message::Execute { portal, max_rows } => self.execute(portal, max_rows).await,

@@ -47,7 +47,7 @@ mod web;
 
 pub use attempt::{Attempt, password_outcome};
 pub use cancel::{CancelRegistry, may_be_at};
-pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED, SqlStream};
+pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED};
 pub use tls::{CertificateError, PgSecurity};
 pub use visits::serve_peer;
 pub use web::EncryptedStream;

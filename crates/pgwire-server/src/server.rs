@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
@@ -74,7 +75,7 @@ pub struct PgServer {
 pub type CancelElsewhere = Box<dyn Fn(i32, &[u8]) + Send + Sync>;
 
 /// What a client is connected by.
-pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
+pub(crate) trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     /// Where it comes from.
     type Reader: AsyncRead + Send + Unpin;
     /// Where it goes to.
@@ -155,7 +156,8 @@ impl PgService {
     }
 
     /// Serves one client until it leaves or the service shuts down.
-    pub async fn serve(&self, stream: impl SqlStream, peer: SocketAddr) {
+    #[boxed]
+    pub async fn serve(&self, stream: DuplexStream, peer: SocketAddr) {
         self.shared.connection(stream, peer, None).await;
     }
 }
@@ -238,6 +240,7 @@ impl PgServer {
 
     /// Serves until `shutdown` is cancelled. Then sessions end between two transactions; those that are busy longer than
     /// [`GRACE`] are ended in the middle. Each connection is a task that owns its session and ends with its client.
+    #[boxed]
     pub async fn serve(
         self,
         sessions: SessionFactory,

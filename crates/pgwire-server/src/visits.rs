@@ -1,5 +1,6 @@
 //! Requests that other nodes send here for their clients. Their answers are messages of the protocol too.
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_datum::SqlError;
 use meridian_session::{SessionFactory, VisitHost};
@@ -10,6 +11,7 @@ use crate::sink::WireSink;
 ///
 /// # Errors
 /// The message is malformed.
+#[boxed]
 pub async fn serve_peer(sessions: &SessionFactory, message: Bytes) -> Result<Bytes, SqlError> {
     let host =
         VisitHost { new_sink: || Box::new(WireSink::new(tokio::io::sink())), spawn: meridian_loops::spawn };

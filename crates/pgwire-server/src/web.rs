@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_revocation::Revocable;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use tokio::net::TcpStream;
@@ -18,6 +19,7 @@ impl PgSecurity {
     ///
     /// # Errors
     /// It does not speak TLS, or does not accept this node's certificate.
+    #[boxed]
     pub async fn accept_browser(
         &self,
         stream: TcpStream,

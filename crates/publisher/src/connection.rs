@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
@@ -42,6 +43,7 @@ impl Connection {
     ///
     /// # Errors
     /// None does, or it refuses.
+    #[boxed]
     pub async fn open(target: &Target, replicates: bool) -> Result<Connection> {
         match Self::open_first(target, target.kind, replicates).await {
             Err(_) if target.kind == ServerKind::PreferStandby => {
@@ -274,6 +276,7 @@ impl Connection {
     ///
     /// # Errors
     /// One fails.
+    #[boxed]
     pub async fn query(&mut self, sql: &str) -> Result<Vec<Texts>> {
         self.ask(sql).await?;
         let mut rows = Vec::new();

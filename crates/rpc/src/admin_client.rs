@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
 use meridian_types::{NodeId, Span, TxnId};
@@ -147,42 +148,49 @@ impl AdminClient {
     }
 
     /// Makes a cluster of the nodes that gathered there.
+    #[boxed]
     pub async fn init(&self) -> Result<InitReply, AdminError> {
         let reply = self.ask(self.client.get().init(proto::InitRequest {})).await?;
         reply.try_into().map_err(malformed)
     }
 
     /// Sets the cluster's default isolation level.
+    #[boxed]
     pub async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
         let request = proto::SetIsolationRequest { level: level.to_owned() };
         self.ask(self.client.get().set_isolation(request)).await.map(drop)
     }
 
     /// Sets the cluster's default of `postgres_version`.
+    #[boxed]
     pub async fn set_postgres_version(&self, version: &str) -> Result<(), AdminError> {
         let request = proto::SetPostgresVersionRequest { version: version.to_owned() };
         self.ask(self.client.get().set_postgres_version(request)).await.map(drop)
     }
 
     /// Makes this node known there.
+    #[boxed]
     pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, AdminError> {
         let request = proto::JoinRequest::from(request);
         Ok(self.ask(self.client.get().join(request)).await?.into())
     }
 
     /// Tells the node who it is.
+    #[boxed]
     pub async fn bootstrap(&self, request: BootstrapRequest) -> Result<(), AdminError> {
         let request = proto::BootstrapRequest::from(request);
         self.ask(self.client.get().bootstrap(request)).await.map(drop)
     }
 
     /// Tells the node the address book.
+    #[boxed]
     pub async fn set_peers(&self, nodes: Vec<NodeAddress>) -> Result<(), AdminError> {
         let request = proto::SetPeersRequest { nodes: nodes.into_iter().map(Into::into).collect() };
         self.ask(self.client.get().set_peers(request)).await.map(drop)
     }
 
     /// The state of the node, with its replicas that have keys in a span.
+    #[boxed]
     pub async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
         let request = proto::NodeStatusRequest { within: Some(within.into()), known_report: None };
         let reply = self.ask(self.client.get().node_status(request)).await?;
@@ -190,12 +198,14 @@ impl AdminClient {
     }
 
     /// See [`crate::admin::AdminHandler::node_report`].
+    #[boxed]
     pub async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
         let request = proto::NodeStatusRequest { within: None, known_report: Some(known) };
         self.ask(self.client.get().node_status(request)).await?.try_into().map_err(malformed)
     }
 
     /// Locks at the leaders on the node.
+    #[boxed]
     pub async fn locks(&self, limit: usize) -> Result<Vec<LockStatus>, AdminError> {
         let request = proto::LocksRequest { limit: limit as u64 };
         let reply = self.ask(self.client.get().locks(request)).await?;
@@ -203,6 +213,7 @@ impl AdminClient {
     }
 
     /// Open read-write transactions of the gateway there.
+    #[boxed]
     pub async fn transactions(&self, limit: usize) -> Result<Vec<TransactionStatus>, AdminError> {
         let request = proto::TransactionsRequest { limit: limit as u64 };
         let reply = self.ask(self.client.get().transactions(request)).await?;
@@ -210,6 +221,7 @@ impl AdminClient {
     }
 
     /// Returns when the node's plans and commits heed the news.
+    #[boxed]
     pub async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
         let mut request = proto::PublishCatalogRequest::default();
         match news {
@@ -224,16 +236,19 @@ impl AdminClient {
     }
 
     /// Asks the node to give its leaderships away; answers how many are left.
+    #[boxed]
     pub async fn drain(&self) -> Result<u64, AdminError> {
         Ok(self.ask(self.client.get().drain(proto::DrainRequest {})).await?.leaders_left)
     }
 
     /// See [`crate::admin::AdminHandler::accept_clock`].
+    #[boxed]
     pub async fn accept_clock(&self) -> Result<(), AdminError> {
         self.ask(self.client.get().accept_clock(proto::AcceptClockRequest {})).await.map(drop)
     }
 
     /// See [`crate::admin::AdminHandler::shift_back`].
+    #[boxed]
     pub async fn shift_back(
         &self,
         total: meridian_types::Duration,
@@ -245,6 +260,7 @@ impl AdminClient {
     }
 
     /// See [`crate::admin::AdminHandler::data_keys`].
+    #[boxed]
     pub async fn data_keys(&self) -> Result<Vec<crate::admin::DataKeyInfo>, AdminError> {
         let asking = async {
             match self.client.get().data_keys(proto::DataKeysRequest {}).await {
@@ -259,6 +275,7 @@ impl AdminClient {
     }
 
     /// See [`crate::admin::AdminHandler::rotate_key`].
+    #[boxed]
     pub async fn rotate_key(&self, begins: bool) -> Result<crate::admin::Rotation, AdminError> {
         let reply = self.ask(self.client.get().rotate_key(proto::RotateKeyRequest { begins })).await?;
         let proto::RotateKeyReply { key, files_left, bytes_left } = reply;
@@ -266,6 +283,7 @@ impl AdminClient {
     }
 
     /// Asks the node to cancel what one of its sessions runs.
+    #[boxed]
     pub async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {
         let request = match <[u8; 4]>::try_from(secret) {
             Ok(short) => {
@@ -277,12 +295,14 @@ impl AdminClient {
     }
 
     /// The SQL sessions there.
+    #[boxed]
     pub async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {
         let reply = self.ask(self.client.get().sessions(proto::SessionsRequest {})).await?;
         reply.sessions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
     /// The edges of the waits-for graph at the node's leaders.
+    #[boxed]
     pub async fn waits_for(&self) -> Result<Vec<(TxnId, TxnId)>, AdminError> {
         let reply = self.ask(self.client.get().waits_for(proto::WaitsForRequest {})).await?;
         let edges = reply.edges.into_iter().filter_map(|edge| edge.waiter.zip(edge.blocker));
@@ -290,6 +310,7 @@ impl AdminClient {
     }
 
     /// What the node has counted of tables.
+    #[boxed]
     pub async fn usage(&self) -> Result<Vec<crate::admin::Usage>, AdminError> {
         let reply = self.ask(self.client.get().usage(proto::UsageRequest {})).await?;
         let usage = |entry: proto::usage_reply::Entry| {
@@ -300,11 +321,13 @@ impl AdminClient {
     }
 
     /// The node's statistics of statements.
+    #[boxed]
     pub async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
         Ok(self.ask(self.client.get().statements(proto::StatementsRequest {})).await?.report)
     }
 
     /// Asks about the node's past. Returns `None` if its release keeps none.
+    #[boxed]
     pub async fn history(&self, question: bytes::Bytes) -> Result<Option<bytes::Bytes>, AdminError> {
         let mut client = self.client.get();
         let asked = async {
@@ -317,6 +340,7 @@ impl AdminClient {
     }
 
     /// See [`crate::admin::AdminHandler::debug_report`]. The answer is empty if the node's release has none.
+    #[boxed]
     pub async fn debug_report(&self, part: &str) -> Result<bytes::Bytes, AdminError> {
         let mut client = self.client.get();
         let asked = async {
@@ -331,6 +355,7 @@ impl AdminClient {
     }
 
     /// Has the node run a fragment of a query.
+    #[boxed]
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let FragmentRequest { at, span, reverse, fragment, tie } = request;
         let request = proto::FragmentRequest {
@@ -346,6 +371,7 @@ impl AdminClient {
     }
 
     /// Interrupts a session there: whether there is one with this number.
+    #[boxed]
     pub async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
         let (terminate, resets_counts) = (signal == Signal::Terminate, signal == Signal::ResetCounts);
         let asks_release = signal == Signal::HasReleased;
@@ -356,6 +382,7 @@ impl AdminClient {
     }
 
     /// What it costs to go on without the `lost` nodes; with `is_confirmed` the node also does so.
+    #[boxed]
     pub async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
         let request =
             proto::RecoverRequest { lost: lost.iter().map(|node| node.get()).collect(), is_confirmed };
@@ -363,6 +390,7 @@ impl AdminClient {
     }
 
     /// Asks the node to empty another one, or itself, for a while.
+    #[boxed]
     pub async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
         let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get), only_asks: false };
         let reply = self.ask(self.client.get().decommission(request)).await?;
@@ -374,6 +402,7 @@ impl AdminClient {
     ///
     /// # Errors
     /// The node does not answer.
+    #[boxed]
     pub async fn departure_losses(&self, node: Option<NodeId>) -> Result<Vec<String>, AdminError> {
         let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get), only_asks: true };
         Ok(self.ask(self.client.get().decommission(request)).await?.losses)

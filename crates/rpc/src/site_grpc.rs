@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -127,6 +128,7 @@ impl SiteClient {
     ///
     /// # Errors
     /// The reason why no reply came, in words.
+    #[boxed]
     pub async fn call(
         &self,
         address: &str,

@@ -2,7 +2,7 @@
 
 use std::time::Duration as StdDuration;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use meridian_types::{Duration, Timestamp};
 use tonic::transport::Channel;
 
@@ -60,6 +60,7 @@ impl TimeClient {
     }
 
     /// Makes the connection, so that the round trip of the next poll does not pay for it.
+    #[boxed]
     pub async fn connect(&mut self) -> Result<(), PollError> {
         if self.client.is_none() {
             let dial = async {
@@ -75,6 +76,7 @@ impl TimeClient {
     }
 
     /// Asks for the time. The caller reads its oscillator before and after.
+    #[boxed]
     pub async fn poll(&mut self) -> Result<TimeReading, PollError> {
         self.connect().await?;
         let mut client = self.client.clone().expect("connected above");

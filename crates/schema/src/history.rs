@@ -1,5 +1,6 @@
 //! Adds each schema change to the history that `meridian.schema_changes` shows, and trims that history.
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
@@ -97,6 +98,7 @@ fn changes_schema(change: &CatalogChange) -> bool {
 ///
 /// # Errors
 /// Those of the store.
+#[boxed]
 pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
     let now = kv.trusted_time().map_err(sql_error)?;
     let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });

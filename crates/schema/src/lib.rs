@@ -88,6 +88,7 @@ pub use upkeep::RegionalUpkeep;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
@@ -320,6 +321,7 @@ impl DdlServices {
     ///
     /// # Errors
     /// A shard cannot be split now. The table is usable all the same.
+    #[boxed]
     pub async fn split(&self, storage: Unsplit) -> Result<()> {
         match storage {
             Unsplit::Table(table) => create::split(self, &table).await,
@@ -410,6 +412,7 @@ impl DdlServices {
     ///
     /// # Errors
     /// 40001 if it had to wait, because the statement must then be planned again.
+    #[boxed]
     pub async fn wait_for(&self, ddl: &Ddl) -> Result<()> {
         self.wait_turn(&self.tables_of(ddl).await?).await
     }

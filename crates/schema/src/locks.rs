@@ -39,7 +39,7 @@ impl DdlServices {
         }
         txn.leave_locks(false);
         let locked = match self.defers_claims() {
-            true => self.cancel.guard(Box::pin(claims.lock_at_once(txn, LockWait::Wait))).await?,
+            true => self.cancel.guard(claims.lock_at_once(txn, LockWait::Wait)).await?,
             false => self.cancel.guard(claims.lock(txn)).await?,
         };
         locked.map_err(catalog_error)?;

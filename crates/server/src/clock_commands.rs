@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_trait::boxed;
 use chrono::{DateTime, SecondsFormat};
 use meridian_rpc::admin::{AdminError, ClockStatus};
 use meridian_truetime::Offset;
@@ -19,6 +20,7 @@ const WARNING: &str =
 ///
 /// # Errors
 /// The answer is not yes, or some node was not reached. The others have accepted then.
+#[boxed]
 pub async fn clock_accept(target: &Target, is_confirmed: bool) -> Result<(), ServerError> {
     let nodes = ask_all(target).await?;
     for seen in &nodes {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use async_trait::boxed;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
@@ -61,6 +62,7 @@ impl Target {
 ///
 /// # Errors
 /// The node is not there, is a member already, or lacks peers.
+#[boxed]
 pub async fn init(
     target: &Target,
     isolation: Option<&str>,
@@ -108,6 +110,7 @@ async fn set_default<F: Future<Output = Result<(), AdminError>>>(
 ///
 /// # Errors
 /// The port is taken.
+#[boxed]
 pub async fn time_master(options: MasterOptions) -> Result<(), ServerError> {
     let certificates = certificates::of_node(options.certs.as_deref())?;
     let (security, certs) = (certificates.peers.clone(), options.certs.clone());
@@ -127,6 +130,7 @@ pub async fn time_master(options: MasterOptions) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The node does not answer.
+#[boxed]
 pub async fn status(target: &Target, as_json: bool) -> Result<(), ServerError> {
     let view = cluster_view(target).await?;
     if as_json {
@@ -170,6 +174,7 @@ pub async fn status(target: &Target, as_json: bool) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The node does not answer.
+#[boxed]
 pub async fn node_list(target: &Target) -> Result<(), ServerError> {
     print_nodes(&cluster_view(target).await?);
     Ok(())
@@ -180,6 +185,7 @@ pub async fn node_list(target: &Target) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The node does not answer, or leads shards still, for which no other replica was ready.
+#[boxed]
 pub async fn node_drain(target: &Target) -> Result<(), ServerError> {
     match target.client(DRAIN_TIMEOUT)?.drain().await? {
         0 => {
@@ -198,6 +204,7 @@ pub async fn node_drain(target: &Target) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The host does not answer; no other node can take a replica; tentative writes may be lost, and the answer is not yes.
+#[boxed]
 pub async fn node_decommission(
     target: &Target,
     node: Option<u32>,

@@ -12,6 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::boxed;
 use axum::extract::State;
 use axum::http::{Method, Request, StatusCode};
 use axum::routing::put;
@@ -115,6 +116,7 @@ async fn heal(State(cuts): State<Arc<Cuts>>) -> Json<Regions> {
 ///
 /// # Errors
 /// No demo serves HTTP at the port, or it has no such region.
+#[boxed]
 pub async fn demo_cut(http_port: u16, region: String) -> Result<(), ServerError> {
     command(http_port, Method::PUT, region).await
 }
@@ -123,6 +125,7 @@ pub async fn demo_cut(http_port: u16, region: String) -> Result<(), ServerError>
 ///
 /// # Errors
 /// No demo serves HTTP at the port.
+#[boxed]
 pub async fn demo_heal(http_port: u16) -> Result<(), ServerError> {
     command(http_port, Method::DELETE, String::new()).await
 }

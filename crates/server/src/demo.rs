@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use async_trait::boxed;
 use meridian_kv_api::Kv;
 use meridian_loops::listener::Listener;
 use meridian_node::{LocalNetwork, Oscillator, TimeMaster};
@@ -47,6 +48,7 @@ const CLOCK_POLICY: meridian_node::ClockPolicy =
 ///
 /// # Errors
 /// A port is taken, or the folder is of no use.
+#[boxed]
 pub async fn demo(options: DemoOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
     crate::start::check_sort_keys()?;
     let stop = shutdown::on_signal_or_hangup();

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
+use async_trait::boxed;
 use meridian_storage_rocksdb::SharedCache;
 
 use crate::identity::{Folder, block_cache_bytes};
@@ -42,6 +43,7 @@ pub(crate) fn write_out_logs(folder: &Folder) {
 ///
 /// # Errors
 /// A node runs on the folder, the keys do not fit, or its log does not open.
+#[boxed]
 pub async fn print_tentative_writes(path: &Path, keys: &KeyOptions) -> Result<(), ServerError> {
     let unlocked = crate::salvage::unlock_stopped(path, keys).await?;
     let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_rpc::admin::AdminError;
 use meridian_types::NodeId;
 
@@ -18,6 +19,7 @@ const WARNING: &str = "A transaction that wrote to several shards may be left in
 ///
 /// # Errors
 /// A lost node answers, another one does not, no shard needs it, or the answer is not yes.
+#[boxed]
 pub async fn node_recover(target: &Target, lost: &[u32], is_confirmed: bool) -> Result<(), ServerError> {
     let client = target.client(RECOVERY_TIMEOUT)?;
     let lost: Vec<NodeId> = lost.iter().copied().map(NodeId::new).collect();

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use async_trait::boxed;
 use meridian_keys::{Pretty, version};
 use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
@@ -44,6 +45,7 @@ pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unl
 ///
 /// # Errors
 /// A node runs on the folder, the keys do not fit, the manifest is beyond repair, or the answer is not yes.
+#[boxed]
 pub async fn salvage(path: &Path, keys: &KeyOptions, is_confirmed: bool) -> Result<(), ServerError> {
     let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
     let unlocked = unlock_stopped(path, keys).await?;

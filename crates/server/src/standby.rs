@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use async_trait::boxed;
 use chrono::{DateTime, SecondsFormat};
 use meridian_kv_api::SiteRole;
 use meridian_rpc::admin::AdminError;
@@ -165,6 +166,7 @@ fn print(lines: &[String]) {
 ///
 /// # Errors
 /// The node does not answer or refuses, the sites differ, or the answer to a question is not yes.
+#[boxed]
 pub async fn standby(target: &Target, command: StandbyCommand) -> Result<(), ServerError> {
     let operator = Operator::new(target)?;
     let request = match command {
@@ -190,6 +192,7 @@ pub async fn standby(target: &Target, command: StandbyCommand) -> Result<(), Ser
 ///
 /// # Errors
 /// A node does not answer, the primary refuses, or the cluster is not empty.
+#[boxed]
 pub async fn init_standby(target: &Target, pairing: Pairing) -> Result<(), ServerError> {
     let (operator, request) = (Operator::new(target)?, pairing.request());
     let begun = Instant::now();

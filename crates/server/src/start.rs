@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_login::{AccessRules, RuleError, RuleFiles};
 use meridian_loops::listener::Listener;
 use meridian_member::{Decommissioned, Refused};
@@ -44,6 +45,7 @@ const LOOK_AT_CLOCK_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// What keeps it from starting; see [`ServerError`].
+#[boxed]
 pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
     restore_name();
     crate::debug::note_start(&options);

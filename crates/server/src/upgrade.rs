@@ -1,5 +1,6 @@
 //! `meridian upgrade check`: whether the next node may be renewed, and whether the cluster's version may rise.
 
+use async_trait::boxed;
 use meridian_member::health::Seen;
 use meridian_types::{Spoken, Version, limits};
 
@@ -13,6 +14,7 @@ pub(crate) const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 ///
 /// # Errors
 /// The host does not answer; or the next node must not be renewed with this build, or not yet.
+#[boxed]
 pub async fn upgrade_check(target: &Target) -> Result<(), ServerError> {
     let seen = ask_all(target).await?;
     println!("{:<5} {:<22} {:<10} {:<16} {:>8}", "node", "address", "build", "speaks", "cluster");

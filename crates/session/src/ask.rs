@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use meridian_catalog::{Authority, ROOT, RoleDesc};
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, lookup_function};
 
@@ -30,6 +30,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// Those of the query.
+    #[boxed]
     pub async fn ask(&self, query: &str) -> Result<String, SqlError> {
         // Of the databases that there are, should this one be gone.
         let catalog = self.shared.catalog.latest();
@@ -44,6 +45,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// Those of the query.
+    #[boxed]
     pub async fn ask_catalog(&self, database: Option<String>, query: &str) -> Result<String, SqlError> {
         let Some(database) = database else { return self.ask(query).await };
         // The database's owner must not get a function of its own called by `root`.
@@ -51,6 +53,7 @@ impl SessionFactory {
     }
 
     /// As [`SessionFactory::ask`], but without need of a majority. `None` on a node that is no copy of any database.
+    #[boxed]
     pub async fn ask_copy(&self, query: &str) -> Option<Result<String, SqlError>> {
         let database = self.shared.any_copied_database()?;
         Some(self.ask_in(database, vec![("consistency".to_owned(), "available".to_owned())], query).await)
@@ -80,6 +83,7 @@ impl SessionFactory {
 
     /// What the password of a role that may log in is checked against. Where its row can't be read, for want of a quorum, the last
     /// catalog that is known counts: an operator has to get in just then.
+    #[boxed]
     pub async fn verifier(&self, user: &str) -> Option<String> {
         let role = match tokio::time::timeout(ROLE_WITHIN, self.role(user)).await {
             Ok(Ok(role)) => role?,

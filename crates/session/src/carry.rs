@@ -448,7 +448,7 @@ pub(crate) async fn to_present(session: &mut Session) -> Result<(), SqlError> {
     // The statements that wrote the rows have answered, so a row that does not fit is an error of the retry.
     let is_kept = |error: &SqlError| is_transient(error) || session_ends(error);
     Box::pin(carry(session, newest)).await.map_err(|e| if is_kept(&e) { e } else { outdated_plan() })?;
-    Box::pin(session.check_deferred(true)).await?;
+    session.check_deferred(true).await?;
     end_work(session).await;
     Ok(())
 }

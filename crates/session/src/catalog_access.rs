@@ -274,7 +274,7 @@ impl Session {
                 // The region was cut off while the transaction was open.
                 Some(guard) if Arc::ptr_eq(guard.snapshot(), lease.committed()) => lease.guard = guard,
                 // The statement must heed a change that has been acknowledged, such as a REVOKE.
-                None if catalog.is_in_doubt() => self.cancel.guard(Box::pin(catalog.settle())).await?,
+                None if catalog.is_in_doubt() => self.cancel.guard(catalog.settle()).await?,
                 _ => {}
             }
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_datum::SqlError;
 
 use crate::api::{ResultSink, Severity};
@@ -21,7 +22,7 @@ impl Session {
         if t.is_block() {
             t.deferred.set(constraints, is_deferred);
             if !is_deferred {
-                Box::pin(self.check_deferred(false)).await?;
+                self.check_deferred(false).await?;
             }
         } else {
             self.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
@@ -33,6 +34,7 @@ impl Session {
     ///
     /// # Errors
     /// A violation, such as 23503 for a row without a parent.
+    #[boxed]
     pub(crate) async fn check_deferred(&mut self, is_end: bool) -> Result<(), SqlError> {
         let t = self.transaction.as_ref().expect("a transaction of the session is open");
         if t.deferred.is_empty() {

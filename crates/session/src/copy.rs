@@ -4,6 +4,7 @@
 //! and feeds the data again. A finished COPY becomes a step of the journal. Rows are processed in the same order
 //! however the data is split, so the same data meets the same error.
 
+use async_trait::boxed;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
 use meridian_exec::is_retry;
@@ -44,6 +45,7 @@ impl Session {
     /// # Errors
     /// An invalid row or a failed write. In a simple query the caller then sends ReadyForQuery and drops the remaining
     /// data. In the extended protocol it skips to Sync.
+    #[boxed]
     pub async fn copy_data(&mut self, data: &[u8], sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.keep_data(data);
         let Some(mut copy) = self.copy.take() else { return Err(not_copying()) };
@@ -135,6 +137,7 @@ impl Session {
     ///
     /// # Errors
     /// An error of the last rows or of a following statement.
+    #[boxed]
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let Some(copy) = self.copy.take() else { return Err(not_copying()) };
         let (kept, rest, is_simple) = (copy.kept, copy.rest, copy.is_simple);
@@ -194,6 +197,7 @@ impl Session {
     ///
     /// # Errors
     /// Always 57014, with the client's message.
+    #[boxed]
     pub async fn copy_fail(&mut self, message: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let error = SqlError::new(SqlState::QUERY_CANCELED, format!("COPY from stdin failed: {message}"));
         let mut kept = None;

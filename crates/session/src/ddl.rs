@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_catalog::{ColumnId, Draft, Stated, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
@@ -469,6 +470,7 @@ impl Session {
     }
 
     /// Stores the statistics that a transaction has restored. It has committed, so a failure is only a warning.
+    #[boxed]
     pub(crate) async fn store_statistics(&mut self, stated: Vec<(TableId, Arc<Stated>)>) {
         let services = self.ddl_services();
         if let Err(error) = services.state_statistics(stated).await {
@@ -478,6 +480,7 @@ impl Session {
     }
 
     /// Splits newly created and truncated tables. A failure is only logged, since the table works unsplit.
+    #[boxed]
     pub(crate) async fn split_new_tables(&mut self, made: Vec<Unsplit>) {
         let services = self.ddl_services();
         for table in made {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_datum::{
     CodePage, DataType, Datum, EvalContext, SqlError, SqlState, client_text, parse_binary, parse_text,
 };
@@ -42,6 +43,7 @@ impl Session {
     ///
     /// # Errors
     /// Errors of parsing and planning; 42P05 for a name in use.
+    #[boxed]
     pub async fn parse(&mut self, name: &str, sql: &str, param_oids: &[u32]) -> Result<(), SqlError> {
         let text = self.watch_parse(sql);
         self.begin_statement(text.clone());
@@ -56,6 +58,7 @@ impl Session {
     ///
     /// # Errors
     /// 42883 for an unknown function, and those of [`Session::parse`].
+    #[boxed]
     pub async fn parse_call(&mut self, name: &str, function: u32) -> Result<(), SqlError> {
         let Some((function, types)) = meridian_introspection::callable(&self.snapshot(), function) else {
             self.fail().await;
@@ -147,6 +150,7 @@ impl Session {
     ///
     /// # Errors
     /// 26000 for an unknown statement, 42P03 for a portal in use, or an invalid parameter value.
+    #[boxed]
     pub async fn bind(
         &mut self,
         portal: &str,
@@ -319,6 +323,7 @@ impl Session {
     ///
     /// # Errors
     /// The statement's error.
+    #[boxed]
     pub async fn execute(
         &mut self,
         portal: &str,
@@ -390,11 +395,12 @@ impl Session {
         let lone = portal.unopened().filter(|_| self.is_lone(&portal.plan.planned)).map(|opens| {
             self.begin_lone(LoneRequest::Fetch { portal: name.to_owned(), max_rows, opens }, sink)
         });
-        let result = Box::pin(self.execute_part(name, portal, max_rows, sink)).await;
+        let result = self.execute_part(name, portal, max_rows, sink).await;
         self.end_lone(lone, result, sink).await
     }
 
     /// Sends up to `max_rows` rows of a portal, with statistics, audit log and journal.
+    #[boxed]
     pub(crate) async fn execute_part(
         &mut self,
         name: &str,
@@ -554,6 +560,7 @@ impl Session {
     ///
     /// # Errors
     /// The commit's error, after all possible retries.
+    #[boxed]
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.clock.resume_watch();
         let end = sink.position();
@@ -573,6 +580,7 @@ impl Session {
     }
 
     /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
+    #[boxed]
     pub async fn refuse(&mut self) {
         crate::audit::fail(self, &SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid message"));
         self.fail().await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use async_trait::boxed;
 use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, RoleDesc};
@@ -348,6 +349,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
+    #[boxed]
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
         self.shared.login_step(Some(&params.database), self.check_site(), drop).await?;
         if params.database == TEMPLATE
@@ -382,7 +384,7 @@ impl SessionFactory {
 
     /// Creates `template1` in a cluster that an earlier release has made.
     fn create_template(&self) -> BoxFuture<'_, Result<String, SqlError>> {
-        Box::pin(self.ask("CREATE DATABASE IF NOT EXISTS template1"))
+        self.ask("CREATE DATABASE IF NOT EXISTS template1")
     }
 
     /// Begins a session of a role that is let in.
@@ -428,6 +430,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// It can't be read.
+    #[boxed]
     pub async fn role(&self, name: &str) -> Result<Option<RoleDesc>, SqlError> {
         let stored = async {
             self.shared.catalog.check_serves().map_err(sql_error)?;
@@ -452,6 +455,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// The catalog can't be read.
+    #[boxed]
     pub async fn roles_of(&self, name: &str) -> Result<Vec<String>, SqlError> {
         let catalog = self.shared.login_catalog().await?;
         let roles = catalog.roles();

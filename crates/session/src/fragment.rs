@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_datum::{Result, SqlError};
 use meridian_exec::TaskServices;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
@@ -42,6 +43,7 @@ impl SessionFactory {
     ///
     /// # Errors
     /// Whatever keeps it from being run. The node that asks does the work itself then.
+    #[boxed]
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage> {
         self.shared.follow_limits();
         if request.is_message() {

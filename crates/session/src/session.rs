@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
 use meridian_exec::admission::SessionAccount;
@@ -237,6 +238,7 @@ impl Session {
     }
 
     /// Ends the session: an open transaction is rolled back, and advisory locks are given up.
+    #[boxed]
     pub async fn terminate(&mut self) {
         crate::audit::fail(self, &SqlError::new(SqlState::CONNECTION_FAILURE, "the session has ended"));
         self.copy = None;
@@ -250,6 +252,7 @@ impl Session {
     ///
     /// # Errors
     /// The first error of a statement. Its implicit transaction has been rolled back.
+    #[boxed]
     pub async fn simple_query(&mut self, sql: &str, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let text = self.watch_query(sql);
         self.begin_statement(text.clone());

@@ -141,24 +141,24 @@ impl Session {
     async fn commit_store(&mut self) -> Result<(), SqlError> {
         let Some(t) = &self.transaction else { return Ok(()) };
         if !t.deferred.is_empty() {
-            let _reliance = Box::pin(crate::carry::before_deferred_checks(self)).await?;
-            Box::pin(self.check_deferred(true)).await?;
+            let _reliance = crate::carry::before_deferred_checks(self).await?;
+            self.check_deferred(true).await?;
             Box::pin(crate::carry::end_work(self)).await;
         }
         // No crash may leave a commit without its lines.
         if !self.view.trail.is_clear() {
-            Box::pin(audit::await_lines(self)).await?;
+            audit::await_lines(self).await?;
         }
         match self.view.visit.get().cloned() {
             Some(visit) => visit.before_commit(self).await?,
             None => crate::sent::learn(self),
         }
         if let Some(gid) = self.transaction.as_ref().and_then(|t| t.prepares_as.clone()) {
-            Box::pin(self.prepare_store(&gid)).await?;
+            self.prepare_store(&gid).await?;
         }
         let Some(t) = &self.transaction else { return Ok(()) };
         let told = match t.deferred.notifications() {
-            Some(pending) => Some(Box::pin(self.announce(pending)).await?),
+            Some(pending) => Some(self.announce(pending).await?),
             None => None,
         };
         let Some(t) = &self.transaction else { return Ok(()) };
@@ -201,14 +201,13 @@ impl Session {
         self.close_portals(true);
         self.settings.lock().end_transaction();
         if let Some(told) = told {
-            Box::pin(self.tell(told)).await?;
+            self.tell(told).await?;
         }
         if !new_tables.is_empty() {
-            // Boxed, so that the future of every other commit stays small.
-            Box::pin(self.split_new_tables(new_tables)).await;
+            self.split_new_tables(new_tables).await;
         }
         if !stated.is_empty() {
-            Box::pin(self.store_statistics(stated)).await;
+            self.store_statistics(stated).await;
         }
         Ok(())
     }

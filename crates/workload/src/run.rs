@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_trait::boxed;
 use futures::future::join_all;
 use meridian_history::Isolation;
 use parking_lot::Mutex;
@@ -144,6 +145,7 @@ pub(crate) async fn connect_any(places: &[Arc<dyn Place>]) -> Result<Client, Wor
 ///
 /// # Errors
 /// No server answers, or it refuses.
+#[boxed]
 pub async fn setup(workload: &dyn Workload, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
     let client = connect_any(places).await?;
     workload.setup(&client).await.map_err(|error| WorkloadError::Statement { step: "setup", error })
@@ -219,6 +221,7 @@ impl Running {
     ///
     /// # Errors
     /// The final look was not possible, or the history could not be written.
+    #[boxed]
     pub async fn finish(self) -> Result<Summary, WorkloadError> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut closing = Vec::new();

@@ -8,7 +8,7 @@ mod store;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use bytes::Bytes;
 
 pub use local::LocalFolder;
@@ -43,6 +43,7 @@ pub trait Folder: Send + Sync + std::fmt::Debug {
 ///
 /// # Errors
 /// The address is none, or contains credentials, or the folder is not there.
+#[boxed]
 pub async fn open(url: &str) -> Result<Arc<dyn Folder>> {
     let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid(url, "It has no scheme."))?;
     if rest.split('/').next().is_some_and(|host| host.contains('@')) || rest.contains(['?', '#']) {

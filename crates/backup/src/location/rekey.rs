@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_encryption::Key;
 use meridian_master_key::MasterKey;
 use tokio::sync::OnceCell;
@@ -36,6 +37,7 @@ impl Location {
     ///
     /// # Errors
     /// The master key can't be used.
+    #[boxed]
     pub async fn draw_key(&self) -> Result<Vec<u8>> {
         let key = Key::random();
         Ok(self.key_for("")?.wrap(&key).await?)
@@ -46,6 +48,7 @@ impl Location {
     ///
     /// # Errors
     /// The master key does not open `before`, or the file can't be written.
+    #[boxed]
     pub async fn begin_chain(
         &self,
         chain: &str,
@@ -80,6 +83,7 @@ impl Location {
     ///
     /// # Errors
     /// The key opens no chain, the change would leave a chain without a working key, or a file can't be written.
+    #[boxed]
     pub async fn change_keys(&self, change: &KeyChange) -> Result<Rekeyed> {
         let (mut opened, mut passed_over) = (Vec::new(), Vec::new());
         let chains = chains_among(&self.store.list("").await?);

@@ -16,6 +16,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use async_trait::boxed;
 use meridian_keys::home::{Home, Kind};
 use meridian_keys::{SystemKey, region_leases_key};
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
@@ -129,11 +130,13 @@ async fn change_mandate(
 
 impl Leases {
     /// The leases of all regions, from the system shard.
+    #[boxed]
     pub async fn ledger(kv: &dyn Kv) -> Result<Leases, KvError> {
         read(&*snapshot(kv, true), region_leases_key()).await
     }
 
     /// The leases of one region, from that region.
+    #[boxed]
     pub async fn mandate(kv: &dyn Kv, region: &str) -> Result<Leases, KvError> {
         read(&*snapshot(kv, true), mandate_key(region)).await
     }
@@ -205,6 +208,7 @@ impl Renewal {
     }
 
     /// Gives the leases to the region, unless a recall or a later renewal has come first.
+    #[boxed]
     pub async fn finish(self, kv: &dyn Kv) -> Result<(), KvError> {
         let Leases { all, renewal, .. } = self.leases;
         let install = |mandate: &mut Leases| {
@@ -217,6 +221,7 @@ impl Renewal {
 }
 
 /// Takes short leases for a node from its region's. None has ended when the call begins.
+#[boxed]
 pub async fn borrow(kv: &dyn Kv, region: &str) -> Result<Vec<Borrowed>, KvError> {
     let now = kv.now()?.earliest();
     let end = |lease: &RegionLease| match has(Bug::NodeOutlastsRegion) {
@@ -256,6 +261,7 @@ pub struct Recall {
 impl Recall {
     /// Takes the leases on these databases out of the ledger, which stays locked. `txn` may commit only after each of
     /// the returned recalls has [finished](Recall::finish).
+    #[boxed]
     pub async fn begin(
         kv: &dyn Kv,
         txn: &dyn KvTxn,
@@ -282,6 +288,7 @@ impl Recall {
     }
 
     /// Takes the leases away from the region. Returns the time up to which its nodes may still use them.
+    #[boxed]
     pub async fn finish(&self, kv: &dyn Kv) -> Result<Timestamp, KvError> {
         let recall = |mandate: &mut Leases| {
             mandate.all.retain(|lease| !self.databases.contains(&lease.database()));

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_types::Timestamp;
 
 use super::CatalogCache;
@@ -11,6 +12,7 @@ use crate::store::{CatalogError, CatalogStore};
 impl CatalogCache {
     /// Takes a committed version from its [records](crate::Prefetched::records), or from the store if they don't suffice.
     /// Returns once it is in force here.
+    #[boxed]
     pub async fn adopt(&self, version: u64, records: &[u8]) -> Result<(), CatalogError> {
         let (site, now) = (self.site(), self.kv.now()?);
         let known = self.state.read().trusted();
@@ -38,6 +40,7 @@ impl CatalogCache {
     }
 
     /// Refreshes a cache without a usable version, unless a change tells its outcome first.
+    #[boxed]
     pub(super) async fn refresh_or_hear(&self) -> Result<(), CatalogError> {
         tokio::select! {
             biased;
@@ -60,6 +63,7 @@ impl CatalogCache {
     }
 
     /// Waits until the node is not [in doubt](CatalogCache::is_in_doubt) any more, at most to the end of its lease.
+    #[boxed]
     pub async fn settle(&self) {
         let left = self.lease_left();
         // A caller that needs the lease meets the error itself.

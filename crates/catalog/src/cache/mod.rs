@@ -20,6 +20,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use async_trait::boxed;
 use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Key, ReadGuard, ReadMostly, Timestamp, TtInterval};
 use parking_lot::Mutex;
@@ -141,6 +142,7 @@ impl CatalogCache {
     ///
     /// # Errors
     /// As for [`CatalogCache::acquire`].
+    #[boxed]
     pub async fn start(&self) -> Result<(), KvError> {
         let serves = self.check_serves().is_ok();
         if serves && !self.is_held() {
@@ -312,12 +314,14 @@ impl CatalogCache {
     }
 
     /// Reads the stored version and extends the lease.
+    #[boxed]
     pub async fn refresh(&self) -> Result<(), CatalogError> {
         self.refresh_unless(|_, _| false).await
     }
 
     /// If an activation is announced for less than `within` from now, waits until its outcome is known. A commit that
     /// began now would have to end before it.
+    #[boxed]
     pub async fn pass_fence(&self, within: Duration) -> Result<(), CatalogError> {
         let Some(fence) = self.state.read().newest_fence() else { return Ok(()) };
         let left = fence.since(self.kv.now()?.earliest().min(fence));
@@ -399,12 +403,14 @@ impl CatalogCache {
 
     /// Refreshes the cache, and waits until no transaction planned on an earlier version can commit at or above the
     /// fence. A schema change calls this on every node after it announces `version`, and again after it commits.
+    #[boxed]
     pub async fn publish(&self, version: u64) -> Result<(), CatalogError> {
         self.refresh_unless(|_, state| !state.is_doubtful && state.newest_version() >= version).await?;
         self.await_fenced_commits().await
     }
 
     /// Like [`CatalogCache::publish`], for a fence that is told instead of stored. Reads nothing.
+    #[boxed]
     pub async fn heed_fence(&self, at: Timestamp) -> Result<(), CatalogError> {
         self.state.write().heed_fence(at);
         self.await_fenced_commits().await
@@ -451,11 +457,13 @@ impl CatalogCache {
     }
 
     /// The latest activation at or before a timestamp.
+    #[boxed]
     pub async fn activation_at(&self, timestamp: Timestamp) -> Result<Timestamp, CatalogError> {
         Ok(self.in_force_at(timestamp).await?.1.valid_from)
     }
 
     /// The catalog that transactions at a timestamp use.
+    #[boxed]
     pub async fn at(&self, timestamp: Timestamp) -> Result<Arc<CatalogSnapshot>, CatalogError> {
         if let Some(known) = self.state.read().confirmed_at(timestamp) {
             return Ok(Arc::clone(known));

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use async_trait::boxed;
 use meridian_kv_api::{KvError, SiteRole, SiteStatus};
 
 use super::{CatalogCache, CatalogGuard};
@@ -88,6 +89,7 @@ impl CatalogCache {
     }
 
     /// The catalog of the frontier of `seen`, or of a later one. `None` if the caller must look again.
+    #[boxed]
     pub(super) async fn follow(&self, seen: &SiteStatus) -> Result<Option<CatalogGuard>, CatalogError> {
         let wanted = readable(seen).ok_or_else(|| refusal(seen))?;
         let _serial = self.refreshing.lock().await;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_datum::{Datum, Result, decode_values, encode_values};
 use meridian_keys::Direction::Ascending;
@@ -149,6 +150,7 @@ impl CatalogSnapshot {
     ///
     /// # Errors
     /// A region cannot be reached.
+    #[boxed]
     pub async fn fetch_statistics(
         &self,
         kv: &dyn Kv,
@@ -182,6 +184,7 @@ impl CatalogSnapshot {
     ///
     /// # Errors
     /// A region cannot be reached.
+    #[boxed]
     pub async fn sweep_homes(&self, kv: &dyn Kv, txn: &dyn KvTxn) -> std::result::Result<(), KvError> {
         let mut rest = Some(home::span());
         while let Some(span) = rest {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use async_trait::boxed;
 use meridian_datum::UserKind;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
@@ -109,6 +110,7 @@ pub(super) fn types_of(descriptor: &Descriptor) -> impl Iterator<Item = (ObjectK
 }
 
 impl Applier<'_> {
+    #[boxed]
     async fn apply(&mut self, change: CatalogChange) -> Result<(), CatalogError> {
         match change {
             CatalogChange::CreateDatabase(d) => self.create(Descriptor::Database(d)).await,

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use async_trait::boxed;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvError, KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::Key;
@@ -117,12 +118,14 @@ impl Claims {
     }
 
     /// Waits for the transactions with conflicting claims, and keeps later ones waiting until `txn` ends.
+    #[boxed]
     pub async fn lock(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
         self.lock_those(txn, Locking::EXCLUSIVE).await?;
         self.lock_those(txn, Locking::SHARED).await
     }
 
     /// Like [`Claims::lock`], in one round trip.
+    #[boxed]
     pub async fn lock_at_once(&self, txn: &dyn KvTxn, wait: LockWait) -> Result<(), CatalogError> {
         let (exclusive, shared) = tokio::join!(
             self.lock_those(txn, Locking { wait, ..Locking::EXCLUSIVE }),
@@ -180,6 +183,7 @@ impl Claims {
 impl CatalogStore {
     /// Makes changes of these tables wait for `txn`, which loads them. Returns `false` if `txn` has had to wait for
     /// such a change itself, so that `planned_on` is outdated.
+    #[boxed]
     pub async fn pin_tables(
         kv: &dyn Kv,
         txn: &dyn KvTxn,

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_keys::{JobId, SystemKey};
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Gate;
@@ -292,6 +293,7 @@ impl Draft {
 
     /// Writes the changes as one version, and returns it. The caller has locked the version record, and has checked the
     /// draft against that version, which is `newest`.
+    #[boxed]
     pub async fn store(
         &self,
         txn: &dyn KvTxn,

@@ -2,6 +2,7 @@
 //!
 //! The rows of a catalog version lie behind a row with its time, which is known only once they are written.
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvTxn, KvWrite};
@@ -51,12 +52,14 @@ impl SchemaChange {
     }
 
     /// Sets the time at which the changes of a version take effect. `Gate::Migrations4` must be open.
+    #[boxed]
     pub async fn set_time(txn: &dyn KvTxn, version: u64, at: Timestamp) -> Result<(), CatalogError> {
         let time = SchemaChange { finished: at.as_nanos(), ..SchemaChange::default() };
         put(txn, SystemKey::SchemaChange { version, id: TIME }, Bytes::from(time.encode_to_vec())).await
     }
 
     /// The changes that are kept at `now`, oldest first.
+    #[boxed]
     pub async fn all(txn: &dyn KvTxn, now: Timestamp) -> Result<Vec<SchemaChange>, CatalogError> {
         let (rows, expired) = Self::read(txn, now).await?;
         Ok(rows
@@ -68,6 +71,7 @@ impl SchemaChange {
     }
 
     /// The writes that delete the changes which are not kept at `now`, oldest first.
+    #[boxed]
     pub async fn expired(txn: &dyn KvTxn, now: Timestamp) -> Result<Vec<KvWrite>, CatalogError> {
         let (rows, expired) = Self::read(txn, now).await?;
         Ok(rows.into_iter().take(expired).map(|(key, _)| KvWrite { key, value: None }).collect())

@@ -39,6 +39,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::{DescriptorId, SystemKey, TableId as KeyTableId};
 use meridian_kv_api::{
@@ -160,11 +161,13 @@ pub struct CatalogStore;
 
 impl CatalogStore {
     /// The version at the transaction's snapshot; 0 before bootstrap.
+    #[boxed]
     pub async fn version(txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
         Ok(Self::read_version(txn, Locking::SHARED).await?.0)
     }
 
     /// Locks the version record, so that no other change commits before `txn` ends.
+    #[boxed]
     pub async fn lock_version(
         txn: &dyn KvTxn,
         wait: meridian_kv_api::LockWait,
@@ -190,6 +193,7 @@ impl CatalogStore {
     }
 
     /// The version and the fence at the transaction's snapshot.
+    #[boxed]
     pub async fn state(txn: &dyn KvTxn) -> Result<CatalogState, CatalogError> {
         let fence = Self::read_fence(txn, Locking::SHARED).await?;
         Ok(CatalogState { stored: Self::version(txn).await?, fence })
@@ -203,6 +207,7 @@ impl CatalogStore {
     ///
     /// # Errors
     /// The store cannot be read, or a version record is corrupt.
+    #[boxed]
     pub async fn moments(
         kv: &dyn Kv,
         after: Timestamp,
@@ -234,6 +239,7 @@ impl CatalogStore {
     ///
     /// # Errors
     /// [`CatalogError::Fenced`] until the previous fence has passed, because only one can be pending.
+    #[boxed]
     pub async fn announce(txn: &dyn KvTxn, at: Timestamp, now: Timestamp) -> Result<(), CatalogError> {
         assert!(at > now, "a version can't take effect in the past");
         if let Some(until) = Self::read_fence(txn, Locking::EXCLUSIVE).await?
@@ -249,6 +255,7 @@ impl CatalogStore {
     ///
     /// # Errors
     /// [`CatalogError::Fenced`] if another activation has been announced since.
+    #[boxed]
     pub async fn activate_at(txn: &dyn KvTxn, at: Timestamp, before: Timestamp) -> Result<(), CatalogError> {
         match Self::read_fence(txn, Locking::SHARED).await? {
             Some(fence) if fence == at => {}
@@ -259,6 +266,7 @@ impl CatalogStore {
     }
 
     /// Like [`CatalogStore::activate_at`], for a fence that all nodes have been told while `txn` held the version's lock.
+    #[boxed]
     pub async fn set_activation(
         txn: &dyn KvTxn,
         at: Timestamp,
@@ -275,6 +283,7 @@ impl CatalogStore {
 
     /// Reads the whole catalog. The snapshot carries the transaction's read timestamp, or [`Timestamp::ZERO`] if it has
     /// none.
+    #[boxed]
     pub async fn load(txn: &dyn KvTxn) -> Result<CatalogSnapshot, CatalogError> {
         let CatalogVersion { version, logs_changes, cluster, .. } = Self::version(txn).await?;
         let mut descriptors = Vec::new();
@@ -329,6 +338,7 @@ impl CatalogStore {
 
     /// Like [`CatalogStore::load`], but reads only the descriptors changed since `known`. Falls back to a full load if
     /// the version record no longer lists all those changes.
+    #[boxed]
     pub async fn load_after(
         txn: &dyn KvTxn,
         known: &CatalogSnapshot,
@@ -377,6 +387,7 @@ impl CatalogStore {
 
     /// Creates the databases `defaultdb`, `postgres` and `template1`, each with the schema `public`. Returns `false`
     /// if the catalog already exists.
+    #[boxed]
     pub async fn bootstrap(txn: &dyn KvTxn) -> Result<bool, CatalogError> {
         if Self::read_version(txn, Locking::EXCLUSIVE).await?.0.version > 0 {
             return Ok(false);
@@ -468,6 +479,7 @@ impl CatalogStore {
 
     /// Takes shared locks on the descriptors of the tables and objects in `used`, so that changes of them wait for `txn`.
     /// Returns `false` if one no longer means what it does in `planned_on`. Lock [`Claims::needing`] first.
+    #[boxed]
     pub async fn lock_unchanged(
         txn: &dyn KvTxn,
         planned_on: &CatalogSnapshot,
@@ -497,6 +509,7 @@ impl CatalogStore {
 
     /// Adds `written` to the table's count of rows written since the last ANALYZE. If the count exceeds `enough`,
     /// resets it and returns `true`: the caller must then analyze the table.
+    #[boxed]
     pub async fn count_changes(
         txn: &dyn KvTxn,
         table: TableId,
@@ -515,6 +528,7 @@ impl CatalogStore {
 
     /// A fresh object identifier for a database, schema, table, index or constraint. The counter may start anywhere;
     /// identifiers start at [`FIRST_USER_OID`] as in PostgreSQL, whose tools take lower ones for built-in objects.
+    #[boxed]
     pub async fn allocate_oid(cluster: &dyn Cluster) -> Result<u32, CatalogError> {
         let n = cluster.allocate_id(COUNTER).await?;
         let oid = u64::from(FIRST_USER_OID).checked_add(n).and_then(|oid| u32::try_from(oid).ok());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvTxn, KvWrite, LockWait, Locking, ReadLock, ScanPage, ScanRequest};
@@ -89,6 +90,7 @@ impl<'a> Prefetched<'a> {
     }
 
     /// Locks and reads a footprint. Both kinds of lock are asked for at once.
+    #[boxed]
     pub async fn fetch(&self, keys: &Footprint, wait: LockWait) -> Result<(), KvError> {
         let (exclusive, shared) = tokio::join!(
             self.fetch_as(&keys.exclusive, Locking { wait, ..Locking::EXCLUSIVE }),

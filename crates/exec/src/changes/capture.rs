@@ -1,5 +1,6 @@
 //! Statements append their changes to the log of their transaction.
 
+use async_trait::boxed;
 use meridian_catalog::{TableDesc, TableId, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::change_log::{LANES, Lane};
@@ -141,6 +142,7 @@ impl Statement {
     }
 
     /// Logs rows of a truncated partition as deletes, for the publications of [`TableLog::truncates_in_part`].
+    #[boxed]
     pub async fn log_truncated_rows(
         &self,
         table: &TableLog,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::{Bytes, BytesMut};
 use meridian_catalog::TableId;
 use meridian_datum::{Result, SqlError, SqlState};
@@ -215,6 +216,7 @@ impl PendingLog {
     ///
     /// # Errors
     /// The store's.
+    #[boxed]
     pub async fn commit_alone(&self, kv: &dyn Kv) -> Result<Timestamp> {
         assert_eq!(self.written, 0, "chunks belong to the transaction that has written them");
         let mut attempt = 1;

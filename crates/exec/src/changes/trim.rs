@@ -3,6 +3,7 @@
 //! Entries are [abandoned](Kv::abandon) soon after their commit, like the rows of a dropped table. Each shard then keeps
 //! them for `gc.ttl`, removes them with one deletion of a range, and refuses the subscribers that still need them.
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_datum::Result;
 use meridian_keys::change_log::{self, Section};
@@ -23,6 +24,7 @@ const TRIMS: u64 = 16;
 ///
 /// # Errors
 /// The store's. The next trim covers the entries that this one has missed.
+#[boxed]
 pub async fn trim_change_log(kv: &dyn Kv, retention: Duration) -> Result<usize> {
     let mut rest = change_log::span();
     let now = kv.now().map_err(sql_error)?.earliest();

@@ -1,5 +1,6 @@
 //! Compares the flags of a foreign key with the rows that are there: to check W-3, to establish it, and to sweep.
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, IndexDesc, IndexId, TableDesc, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{Locking, ScanRequest};
@@ -44,6 +45,7 @@ impl FlagCheck {
     }
 
     /// Reads a page of children. Returns those that break W-3, the number of rows read, and the rest of the span.
+    #[boxed]
     pub async fn unflagged(
         &self,
         stmt: &Statement,
@@ -68,6 +70,7 @@ impl FlagCheck {
     }
 
     /// Sets the flags of children as their writer would.
+    #[boxed]
     pub async fn flag(&self, stmt: &Statement, children: Vec<Children>) -> Result<()> {
         self.link.adopt(stmt, Side::Child, children).await.map(drop)
     }
@@ -113,6 +116,7 @@ pub(crate) async fn check_flags(stmt: &Statement, table: &TableDesc) -> Result<(
 
 /// For each of these entries of a parent's index, whether W-3 needs its flag. With `locks`, the answers hold until the
 /// statement's transaction ends.
+#[boxed]
 pub async fn needed_flags(
     stmt: &Statement,
     parent: &TableDesc,

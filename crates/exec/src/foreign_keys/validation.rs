@@ -3,6 +3,7 @@
 //! Writers enforce the key meanwhile. So a parent that is found once stays for as long as any row refers to it, and
 //! each distinct key needs one look-up. The key's index has equal keys side by side, which lets a scan skip them.
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, IndexDesc, IndexId, IndexState, TableRef};
 use meridian_datum::{Batch, Datum, Result};
 use meridian_kv_api::{Locking, ScanRequest};
@@ -43,6 +44,7 @@ impl KeyValidation {
     ///
     /// # Errors
     /// 23503 for a row that has none.
+    #[boxed]
     pub async fn check_rows(&self, stmt: &Statement, rows: Batch) -> Result<()> {
         let values = |row| self.0.from().iter().map(|column| rows.get(*column, row)).collect();
         self.check_keys(stmt, (0..rows.len()).map(values).collect()).await
@@ -53,6 +55,7 @@ impl KeyValidation {
     ///
     /// # Errors
     /// 23503 for an entry that has none.
+    #[boxed]
     pub async fn check_entries(
         &self,
         stmt: &Statement,

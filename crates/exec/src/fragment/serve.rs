@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{KeyValues, limits};
@@ -35,6 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// A read or an expression fails; 53200 if this node lacks memory; XX000 for a fragment of another version.
+#[boxed]
 pub async fn serve_fragment(
     kv: Arc<dyn Kv>,
     admission: &Arc<Admission>,

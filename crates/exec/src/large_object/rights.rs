@@ -1,5 +1,6 @@
 //! Owners, privileges and comments of large objects.
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, GrantChange, Privileges, RoleId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::large_object::{Section, Space};
@@ -14,6 +15,7 @@ use crate::context::Statement;
 ///
 /// # Errors
 /// 42704 for an unknown object, 42501 without the right.
+#[boxed]
 pub async fn alter(stmt: &Statement, oid: u32, change: &LargeObjectChange) -> Result<()> {
     let objects = Objects::of(stmt)?;
     match change {
@@ -81,6 +83,7 @@ async fn next_of(heads: &mut Entries<'_>, roles: &[RoleId]) -> Result<Option<u32
 ///
 /// # Errors
 /// Errors of the store.
+#[boxed]
 pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()> {
     let objects = Objects::of(stmt)?;
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
@@ -98,6 +101,7 @@ pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()>
 ///
 /// # Errors
 /// Errors of the store.
+#[boxed]
 pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
     let objects = Objects::of(stmt)?;
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
@@ -117,6 +121,7 @@ pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
 ///
 /// # Errors
 /// 2BP01.
+#[boxed]
 pub async fn check_unused(
     txn: &dyn KvTxn,
     cancel: &CancelHandle,

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_catalog::{Authority, CatalogSnapshot, Claims, ClusterTable, DatabaseId, TableRef};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
@@ -141,6 +142,7 @@ pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStat
 ///
 /// # Errors
 /// The nodes cannot be asked, or the statement is cancelled.
+#[boxed]
 pub async fn sessions_behind(stmt: &Statement, txn: Option<TxnId>) -> Result<BTreeSet<i32>> {
     let (all, locks, txn) = (sessions(stmt).await?, Locks::read(stmt).await?, txn.map(txn_name));
     let waits_for_txn = |session: &&SessionStatus| {

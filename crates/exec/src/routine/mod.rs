@@ -37,7 +37,7 @@ mod within;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use meridian_catalog::{Returns, RoutineDesc, RoutineVolatility};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
@@ -233,6 +233,7 @@ fn check_depth(depth: u32) -> Result<()> {
 ///
 /// # Errors
 /// Those of its statements, and those that it raises.
+#[boxed]
 pub async fn run_block(host: &mut dyn Host, block: &Block) -> Result<()> {
     let casts = Kept::default();
     let mut run = Run::new(host, None, &casts);

@@ -4,6 +4,7 @@ mod moves;
 
 use std::collections::BTreeSet;
 
+use async_trait::boxed;
 use meridian_catalog::TableId;
 use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking, ScanRequest};
@@ -56,6 +57,7 @@ impl Window {
     }
 
     /// `Key (id)=(7)` for the first row of the window; `None` if it has none, or the role may not see the key.
+    #[boxed]
     pub async fn first_key(&self, stmt: &Statement) -> Result<Option<String>> {
         for span in &self.spans {
             let request =
@@ -93,6 +95,7 @@ impl Statement {
 }
 
 /// The primary keys that the statement's conditions leave of the walked tables: ascending and disjoint.
+#[boxed]
 pub async fn spans_to_walk(stmt: &Statement, tables: &BTreeSet<TableId>) -> Result<Vec<Span>> {
     let scans = stmt.planned.batched_write().map(|(_, scans)| scans).unwrap_or_default();
     let mut all = SpanSet::default();

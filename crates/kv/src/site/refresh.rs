@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
@@ -131,6 +132,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The snapshot cannot be read.
+    #[boxed]
     pub async fn recall_site(&self, snapshot: &dyn KvTxn) -> Result<(), KvError> {
         let state = state_of(snapshot.get(SystemKey::Site.encode(), Locking::PLAIN).await?)?;
         let history = Some(read_history(snapshot).await?);
@@ -148,6 +150,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
+    #[boxed]
     pub async fn refresh_site(&self) -> Result<Option<SiteState>, KvError> {
         self.core.refresh_site().await?;
         Ok(self.site_state())

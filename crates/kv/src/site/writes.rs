@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_kv_api::KvError;
 use meridian_standby::planted::{Bug, is_planted};
 use meridian_types::Timestamp;
@@ -173,6 +174,7 @@ impl Gateway {
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
+    #[boxed]
     pub async fn drain(&self) -> Result<Timestamp, KvError> {
         self.core.refresh_site().await?;
         let gate = &self.core.site;
@@ -202,6 +204,7 @@ impl Gateway {
     }
 
     /// The newest timestamp for which this node has waited on the standby, once that is above `after`.
+    #[boxed]
     pub async fn commit_waits_above(&self, after: Timestamp) -> Timestamp {
         let wanted = || self.core.site.ledger.lock().wanted;
         wait_until(&self.core.site.began_waiting, || wanted() > after).await;

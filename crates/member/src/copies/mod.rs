@@ -16,7 +16,7 @@ mod replicas;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use bytes::Bytes;
 use meridian_catalog::CatalogCache;
 use meridian_keys::{local, system_span};
@@ -189,6 +189,7 @@ impl Copies {
     }
 
     /// Why this node does not serve available transactions in the database of this name, or `None`.
+    #[boxed]
     pub async fn obstacle(&self, name: &str) -> Option<String> {
         for CopySet { database, base, .. } in self.databases() {
             let Some(base) = base else { continue };

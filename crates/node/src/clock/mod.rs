@@ -15,7 +15,7 @@ pub(crate) mod system_clock;
 use std::sync::Arc;
 use std::time::{Duration as StdDuration, SystemTime};
 
-use async_trait::async_trait;
+use async_trait::{async_trait, boxed};
 use meridian_paxos::Now;
 use meridian_rpc::admin::{ClockSourceStatus, ClockStatus, EpsilonParts};
 use meridian_rpc::{PollError, TimeClient, TimeReading, TimeService};
@@ -277,6 +277,7 @@ impl NodeClock {
     }
 
     /// Polls each of `masters` once, in order, for callers that want a sure clock before they go on.
+    #[boxed]
     pub async fn poll_now(&self, masters: &mut [Box<dyn TimeMaster>]) {
         for (i, master) in masters.iter_mut().enumerate() {
             let id = MasterId(i as u32);

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::local;
 use meridian_paxos::Message;
@@ -170,6 +171,7 @@ impl CopyStore {
 
     /// Makes a record durable, and with it every entry that was applied before the call. It lies in the data
     /// engine, so it is lost whenever the rows are.
+    #[boxed]
     pub async fn record_bases(&self, record: Bytes) -> Result<(), StorageError> {
         let stopped = || StorageError::Io { detail: "the node has stopped".into() };
         if self.host.is_stopped() {

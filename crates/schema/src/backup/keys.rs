@@ -169,7 +169,7 @@ impl DdlServices {
         drawn: &[u8],
         before: Option<&str>,
     ) -> Result<Vec<BackupError>> {
-        self.with_keys_locked(Box::pin(location.begin_chain(&plan.chain, drawn, before))).await
+        self.with_keys_locked(location.begin_chain(&plan.chain, drawn, before)).await
     }
 
     /// `ALTER BACKUP IN ... ADD KEY` or `DROP KEY`.
@@ -183,7 +183,7 @@ impl DdlServices {
             let key = parse_backup_key(key)?;
             let change = if adds { KeyChange::Add(key) } else { KeyChange::Drop(key) };
             let location = place.open_to_write().await?;
-            let rekeyed = self.with_keys_locked(Box::pin(location.change_keys(&change))).await?;
+            let rekeyed = self.with_keys_locked(location.change_keys(&change)).await?;
             if rekeyed.changed == 0 {
                 return Err(super::pick::nothing(&*location, None));
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_backup::{BackupError, Folder, Found, Location, Survey, backups, check};
 use meridian_catalog::Object;
 use meridian_datum::{Datum, Result};
@@ -24,6 +25,7 @@ fn refusal_of_key(found: &Found) -> Option<&BackupError> {
 
 impl DdlServices {
     /// `SHOW BACKUPS`
+    #[boxed]
     pub async fn list_backups(&self, place: &BackupPlace<'_>) -> Result<Vec<Vec<Datum>>> {
         let folder = place.open_to_read().await?;
         let found = self.cancel.guard(backups(&*folder)).await?.map_err(file_error)?;
@@ -78,6 +80,7 @@ impl DdlServices {
     }
 
     /// `SHOW BACKUP`: what a backup has.
+    #[boxed]
     pub async fn show_backup(
         &self,
         place: &BackupPlace<'_>,
@@ -113,6 +116,7 @@ impl DdlServices {
     }
 
     /// `CHECK BACKUP`: reads every byte of a backup, and of those that it rests on.
+    #[boxed]
     pub async fn check_backup(
         &self,
         place: &BackupPlace<'_>,

@@ -1,5 +1,6 @@
 //! CREATE, DROP and SHOW SCHEDULE, and the removal of old chains. `jobs::schedule` runs the schedules.
 
+use async_trait::boxed;
 use meridian_backup::{
     BackupPlan, Found, KeyUse, Manifest, RestorePlan, SchedulePlan, Survey, backups, check_sizes, expired,
     remove,
@@ -19,6 +20,7 @@ const EVERY_MIN: Duration = Duration::from_secs(10);
 
 impl DdlServices {
     /// `CREATE SCHEDULE`: the first backup is made at once.
+    #[boxed]
     pub async fn schedule(
         &self,
         name: &str,
@@ -58,6 +60,7 @@ impl DdlServices {
     }
 
     /// `DROP SCHEDULE`. A backup that is under way is completed.
+    #[boxed]
     pub async fn unschedule(&self, name: &str) -> Result<()> {
         match self.schedules().all().await?.iter().find(|job| job.table_name == name) {
             Some(job) if ScheduleSource::of(job) != ScheduleSource::Backup => {
@@ -75,6 +78,7 @@ impl DdlServices {
     }
 
     /// `SHOW SCHEDULES`
+    #[boxed]
     pub async fn list_schedules(&self) -> Result<Vec<Vec<Datum>>> {
         let row = |job: &Job| {
             let error = job.error.as_ref().map_or(Datum::Null, |e| Datum::from(e.message.as_str()));

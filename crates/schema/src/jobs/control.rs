@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogError, CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef,
@@ -69,6 +70,7 @@ impl DdlServices {
     }
 
     /// Queues the current statement as a job, to run at `start_at` or as soon as a node adopts it.
+    #[boxed]
     pub async fn defer(&self, table_name: &str, start_at: Option<Timestamp>) -> Result<JobId> {
         let queued = self.queued(JobWork::Statement, None, table_name, &self.statement_text).await?;
         self.put_job(&Job { start_at, ..queued }).await
@@ -107,6 +109,7 @@ impl DdlServices {
     }
 
     /// The records of all jobs, oldest first.
+    #[boxed]
     pub async fn jobs(&self) -> Result<Vec<Job>> {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         Job::all(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)
@@ -280,6 +283,7 @@ impl DdlServices {
     ///
     /// # Errors
     /// 42704 for a job that does not exist, 55000 for one that is over or can't be stopped.
+    #[boxed]
     pub async fn wish(&self, id: JobId, wish: JobWish) -> Result<()> {
         if self.wish_inherited(id, wish).await? {
             return Ok(());
@@ -372,6 +376,7 @@ impl DdlServices {
 
     /// Claims jobs that have no runner, with the clean-up of at most `room` dropped tables, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
+    #[boxed]
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
         let (now, trusted) = (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
         let (version, jobs) = (self.catalog.version(), self.jobs().await?);

@@ -44,6 +44,7 @@ pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_catalog::{
     CatalogChange, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableDesc, TableId,
@@ -221,6 +222,7 @@ impl Running {
     }
 
     /// Sends heartbeats. Returns only if another node has adopted the job, or if the lease expires during an outage.
+    #[boxed]
     pub async fn keep(&self) -> SqlError {
         loop {
             tokio::time::sleep(HEARTBEAT).await;
@@ -342,6 +344,7 @@ impl Running {
     }
 
     /// Ends the job without a descriptor change.
+    #[boxed]
     pub async fn end(&self, error: Option<&SqlError>) -> Result<()> {
         let ended = self.ended(error)?;
         let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;

@@ -8,6 +8,7 @@
 //! has begun before it does, and the next runner does not repeat it. A runner commits only within its lease, and the
 //! next run waits for the jobs that the last one has left.
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_backup::SchedulePlan;
 use meridian_catalog::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, TableId, Times};
@@ -215,6 +216,7 @@ fn is_schedule(job: &Job) -> bool {
 
 impl Schedules<'_> {
     /// All that have not been dropped.
+    #[boxed]
     pub async fn all(&self) -> Result<Vec<Job>> {
         let mut jobs = self.services.jobs().await?;
         jobs.retain(is_schedule);
@@ -303,6 +305,7 @@ impl Schedules<'_> {
     }
 
     /// Records that the run begins. Returns `false` if the schedule has been paused or dropped meanwhile.
+    #[boxed]
     pub async fn begin_run(&self, running: &Running) -> Result<bool> {
         if self.services.catalog.latest().has(Gate::Migrations4) {
             running

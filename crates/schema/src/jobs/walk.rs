@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, Checkpoint, Job, JobPhase, JobState, JobWork, TableDesc, TableId, WalkPlan,
@@ -41,6 +42,7 @@ impl DdlServices {
 
 impl Walks<'_> {
     /// Stores the job of the current statement, claimed by this node. `parent` is the schedule whose run this is.
+    #[boxed]
     pub async fn create(
         &self,
         table: &TableDesc,
@@ -93,6 +95,7 @@ impl Walks<'_> {
     }
 
     /// The committed checkpoint of a job.
+    #[boxed]
     pub async fn checkpoint(&self, id: JobId) -> Result<Option<Checkpoint>> {
         Checkpoint::get(&*self.snapshot(), id, Locking::SHARED).await.map_err(catalog_error)
     }
@@ -281,6 +284,7 @@ impl Walks<'_> {
     }
 
     /// Counts visited rows, and rests as the node's load and the settings require.
+    #[boxed]
     pub async fn progress(&self, running: &Running, rows: u64) {
         running.progress(rows).await;
     }

@@ -26,6 +26,7 @@ pub(crate) use method::Obstacle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, Claims, Draft, Numbered, ObjectId, TableDesc, TableId, TableRef,
@@ -148,6 +149,7 @@ impl Scaffolds {
     }
 
     /// Undoes all scaffolds and ends the job. If that fails, the node that adopts the job does it.
+    #[boxed]
     pub async fn undo(&self) {
         let undoing = std::mem::take(&mut *self.0.lock()).undo();
         if let Some(task) = undoing {

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use async_trait::boxed;
 use chrono::{Datelike, Timelike, Utc};
 use futures::future::join_all;
 use meridian_rpc::admin::AdminError;
@@ -67,6 +68,7 @@ impl Report {
 ///
 /// # Errors
 /// The host does not answer, or the file exists or can't be written.
+#[boxed]
 pub async fn debug_zip(target: &Target, path: &Path) -> Result<(), ServerError> {
     let unwritable = |error: io::Error| ServerError::Usage { detail: format!("{}: {error}", path.display()) };
     let mut report = Report::default();

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use async_trait::boxed;
 use meridian_rpc::admin::{AdminError, Rotation};
 
 use crate::{ServerError, Target};
@@ -38,6 +39,7 @@ fn describe(left: &Rotation) -> String {
 ///
 /// # Errors
 /// The node is plain, does not answer, or can't rewrite a file. Nothing is lost then.
+#[boxed]
 pub async fn key_rotate(target: &Target, resumes: bool) -> Result<(), ServerError> {
     let client = target.client(STEP_TIMEOUT)?;
     let mut left = client.rotate_key(!resumes).await?;

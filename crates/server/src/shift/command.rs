@@ -2,6 +2,7 @@
 
 use std::time::{Duration as StdDuration, Instant};
 
+use async_trait::boxed;
 use futures::future::join_all;
 use meridian_node::shift;
 use meridian_rpc::admin::{AdminError, ClockStatus, ShiftStatus};
@@ -77,6 +78,7 @@ fn total(answers: &[Answer], now: Timestamp) -> Duration {
 ///
 /// # Errors
 /// The sources are not right yet, a node refuses, or the answer is not yes. Nothing is changed then.
+#[boxed]
 pub async fn clock_shift_back(target: &Target, is_confirmed: bool) -> Result<(), ServerError> {
     let mut answers = Vec::new();
     for seen in ask_all(target).await? {

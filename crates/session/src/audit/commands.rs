@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_trait::boxed;
 use meridian_datum::{SqlError, SqlState};
 use meridian_types::NodeId;
 
@@ -37,6 +38,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// 58030 if the command is audited and the log is stalled.
+    #[boxed]
     pub async fn command(
         &self,
         settings: Option<&ClusterSettings>,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use async_trait::boxed;
 use meridian_datum::{SqlError, SqlState};
 
 use super::line::Line;
@@ -58,6 +59,7 @@ impl SessionFactory {
     /// # Errors
     /// 58030 if the event is audited and the log is stalled. The client must then get this error, whatever the outcome
     /// was, so that no password is tried without a line.
+    #[boxed]
     pub async fn audit_login(&self, event: &LoginEvent<'_>) -> Result<(), SqlError> {
         let port = if event.port == LoginPort::Sql { "sql" } else { "console" };
         let LoginEvent { user, database, method, client, .. } = *event;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
 use meridian_plan::session::SessionStatement;
@@ -93,6 +94,7 @@ pub(crate) fn start_command(session: &Session, class: Class) -> Result<(), SqlEr
 ///
 /// # Errors
 /// The statement is cancelled meanwhile.
+#[boxed]
 pub(crate) async fn await_lines(session: &mut Session) -> Result<(), SqlError> {
     session.cancel.guard(session.view.trail.written()).await
 }

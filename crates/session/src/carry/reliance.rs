@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, Impact, Object, ObjectId, TableId};
 use meridian_datum::Result;
 use meridian_exec::{outdated_plan, sql_error};
@@ -189,6 +190,7 @@ pub(crate) async fn continue_routine(session: &mut Session) -> Result<()> {
 }
 
 /// Brings a committing transaction to the catalog in force. Returns the reliance for its deferred checks.
+#[boxed]
 pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Option<Arc<Reliance>>> {
     let t = open(session);
     if !t.carry.is_on || t.kv.is_none() {

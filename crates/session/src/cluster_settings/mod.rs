@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_datum::{PostgresVersion, SqlError};
 use meridian_exec::admission::Tuning;
@@ -364,6 +365,7 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// No replica of the system keyspace can be read.
+    #[boxed]
     pub async fn load(&self, kv: &dyn Kv) -> Result<(), KvError> {
         self.values.write().last_set = kv.now()?.latest();
         self.refresh(kv).await
@@ -373,6 +375,7 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// No replica of the system keyspace can be read.
+    #[boxed]
     pub async fn refresh(&self, kv: &dyn Kv) -> Result<(), KvError> {
         let (before, since) = {
             let values = self.values.read();
@@ -392,6 +395,7 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// The base cannot be read.
+    #[boxed]
     pub async fn recall(&self, base: &dyn KvTxn) -> Result<(), KvError> {
         let before = self.values.read().sets;
         self.adopt(system_rows::scan_all(base, SystemKey::all_settings()).await?, true, before);

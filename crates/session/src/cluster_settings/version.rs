@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -54,6 +55,7 @@ impl ClusterSettings {
     ///
     /// # Errors
     /// The system shard can't be written.
+    #[boxed]
     pub async fn set_version_target(&self, kv: &dyn Kv, target: Version) -> Result<(), KvError> {
         let key = SystemKey::Setting(VERSION_TARGET.to_owned());
         let row = Bytes::from(target.to_string());

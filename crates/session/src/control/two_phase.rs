@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_catalog::{DatabaseId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::two_phase::{self, Named};
@@ -40,6 +41,7 @@ impl Session {
     }
 
     /// Makes one attempt to prepare. On success the session's transaction has nothing left to commit.
+    #[boxed]
     pub(crate) async fn prepare_store(&mut self, gid: &str) -> Result<()> {
         if self.transaction.as_ref().is_some_and(|t| t.carry.is_on && t.kv.is_some()) {
             crate::carry::to_present(self).await?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_catalog::notify::Notification;
 use meridian_datum::SqlError;
 use meridian_exec::{PendingNotifications, sql_error};
@@ -99,6 +100,7 @@ impl Listening {
 impl Session {
     /// Before a commit: writes the notifications, and begins to listen. A commit that fails after all leaves nothing but a place in
     /// the queue, which ends with the transaction.
+    #[boxed]
     pub(crate) async fn announce(&mut self, pending: PendingNotifications) -> Result<Box<Told>, SqlError> {
         let snapshot = self.snapshot();
         let id = snapshot.database(&self.database).map(|d| d.id).ok_or_else(|| {
@@ -146,6 +148,7 @@ impl Session {
     }
 
     /// After a commit: tells who listens, and listens to what was asked for.
+    #[boxed]
     pub(crate) async fn tell(&mut self, told: Box<Told>) -> Result<(), SqlError> {
         let Told { pending, database, nodes, lane, since } = *told;
         let notifications = self.shared.notifications.clone();
@@ -223,6 +226,7 @@ impl Session {
     }
 
     /// The next notifications for the client, in the order of their commits; none when it has been told all.
+    #[boxed]
     pub async fn notifications(&mut self) -> Vec<Arc<Notification>> {
         let shared = self.shared.clone();
         let Some(listening) = self.listening.as_mut().filter(|_| self.transaction.is_none()) else {

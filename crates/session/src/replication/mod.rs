@@ -18,6 +18,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     Authority, DatabaseId, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
@@ -536,6 +537,7 @@ impl Session {
     ///
     /// # Errors
     /// What it has can't be written down.
+    #[boxed]
     pub async fn end_changes(&mut self, sink: Option<&mut (dyn ResultSink + '_)>) -> Result<(), SqlError> {
         let reading = self.replication.as_mut().and_then(|r| r.reading.take());
         let released = match reading {

@@ -54,7 +54,7 @@ impl<'a> CronTables<'a> {
         session.origin = Origin::Node;
         self.factory.shared.sessions.lock().remove(&session.id());
         let mut sink = NoSink { kept: Some(Vec::new()), ..NoSink::default() };
-        let asked = Box::pin(session.simple_query(sql, &mut sink)).await;
+        let asked = session.simple_query(sql, &mut sink).await;
         session.terminate().await;
         asked.map(|_| sink.kept.unwrap_or_default())
     }

@@ -44,7 +44,7 @@ impl Txn {
             std::mem::forget(self.scaffolds.take());
         }
         if let Some(scaffolds) = self.scaffolds.take() {
-            Box::pin(scaffolds.undo()).await;
+            scaffolds.undo().await;
         }
     }
 }

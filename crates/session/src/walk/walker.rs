@@ -140,7 +140,7 @@ impl Walker {
 
     async fn walk(&mut self, walks: &Walks<'_>, running: &Running) -> Result<Directive> {
         let Some(statement) = self.begin().await? else { return Ok(Directive::Go) };
-        let spans = self.session.serve(Box::pin(spans_to_walk(&statement, &self.tables)).as_mut()).await?;
+        let spans = self.session.serve(std::pin::pin!(spans_to_walk(&statement, &self.tables))).await?;
         drop(statement);
         self.session.roll_back().await;
         let mut checkpoint = walks.start(running, &self.tables, &spans).await?;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use async_trait::boxed;
 use meridian_history::{Access, Isolation, Outcome, RecordedOp, ViewTxn, check_views};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -72,6 +73,7 @@ pub struct Standing {
 
 impl Standing {
     /// Asks a node. Returns `None` if it serves no SQL.
+    #[boxed]
     pub async fn at(place: &dyn Place) -> Option<Standing> {
         Standing::of(&timeout(ASK_LIMIT, place.connect()).await.ok()?.ok()?).await
     }
@@ -165,6 +167,7 @@ impl SiteClients {
     ///
     /// # Errors
     /// The server refuses.
+    #[boxed]
     pub async fn setup(primary: &dyn Place) -> Result<(), Error> {
         let client = primary.connect().await?;
         Bank::new().setup(&client).await?;
@@ -203,6 +206,7 @@ impl SiteClients {
     ///
     /// # Errors
     /// The first violation.
+    #[boxed]
     pub async fn finish(self, primary: usize, lossy: BTreeSet<u64>) -> Result<SiteCounts, String> {
         let SiteClients { shared, tasks } = self;
         shared.stop.store(true, Ordering::Relaxed);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
+
 use super::{Scale, connect, failed};
 use crate::{Place, WorkloadError};
 
@@ -106,6 +108,7 @@ const CONDITIONS: [Condition; 12] = [
 ///
 /// # Errors
 /// No server answers, or it refuses.
+#[boxed]
 pub async fn check(places: &[Arc<dyn Place>]) -> Result<Vec<String>, WorkloadError> {
     let client = connect(places).await?;
     let delivered = Scale::read(&client).await?.delivered();

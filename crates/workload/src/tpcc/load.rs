@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::SinkExt;
 use futures::future::try_join_all;
 use rand::distr::{Alphanumeric, SampleString};
@@ -26,6 +27,7 @@ const DATE: &str = "2025-01-01 12:00";
 ///
 /// # Errors
 /// A server does not answer, or refuses.
+#[boxed]
 pub async fn load(scale: Scale, layout: Layout, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
     let client = connect(places).await?;
     let schema = regions::schema(&client, layout).await?;

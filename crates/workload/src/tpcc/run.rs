@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::boxed;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -86,6 +87,7 @@ pub struct Running {
 ///
 /// # Errors
 /// No server answers, or the tables are missing.
+#[boxed]
 pub async fn start(options: Options, pace: Pace) -> Result<Running, WorkloadError> {
     let first = connect(&options.places).await?;
     let (scale, homes) = (Scale::read(&first).await?, Homes::read(&first, &options.places).await?);
@@ -103,6 +105,7 @@ impl Running {
     }
 
     /// Lets the clients end their transactions, and sums up.
+    #[boxed]
     pub async fn finish(self) -> Report {
         self.stop.send_replace(true);
         self.clients.join_all().await;
