@@ -54,10 +54,12 @@ def targets() -> list[Target]:
     ]
 
 
-def build(title: str, arguments: Sequence[str], **variables: str) -> dict[Path, Path]:
+def build(title: str, profile: str, arguments: Sequence[str]) -> dict[Path, Path]:
     """Returns the test programs by their first source file. A failure ends the process."""
-    command = ["deploy/phase", title, CARGO, *arguments, "--locked", "--message-format", "json-render-diagnostics"]
-    built = subprocess.run(command, cwd=ROOT, env=os.environ | variables, stdout=subprocess.PIPE)
+    options = ["--profile", profile, "--locked", "--message-format", "json-render-diagnostics"]
+    wrapper = {"RUSTC_WRAPPER": str(ROOT / "sql-tests/rustc-for-tests")} if profile == "demo" else {}
+    command = ["deploy/phase", f"{profile} build of {title}", CARGO, *arguments, *options]
+    built = subprocess.run(command, cwd=ROOT, env=os.environ | wrapper, stdout=subprocess.PIPE)
     if built.returncode:
         sys.exit(built.returncode)
     return {
@@ -68,6 +70,5 @@ def build(title: str, arguments: Sequence[str], **variables: str) -> dict[Path, 
 
 
 def build_all_tests() -> dict[Target, Path]:
-    arguments = ["build", "--profile", "demo", *WORKSPACE, "--bins", "--tests"]
-    programs = build("build of the tests", arguments, RUSTC_WRAPPER=str(ROOT / "sql-tests/rustc-for-tests"))
+    programs = build("the tests", "demo", ["build", *WORKSPACE, "--bins", "--tests"])
     return {target: programs[target.source] for target in targets()}

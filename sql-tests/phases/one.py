@@ -13,7 +13,9 @@ from catalog import scripts
 from phase import ROOT, TARGET
 from runner import FIRST_PORT
 
-SERVER = TARGET / "debug/meridian"
+# Simulations and tests with time limits are better run on the build of `make test`.
+PROFILE = "demo" if os.environ.get("PROFILE") == "demo" else "dev"
+SERVER = TARGET / ("debug" if PROFILE == "dev" else PROFILE) / "meridian"
 TEST_FUNCTION = re.compile(r"#\[(?:tokio::)?test\b[^{]*?\bfn (\w+)")
 # A macro that makes tests gets their names as words.
 TEST_MACRO = re.compile(r"#\[(?:tokio::)?test\b[^{]*?\bfn \$")
@@ -35,7 +37,7 @@ def test_names(target: Target) -> Iterator[str]:
 
 
 def build_server(*others: str) -> None:
-    cargo.build("dev build", ["build", *cargo.WORKSPACE, *(f"--bin={name}" for name in ("meridian", *others))])
+    cargo.build("the server", PROFILE, ["build", *cargo.WORKSPACE, *(f"--bin={b}" for b in ("meridian", *others))])
     os.environ["MERIDIAN_BIN"] = str(SERVER)
 
 
@@ -44,7 +46,7 @@ def run_rust_tests(targets: Sequence[Target], arguments: Sequence[str]) -> int:
     for target in targets:
         if target.label == "sql-tests/tests":
             build_server()
-        program = cargo.build(f"dev build of {target.label}", ["test", "--no-run", *target.selection])[target.source]
+        program = cargo.build(target.label, PROFILE, ["test", "--no-run", *target.selection])[target.source]
         # Unoptimised futures need more stack than a test's thread has by default.
         variables = {"RUST_MIN_STACK": str(64 << 20), **os.environ, **target.variables}
         if b": test" in subprocess.check_output([program, "--list", *arguments]):

@@ -9,7 +9,7 @@
 //! slt failures 'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
 //! slt specs  'URL of a node;URL of another' FILE...
 //! ```
-//! `demo` runs each file on a new `meridian demo`, as `make slt` does.
+//! `demo` runs each file on a new `meridian demo`, as `make t` does.
 //! `cached` does so with the result cache on, and repeats each query whose result was kept.
 //! `specs` runs PostgreSQL's isolation specs, and prints for each whether the transactions that committed are serializable;
 //! with `HIDDEN_RETRIES` set, the server is left to run transactions again that lose a conflict.
