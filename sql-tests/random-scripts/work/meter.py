@@ -147,8 +147,11 @@ class Meridian(Meter):
     """The cluster has one node and no other client, because calls are counted by node."""
 
     ROWS = "SELECT coalesce(sum(seq_tup_read + coalesce(idx_tup_fetch, 0)), 0) FROM pg_stat_user_tables"
-    # The input of an Index Join is the next operator of the plan. An Index Only Intersection leaves nothing to fetch.
-    FETCHES = re.compile(r"Index Join on .*\n(?:(?! *->).*\n)* *->  (?!Index Only Inter).*rows=(\d+) loops=(\d+)")
+    # An Index Join without a filter returns each row that it fetches. For others, the entries of the next operator are
+    # an upper bound: below a LIMIT they come in a page, whose length depends on the page cache. An Index Only
+    # Intersection leaves nothing to fetch.
+    JOINS = re.compile(r"Index Join on (.*)\n((?:(?! *->).*\n)*) *->  (?!Index Only Inter)(.*)")
+    ACTUAL = re.compile(r"rows=(\d+) loops=(\d+)")
     CALLS = re.compile(rb"^meridian_local_calls_total (\d+)", re.MULTILINE)
 
     def __init__(self, port: int, database: str, http_port: int) -> None:
@@ -174,4 +177,6 @@ class Meridian(Meter):
         plan = self.send(last._replace(sql=f"EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, NATIVE) {last.sql}"))
         if self.session.in_block:
             self.session.require("ROLLBACK")
-        return sum(int(rows) * int(loops) for rows, loops in self.FETCHES.findall("\n".join(plan.lines)))
+        joins = self.JOINS.findall("\n".join(plan.lines))
+        counted = " ".join(entries if details else own for own, details, entries in joins)
+        return sum(int(rows) * int(loops) for rows, loops in self.ACTUAL.findall(counted))
