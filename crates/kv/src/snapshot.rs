@@ -31,7 +31,7 @@ use meridian_kv_api::{
     ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
 };
 use meridian_rpc::CallError;
-use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
+use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response, ShardError};
 use meridian_types::{Key, NodeId, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -52,14 +52,15 @@ const LOCAL_PATIENCE: std::time::Duration = std::time::Duration::from_millis(5);
 
 /// A read-only transaction.
 ///
-/// Invariants: the timestamp never changes once it is chosen. A timestamp that a leader chose serves only the keys of
-/// the first read. It is that shard's newest commit, so for other keys it may be arbitrarily stale (I-7).
+/// Invariants: a timestamp that the gateway chose never changes. One that a leader chose serves only the keys of the
+/// first read, and [rises](Snapshot::follow_horizon) only over times at which those keys did not change. It is that
+/// shard's newest commit, so for other keys it may be arbitrarily stale (I-7).
 pub(crate) struct Snapshot {
     core: Arc<Core>,
     options: ReadOnlyOptions,
     chosen: Mutex<Option<Chosen>>,
-    /// The span of the scan for which a leader chose the timestamp.
-    first_scan: OnceLock<Span>,
+    /// The span of the scan for which a leader chose the timestamp, and a time before the leader was asked.
+    first_scan: OnceLock<(Span, Timestamp)>,
     hedges: AtomicBool,
     ties: AtomicBool,
     /// Any replica is likely to have closed the present, as those of GLOBAL tables have.
@@ -216,7 +217,18 @@ impl Snapshot {
 
     /// `true` if the span is a further page of the scan for which a leader chose the timestamp.
     fn continues_first_scan(&self, span: &Span) -> bool {
-        self.first_scan.get().is_some_and(|first| first.contains_span(span))
+        self.first_scan.get().is_some_and(|(first, _)| first.contains_span(span))
+    }
+
+    /// Moves a timestamp that a leader chose up to the shard's garbage-collection horizon, which may pass the newest
+    /// commit at any moment. The scan has seen all commits up to its start, so until then its rows are the same.
+    /// Returns `false` if the horizon has passed that start too.
+    fn follow_horizon(&self, horizon: Timestamp) -> bool {
+        let is_same = self.first_scan.get().is_some_and(|(_, began)| horizon <= *began);
+        let mut chosen = self.chosen.lock();
+        let Some(chosen) = chosen.as_mut().filter(|chosen| chosen.by_leader && is_same) else { return false };
+        chosen.at = chosen.at.max(horizon);
+        true
     }
 
     fn count(&self, shard: &Shard, from: NodeId, response: &Response) {
@@ -418,6 +430,7 @@ impl Snapshot {
                 Some(result) if results.is_empty() => value_of(result),
                 other => Err(unexpected("Get", &other)),
             })),
+            Err(CallError::Shard(ShardError::BelowHorizon { .. })) if mode == ReadMode::Strong => None,
             Err(CallError::Shard(error)) if is_final(&error) => Some(Err(error_of(error))),
             Err(_) => None,
         }
@@ -471,6 +484,7 @@ impl Reader for Snapshot {
         {
             return self.accept(mode, response).map_err(Failure::GaveUp);
         }
+        let began = chosen.is_none().then(|| self.core.now().map_or(Timestamp::ZERO, |now| now.earliest()));
         let answer = async {
             if let Some(node) = follower
                 && let Some(answer) = self.ask_follower(node, shard, make()).await
@@ -485,9 +499,15 @@ impl Reader for Snapshot {
         if let Some(loser) = loser {
             self.core.client.cancel_dropped(loser, shard.group());
         }
+        if let Err(Failure::Refused(ShardError::BelowHorizon { horizon, .. })) = &answer
+            && self.follow_horizon(*horizon)
+        {
+            // The caller sends the page again, as after a split.
+            return Err(Failure::Moved);
+        }
         let results = self.accept(mode, answer?).map_err(Failure::GaveUp)?;
-        if let (None, [ReadOp::Scan { span, .. }]) = (chosen, ops.as_slice()) {
-            self.first_scan.get_or_init(|| span.clone());
+        if let (Some(began), [ReadOp::Scan { span, .. }]) = (began, ops.as_slice()) {
+            self.first_scan.get_or_init(|| (span.clone(), began));
         }
         Ok(results)
     }

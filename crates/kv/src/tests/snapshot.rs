@@ -48,6 +48,35 @@ async fn one_operation_in_one_shard_lets_the_leader_choose() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_strong_read_of_an_idle_shard_outlasts_a_rising_horizon() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    for key in ["b", "c", "d"] {
+        txn.write(put(key, "1")).await.unwrap();
+    }
+    let at = txn.commit().await.unwrap().unwrap();
+    fake.clock.advance(Duration::from_secs(1));
+    let horizon = gateway.now().unwrap().earliest();
+    let refuse = |horizon| fake.answer("Read", Err(ShardError::BelowHorizon { at, horizon }));
+
+    refuse(horizon);
+    assert_eq!(read_only(&gateway, ReadBound::Strong, true).get(k("b"), Locking::PLAIN).await, Ok(Some(v("1"))));
+
+    let txn = read_only(&gateway, ReadBound::Strong, true);
+    refuse(horizon);
+    let first = txn.scan(scan(span("b", "e"))).await.unwrap();
+    refuse(horizon);
+    let second = txn.scan(scan(first.resume.unwrap())).await.unwrap();
+    assert_eq!(second.rows, [(k("c"), v("1"))].into_iter().collect());
+    assert!(txn.read_timestamp() >= Some(horizon));
+
+    // Above the scan's start, the rows may be others.
+    fake.clock.advance(Duration::from_secs(1));
+    refuse(gateway.now().unwrap().earliest());
+    assert!(matches!(txn.scan(scan(second.resume.unwrap())).await, Err(KvError::SnapshotTooOld { .. })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_timestamp_that_a_leader_chose_serves_no_other_keys() {
     let (_fake, gateway) = warm_cluster().await;
     let txn = read_only(&gateway, ReadBound::Strong, true);
