@@ -1,7 +1,10 @@
 //! The one table from errors of the store to SQLSTATEs.
 
+use std::sync::Arc;
+
+use futures::TryFutureExt;
 use meridian_datum::{SqlError, SqlState, Wounder};
-use meridian_kv_api::{KvError, RetryReason};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, RetryReason, TransactError, transact};
 
 fn reason(r: &RetryReason) -> &'static str {
     match r {
@@ -74,6 +77,30 @@ pub fn sql_error(e: KvError) -> SqlError {
 /// `true` for a [conflict](SqlError::conflict), after which the transaction may be retried.
 pub fn is_retry(e: &SqlError) -> bool {
     e.is_conflict
+}
+
+struct Failure(SqlError);
+
+impl TransactError for Failure {
+    fn is_conflict(&self) -> bool {
+        is_retry(&self.0)
+    }
+
+    fn is_ambiguous(&self) -> bool {
+        self.0.state == SqlState::STATEMENT_COMPLETION_UNKNOWN
+    }
+}
+
+/// [`transact`] for work that fails with errors of SQL.
+///
+/// # Errors
+/// The work's last error.
+pub async fn transact_sql<T, F: Future<Output = Result<T, SqlError>>>(
+    kv: &dyn Kv,
+    attempts: Attempts,
+    mut work: impl FnMut(Arc<dyn KvTxn>) -> F,
+) -> Result<T, SqlError> {
+    transact(kv, attempts, move |txn| work(txn).map_err(Failure)).await.map_err(|Failure(error)| error)
 }
 
 /// `true` if the outcome of a commit is unknown (40003).

@@ -1,16 +1,16 @@
 //! Records of the system keyspace that are changed by transactions of their own, whatever becomes of the one that a client has open.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use meridian_datum::Result;
 use meridian_kv_api::{
-    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
 };
 use meridian_types::{Key, Span, limits};
 
 use crate::kv_error::sql_error;
-
-/// Attempts of one change. Few write to such a record.
-const ATTEMPTS: u64 = 30;
+use crate::kv_error::transact_sql;
 
 fn reading(kv: &dyn Kv) -> Box<dyn KvTxn> {
     kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false })
@@ -58,49 +58,22 @@ pub(crate) async fn change<const N: usize, T>(
     keys: [Key; N],
     change: impl Fn(&mut [Option<Bytes>; N], bool) -> Result<T>,
 ) -> Result<T> {
-    let (mut retry_of, mut is_again) = (None, false);
-    for attempt in 1..=ATTEMPTS {
-        let txn = kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-        let found = txn.multi_get(keys.to_vec(), Locking::EXCLUSIVE).await;
-        retry_of = txn.id().or(retry_of);
-        let step = match found {
-            Err(e) => Err(e),
-            Ok(found) => {
-                let found: [Option<Bytes>; N] = found.try_into().expect("each key has an answer");
-                let mut records = found.clone();
-                let result = match change(&mut records, is_again) {
-                    Ok(result) => result,
-                    Err(e) => {
-                        txn.rollback().await;
-                        return Err(e);
-                    }
-                };
-                let changed =
-                    keys.iter().zip(found.iter().zip(records)).filter(|(_, (old, new))| *old != new);
-                let writes: Vec<KvWrite> =
-                    changed.map(|(key, (_, value))| KvWrite { key: key.clone(), value }).collect();
-                if writes.is_empty() {
-                    txn.rollback().await;
-                    return Ok(result);
-                }
-                match txn.write(writes).await {
-                    Ok(()) => txn.commit().await.map(|_| result),
-                    Err(e) => Err(e),
-                }
-            }
-        };
-        match step {
-            Ok(result) => return Ok(result),
-            Err(e @ (KvError::Retry { .. } | KvError::Ambiguous)) if attempt < ATTEMPTS => {
-                is_again |= matches!(e, KvError::Ambiguous);
-                txn.rollback().await;
-                tokio::time::sleep(std::time::Duration::from_millis(attempt)).await;
-            }
-            Err(e) => {
-                txn.rollback().await;
-                return Err(sql_error(e));
-            }
+    let (keys, change, is_again) = (&keys, &change, &AtomicBool::new(false));
+    transact_sql(kv, Attempts::IDEMPOTENT, |txn| async move {
+        let found = txn.multi_get(keys.to_vec(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
+        let found: [Option<Bytes>; N] = found.try_into().expect("each key has an answer");
+        let mut records = found.clone();
+        let result = change(&mut records, is_again.load(Ordering::Relaxed))?;
+        let changed = keys.iter().zip(found.iter().zip(records)).filter(|(_, (old, new))| *old != new);
+        let writes: Vec<KvWrite> =
+            changed.map(|(key, (_, value))| KvWrite { key: key.clone(), value }).collect();
+        if !writes.is_empty() {
+            txn.write(writes).await.map_err(sql_error)?;
+            let committed = txn.commit().await;
+            is_again.fetch_or(committed == Err(KvError::Ambiguous), Ordering::Relaxed);
+            committed.map_err(sql_error)?;
         }
-    }
-    unreachable!("the last attempt returns")
+        Ok(result)
+    })
+    .await
 }

@@ -31,6 +31,7 @@ mod session;
 mod site;
 mod swap;
 mod tie;
+mod transact;
 pub mod trips;
 mod usage;
 mod view;
@@ -54,6 +55,7 @@ pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use site::{SiteRole, SiteStatus, ViewChange};
 pub use swap::Swap;
 pub use tie::Tie;
+pub use transact::{Attempts, TransactError, transact, write_blindly};
 pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
 

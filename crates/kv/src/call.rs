@@ -25,7 +25,7 @@ use async_trait::boxed;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_kv_api::{KvError, RetryReason};
 use meridian_rpc::{Call, CallError};
-use meridian_shard::{ReadMode, AbortReason, Outcome, Request, Response, ShardError, UnfitReason};
+use meridian_shard::{AbortReason, Outcome, ReadMode, Request, Response, ShardError, UnfitReason};
 use meridian_types::{GroupId, Key, NodeId};
 use tokio::time::Instant;
 
@@ -346,8 +346,11 @@ impl Core {
                     waited.map_err(Failure::GaveUp)?;
                 }
                 // The horizon has passed the shard's newest commit during the read. The next one is served at the horizon.
-                ShardError::BelowHorizon { .. } if matches!(make(), Request::Read { mode: ReadMode::Strong, .. }) => {
-                    let waited = tries.pause_for(self, limits::OVERLOAD_PAUSE, "a shard's horizon rises").await;
+                ShardError::BelowHorizon { .. }
+                    if matches!(make(), Request::Read { mode: ReadMode::Strong, .. }) =>
+                {
+                    let waited =
+                        tries.pause_for(self, limits::OVERLOAD_PAUSE, "a shard's horizon rises").await;
                     waited.map_err(Failure::GaveUp)?;
                 }
                 ShardError::Aborted { .. }

@@ -8,7 +8,7 @@ use meridian_catalog::{CatalogChange, CatalogError, CatalogStore};
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::{Decommissioned, is_decommissioned, node_record};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, transact};
 use meridian_node::{Horizons, Node};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::ClusterSettings;
@@ -41,8 +41,11 @@ pub(crate) async fn ensure(
         if gateway.refresh_site().await?.is_some() {
             return Ok(());
         }
-        let txn = gateway.begin(ReadWriteOptions::default());
-        finish(&*txn, bootstrap(&*txn).await.map_err(kv_error)).await
+        transact(gateway, Attempts::ONCE, |txn| async move {
+            bootstrap(&*txn).await.map_err(kv_error)?;
+            txn.commit().await.map(drop)
+        })
+        .await
     })
     .await;
     write_own(gateway, me, versions).await
@@ -60,40 +63,24 @@ async fn bootstrap(txn: &dyn KvTxn) -> Result<(), CatalogError> {
 
 /// This node's record, as it is now. A node that is to be no more stays so.
 async fn write_own(gateway: &Gateway, me: &NodeAddress, versions: &Versions) -> Result<(), Refused> {
-    let key = SystemKey::Node(me.node).encode();
-    let record = node_record(me);
-    let written = retry("write the node's record", || async {
-        let txn = gateway.begin(ReadWriteOptions::default());
-        let written = async {
+    let (key, record) = (&SystemKey::Node(me.node).encode(), &node_record(me));
+    let write = || {
+        transact(gateway, Attempts::ONCE, |txn| async move {
             let found = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
             if found.as_deref().is_some_and(is_decommissioned) {
-                return Ok(Err(Decommissioned.into()));
+                return txn.commit().await.map(|_| Err(Decommissioned.into()));
             }
-            let record = match versions.admit(&*txn, &record, found.as_ref(), seconds(gateway)?).await? {
+            let record = match versions.admit(&*txn, record, found.as_ref(), seconds(gateway)?).await? {
                 Ok(record) => meridian_kv::lessees::numbered(record, found.as_deref()),
-                Err(refused) => return Ok(Err(refused.into())),
+                Err(refused) => return txn.commit().await.map(|_| Err(refused.into())),
             };
             if found.as_ref() != Some(&record) {
                 txn.write(vec![KvWrite { key: key.clone(), value: Some(record) }]).await?;
             }
-            Ok(Ok(()))
-        };
-        let written = written.await;
-        let outcome = written.clone().unwrap_or(Ok(()));
-        finish(&*txn, written.map(drop)).await?;
-        Ok(outcome)
-    });
-    written.await
-}
-
-async fn finish(txn: &dyn KvTxn, result: Result<(), KvError>) -> Result<(), KvError> {
-    match result {
-        Ok(()) => txn.commit().await.map(drop),
-        Err(error) => {
-            txn.rollback().await;
-            Err(error)
-        }
-    }
+            txn.commit().await.map(|_| Ok(()))
+        })
+    };
+    retry("write the node's record", write).await
 }
 
 pub(crate) fn kv_error(error: CatalogError) -> KvError {

@@ -18,7 +18,7 @@ use meridian_keys::SystemKey;
 use meridian_keys::local::NODE_FORMAT;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::is_decommissioned;
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ScanRequest, transact};
 use meridian_session::{ClusterSettings, VERSION, VERSION_TARGET};
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 use meridian_types::{ClusterVersion, NodeId, NotSpoken, Spoken, Version};
@@ -187,23 +187,15 @@ impl Versions {
             };
             gateway.update(vec![key.clone()], note).await?;
         }
-        let txn = gateway.begin(ReadWriteOptions::default());
-        let risen = self.commit(&*txn, target).await;
-        match risen {
-            Ok(true) => {
-                txn.commit().await?;
-                tracing::info!(version = target.get(), "the cluster has a new version");
-                self.cluster.learn(target).map_err(internal)
+        transact(gateway, Attempts::ONCE, |txn| async move {
+            if !self.commit(&*txn, target).await? {
+                return Ok(());
             }
-            Ok(false) => {
-                txn.rollback().await;
-                Ok(())
-            }
-            Err(error) => {
-                txn.rollback().await;
-                Err(error)
-            }
-        }
+            txn.commit().await?;
+            tracing::info!(version = target.get(), "the cluster has a new version");
+            self.cluster.learn(target).map_err(internal)
+        })
+        .await
     }
 
     /// Writes the new version if every folder has it.

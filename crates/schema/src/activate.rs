@@ -18,7 +18,7 @@ use meridian_catalog::{
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_ambiguous, is_retry, sql_error};
-use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Attempts, transact, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
 use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::afar::{FarChange, FarOutcome};
@@ -412,17 +412,11 @@ impl DdlServices {
     }
 
     async fn announce(&self, at: Timestamp, now: Timestamp) -> std::result::Result<(), CatalogError> {
-        let txn = self.kv.begin(ReadWriteOptions::default());
-        let outcome = async {
+transact(&*self.kv, Attempts::ONCE, |txn| async move {
             CatalogStore::announce(&*txn, at, now).await?;
             txn.commit().await?;
             Ok(())
-        };
-        let outcome = outcome.await;
-        if outcome.is_err() {
-            txn.rollback().await;
-        }
-        outcome
+}).await
     }
 
     /// Sets the activation time of the transaction's catalog version, and limits its commit to timestamps below that.

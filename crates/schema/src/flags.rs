@@ -12,12 +12,12 @@ use meridian_catalog::{
 };
 use meridian_datum::Result;
 use meridian_exec::for_schema::FlagCheck;
-use meridian_exec::{Statement, is_ambiguous, is_retry, outdated_plan, sql_error};
-use meridian_kv_api::{KvTxn, ReadWriteOptions};
+use meridian_exec::{Statement, is_ambiguous, is_retry, outdated_plan, sql_error, transact_sql};
+use meridian_kv_api::{Attempts, KvTxn};
 use meridian_plan::ddl::Ddl;
 
+use crate::DdlServices;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
-use crate::{ATTEMPTS_MAX, DdlServices};
 
 /// Runs the job that flags the parents of all tables.
 pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
@@ -164,23 +164,13 @@ pub(crate) async fn transact(
     id: TableId,
     work: &Work<'_>,
 ) -> Result<()> {
-    let (planned, mut retry_of) = (Arc::new(crate::placeholder()), None);
-    for attempt in 1.. {
+    let planned = &Arc::new(crate::placeholder());
+    transact_sql(&*services.kv, Attempts::ONCE, |txn| async move {
         let guard = services.catalog.acquire().await.map_err(sql_error)?;
-        let txn: Arc<dyn KvTxn> =
-            Arc::from(services.kv.begin(ReadWriteOptions { retry_of, ..Default::default() }));
-        let mut outcome = work(services.statement(txn.clone(), guard.snapshot().clone(), &planned)).await;
-        if outcome.is_ok() {
-            outcome = commit(services, running, &*txn, &guard, id).await;
-        }
-        let Err(error) = outcome else { break };
-        retry_of = txn.id();
-        txn.rollback().await;
-        if !is_retry(&error) || attempt == ATTEMPTS_MAX {
-            return Err(error);
-        }
-    }
-    Ok(())
+        work(services.statement(txn.clone(), guard.snapshot().clone(), planned)).await?;
+        commit(services, running, &*txn, &guard, id).await
+    })
+    .await
 }
 
 /// Commits within the job's lease, and while the descriptors around a table are those of `guard`.

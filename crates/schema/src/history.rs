@@ -4,7 +4,7 @@ use async_trait::boxed;
 use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
-use meridian_kv_api::{Kv, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Kv, KvTxn, ReadBound, ReadOnlyOptions, write_blindly};
 use meridian_types::Gate;
 
 use crate::{DdlServices, catalog_error};
@@ -104,15 +104,7 @@ pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
     let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
     let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
     for some in expired.chunks(TRIMMED_ROWS) {
-        let txn = kv.begin(ReadWriteOptions::default());
-        let deleted = async {
-            txn.write(some.to_vec()).await?;
-            txn.commit().await
-        };
-        if let Err(error) = deleted.await {
-            txn.rollback().await;
-            return Err(sql_error(error));
-        }
+        write_blindly(kv, some).await.map_err(sql_error)?;
     }
     Ok(())
 }

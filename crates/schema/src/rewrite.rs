@@ -12,15 +12,15 @@ use meridian_catalog::{
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexWriter, TableWriter};
-use meridian_exec::{Statement, contained, is_retry};
-use meridian_kv_api::{KvTxn, KvWrite, Locking, ReadWriteOptions};
+use meridian_exec::{Statement, contained, transact_sql};
+use meridian_kv_api::{Attempts, KvTxn, KvWrite, Locking};
 use meridian_plan::PlannedStatement;
 use meridian_types::Key;
 
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running, cancelled};
 use crate::rows::RowPages;
-use crate::{ATTEMPTS_MAX, DdlServices, backfill, claims};
+use crate::{DdlServices, backfill, claims};
 
 /// Pages of a rewrite whose commits are under way while the next one is read: enough to hide a quorum's disks.
 const PAGES_UNDER_WAY: usize = 4;
@@ -334,35 +334,24 @@ impl<'a> Copier<'a> {
         statement: &Statement,
         rows: Vec<Vec<Datum>>,
     ) -> Result<()> {
-        let mut retry_of = None;
-        for attempt in 1.. {
+        let rows = &rows;
+        transact_sql(&*services.kv, Attempts::ONCE, |txn| async move {
             statement.checkpoint().await?;
-            let txn = services.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                let writes = self.writes(statement, &*txn, &rows).await?;
-                statement.wait(txn.write(writes)).await?;
-                txn.limit_commit_timestamp(running.lease_end());
-                statement.wait(txn.commit()).await
-            };
-            match step.await {
-                Ok(_) => return Ok(()),
-                Err(e) if is_retry(&e) && attempt < ATTEMPTS_MAX => {
-                    retry_of = txn.id();
-                    txn.rollback().await;
-                }
-                Err(e) if e.state == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
-                    // Whether the rows are there is found out by looking: the next attempt would meet its own rows.
-                    if self.is_there(statement, services, &rows).await? {
-                        return Ok(());
-                    }
-                }
-                Err(e) => {
-                    txn.rollback().await;
-                    return Err(e);
-                }
+            let writes = self.writes(statement, &*txn, rows).await?;
+            statement.wait(txn.write(writes)).await?;
+            txn.limit_commit_timestamp(running.lease_end());
+            let committed = statement.wait(txn.commit()).await;
+            if !meridian_exec::is_ambiguous(&committed) {
+                return committed.map(drop);
             }
-        }
-        unreachable!("the loop returns")
+            // Whether the rows are there is found out by looking: the next attempt would meet its own rows.
+            match self.is_there(statement, services, rows).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(SqlError::conflict("a batch of the table's rows was not committed")),
+                Err(_) => committed.map(drop),
+            }
+        })
+        .await
     }
 
     async fn is_there(
@@ -372,9 +361,10 @@ impl<'a> Copier<'a> {
         rows: &[Vec<Datum>],
     ) -> Result<bool> {
         let Some(row) = rows.first() else { return Ok(true) };
-        let txn = services.kv.begin(ReadWriteOptions::default());
-        let found = statement.wait(txn.get(self.writer.primary.key(row)?, Locking::SHARED)).await?;
-        txn.rollback().await;
-        Ok(found.is_some())
+        let key = &self.writer.primary.key(row)?;
+        transact_sql(&*services.kv, Attempts::ONCE, |txn| async move {
+            Ok(statement.wait(txn.get(key.clone(), Locking::SHARED)).await?.is_some())
+        })
+        .await
     }
 }

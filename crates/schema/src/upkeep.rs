@@ -3,8 +3,8 @@
 use futures::future::BoxFuture;
 use meridian_catalog::{Job, JobWork};
 use meridian_datum::Result;
-use meridian_exec::sql_error;
-use meridian_kv_api::ReadWriteOptions;
+use meridian_exec::{sql_error, transact_sql};
+use meridian_kv_api::Attempts;
 use meridian_types::{Duration, Timestamp};
 
 use crate::{DdlServices, catalog_error};
@@ -83,16 +83,12 @@ async fn queue(
     }
     let job = services.queued(work, None, "", statement).await?;
     // The records are read again under locks, so that of several nodes only one queues the job.
-    let txn = services.kv.begin(ReadWriteOptions::default());
-    let queued = async {
-        if !Job::all(&*txn).await.map_err(catalog_error)?.iter().any(&is_recent) {
+    let (job, is_recent) = (&job, &is_recent);
+    transact_sql(&*services.kv, Attempts::ONCE, |txn| async move {
+        if !Job::all(&*txn).await.map_err(catalog_error)?.iter().any(is_recent) {
             job.put(&*txn).await.map_err(catalog_error)?;
         }
-        txn.commit().await.map_err(sql_error)
-    };
-    let queued = queued.await;
-    if queued.is_err() {
-        txn.rollback().await;
-    }
-    queued.map(drop)
+        txn.commit().await.map_err(sql_error).map(drop)
+    })
+    .await
 }

@@ -2,18 +2,15 @@
 
 use bytes::Bytes;
 use meridian_datum::SqlError;
-use meridian_exec::sql_error;
+use meridian_exec::{sql_error, transact_sql};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{
-    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
 };
 use meridian_types::{Duration, Key, Span, Timestamp};
 
 /// Rows may be this old where all of them are read.
 const STALENESS: Duration = Duration::from_secs(1);
-
-/// Attempts of a change that loses against another one.
-const ATTEMPTS: usize = 8;
 
 /// What becomes of a row.
 #[derive(Clone, Debug)]
@@ -55,33 +52,14 @@ pub(crate) async fn change(
     key: &SystemKey,
     decide: impl Fn(Option<Bytes>) -> Result<Change, SqlError>,
 ) -> Result<Timestamp, SqlError> {
-    let key = key.encode();
-    let mut retry_of = None;
-    for attempt in 1.. {
-        let txn = kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-        retry_of = txn.id();
-        let step = async {
-            let row = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
-            let value = match decide(row) {
-                Ok(Change::Put(value)) => Some(value),
-                Ok(Change::Delete) => None,
-                Err(error) => return Ok(Err(error)),
-            };
-            txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
-            Ok(Ok(txn.commit().await?.unwrap_or(Timestamp::ZERO)))
+    let (key, decide) = (&key.encode(), &decide);
+    transact_sql(kv, Attempts::ONCE, |txn| async move {
+        let value = match decide(txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?)? {
+            Change::Put(value) => Some(value),
+            Change::Delete => None,
         };
-        match step.await {
-            Ok(Ok(at)) => return Ok(at),
-            Ok(Err(refused)) => {
-                txn.rollback().await;
-                return Err(refused);
-            }
-            Err(KvError::Retry { .. }) if attempt < ATTEMPTS => txn.rollback().await,
-            Err(error) => {
-                txn.rollback().await;
-                return Err(sql_error(error));
-            }
-        }
-    }
-    unreachable!("the last attempt returns")
+        txn.write(vec![KvWrite { key: key.clone(), value }]).await.map_err(sql_error)?;
+        Ok(txn.commit().await.map_err(sql_error)?.unwrap_or(Timestamp::ZERO))
+    })
+    .await
 }

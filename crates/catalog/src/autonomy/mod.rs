@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::boxed;
 use meridian_keys::home::{Home, Kind};
 use meridian_keys::{SystemKey, region_leases_key};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, transact};
 use meridian_types::{Duration, Key, Timestamp};
 use prost::Message;
 
@@ -111,21 +111,20 @@ async fn write(txn: &dyn KvTxn, key: Key, leases: &Leases) -> Result<(), KvError
     txn.write(vec![KvWrite { key, value: value.map(Into::into) }]).await
 }
 
-/// Changes a region's mandate in one transaction, and returns it. Dropping a transaction rolls it back.
-async fn change_mandate(
-    kv: &dyn Kv,
-    region: &str,
-    change: impl FnOnce(&mut Leases),
-) -> Result<Leases, KvError> {
-    let txn = kv.begin(ReadWriteOptions::default());
-    let stored = read(&*txn, mandate_key(region)).await?;
-    let mut next = stored.clone();
-    change(&mut next);
-    if next != stored {
-        write(&*txn, mandate_key(region), &next).await?;
-    }
-    txn.commit().await?;
-    Ok(next)
+/// Changes a region's mandate in one transaction, and returns it.
+async fn change_mandate(kv: &dyn Kv, region: &str, change: impl Fn(&mut Leases)) -> Result<Leases, KvError> {
+    let change = &change;
+    transact(kv, Attempts::ONCE, |txn| async move {
+        let stored = read(&*txn, mandate_key(region)).await?;
+        let mut next = stored.clone();
+        change(&mut next);
+        if next != stored {
+            write(&*txn, mandate_key(region), &next).await?;
+        }
+        txn.commit().await?;
+        Ok(next)
+    })
+    .await
 }
 
 impl Leases {
@@ -173,38 +172,40 @@ impl Renewal {
         mandate: &Leases,
         is_alone: fn(Option<&[u8]>) -> bool,
     ) -> Result<Option<Renewal>, CatalogError> {
-        let txn = kv.begin(ReadWriteOptions::default());
-        let stored = read(&*txn, region_leases_key()).await?;
-        // Changes of these databases and of the site's role lock the ledger, so a read after the lock misses none.
-        let present = snapshot(kv, false);
-        let site = present.get(SystemKey::Site.encode(), Locking::PLAIN).await?;
-        let version = CatalogStore::version(&*present).await?.version;
-        let newest = catalog.newest(version).await?;
-        if !is_alone(site.as_deref()) || newest.version() < version {
-            return Ok(None);
-        }
-        let (own, mut all): (Vec<_>, Vec<_>) =
-            stored.all.into_iter().partition(|lease| lease.region == region);
-        let renewal = own.iter().map(|lease| lease.renewal).fold(mandate.renewal, u64::max) + 1;
-        let now = kv.now()?.earliest();
-        let renewed = |(database, length): (DatabaseId, Duration)| {
-            let last = own.iter().find(|lease| lease.database() == database);
-            RegionLease {
-                region: region.to_owned(),
-                database: database.0,
-                since: last.map_or(newest.version(), |last| last.since),
-                until: (now + length).as_nanos().max(last.map_or(0, |last| last.until)),
-                renewal,
+        transact(kv, Attempts::ONCE, |txn| async move {
+            let stored = read(&*txn, region_leases_key()).await?;
+            // Changes of these databases and of the site's role lock the ledger, so a read after the lock misses none.
+            let present = snapshot(kv, false);
+            let site = present.get(SystemKey::Site.encode(), Locking::PLAIN).await?;
+            let version = CatalogStore::version(&*present).await?.version;
+            let newest = catalog.newest(version).await?;
+            if !is_alone(site.as_deref()) || newest.version() < version {
+                return Ok(None);
             }
-        };
-        let leases: Vec<RegionLease> = newest.autonomous_in(region).into_iter().map(renewed).collect();
-        all.extend(leases.iter().cloned());
-        write(&*txn, region_leases_key(), &Leases { all, ..Leases::default() }).await?;
-        txn.commit().await?;
-        Ok(Some(Renewal {
-            region: region.to_owned(),
-            leases: Leases { all: leases, renewal, borrowed_until: 0 },
-        }))
+            let (own, mut all): (Vec<_>, Vec<_>) =
+                stored.all.into_iter().partition(|lease| lease.region == region);
+            let renewal = own.iter().map(|lease| lease.renewal).fold(mandate.renewal, u64::max) + 1;
+            let now = kv.now()?.earliest();
+            let renewed = |(database, length): (DatabaseId, Duration)| {
+                let last = own.iter().find(|lease| lease.database() == database);
+                RegionLease {
+                    region: region.to_owned(),
+                    database: database.0,
+                    since: last.map_or(newest.version(), |last| last.since),
+                    until: (now + length).as_nanos().max(last.map_or(0, |last| last.until)),
+                    renewal,
+                }
+            };
+            let leases: Vec<RegionLease> = newest.autonomous_in(region).into_iter().map(renewed).collect();
+            all.extend(leases.iter().cloned());
+            write(&*txn, region_leases_key(), &Leases { all, ..Leases::default() }).await?;
+            txn.commit().await?;
+            Ok(Some(Renewal {
+                region: region.to_owned(),
+                leases: Leases { all: leases, renewal, borrowed_until: 0 },
+            }))
+        })
+        .await
     }
 
     /// Gives the leases to the region, unless a recall or a later renewal has come first.
@@ -213,7 +214,7 @@ impl Renewal {
         let Leases { all, renewal, .. } = self.leases;
         let install = |mandate: &mut Leases| {
             if mandate.renewal < renewal || has(Bug::LateRenewalCounts) {
-                (mandate.all, mandate.renewal) = (all, renewal);
+                (mandate.all, mandate.renewal) = (all.clone(), renewal);
             }
         };
         change_mandate(kv, &self.region, install).await.map(drop)

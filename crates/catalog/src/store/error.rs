@@ -1,7 +1,7 @@
 //! What can go wrong with stored descriptors.
 
 use meridian_datum::{SqlError, SqlState};
-use meridian_kv_api::KvError;
+use meridian_kv_api::{KvError, TransactError};
 use meridian_types::Timestamp;
 
 use crate::object::{Object, Space};
@@ -193,6 +193,16 @@ pub enum CatalogError {
         /// What was found.
         detail: String,
     },
+}
+
+impl TransactError for CatalogError {
+    fn is_conflict(&self) -> bool {
+        matches!(self, CatalogError::Kv(error) if error.is_conflict())
+    }
+
+    fn is_ambiguous(&self) -> bool {
+        matches!(self, CatalogError::Kv(error) if error.is_ambiguous())
+    }
 }
 
 impl CatalogError {

@@ -12,7 +12,7 @@ use meridian_catalog::TableId;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::change_log::{self, Lane, Section};
 use meridian_keys::home::{self, Home, Kind};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, ReadWriteOptions, write_bytes};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, transact, write_bytes};
 use meridian_types::{Duration, Key, Timestamp};
 use prost::Message;
 
@@ -26,9 +26,6 @@ const CHUNK_BYTES: usize = 16 << 10;
 
 /// A row that lies apart is cut into chunks of this size.
 const APART_BYTES: usize = 256 << 10;
-
-/// Attempts of a log that is committed by itself. It has no conflicts, and fails only with a leader.
-const ATTEMPTS: u32 = 8;
 
 /// The records of one transaction.
 ///
@@ -219,23 +216,12 @@ impl PendingLog {
     #[boxed]
     pub async fn commit_alone(&self, kv: &dyn Kv) -> Result<Timestamp> {
         assert_eq!(self.written, 0, "chunks belong to the transaction that has written them");
-        let mut attempt = 1;
-        loop {
-            let txn = kv.begin(ReadWriteOptions::default());
-            let commit = async {
-                self.clone().write(kv, &*txn).await?;
-                txn.commit().await
-            };
-            let error = match commit.await {
-                Ok(at) => return Ok(at.expect("a transaction that has written has a timestamp")),
-                Err(error) => error,
-            };
-            txn.rollback().await;
-            if !matches!(error, KvError::Retry { .. }) || attempt == ATTEMPTS {
-                return Err(sql_error(error));
-            }
-            attempt += 1;
-        }
+        let committed = transact(kv, Attempts::ONCE, |txn| async move {
+            self.clone().write(kv, &*txn).await?;
+            txn.commit().await
+        })
+        .await;
+        Ok(committed.map_err(sql_error)?.expect("a transaction that has written has a timestamp"))
     }
 }
 

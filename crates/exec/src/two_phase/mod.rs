@@ -16,8 +16,8 @@ use meridian_catalog::KeyHomes;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{
-    Held, Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
-    lock_writes, txn_name,
+    Attempts, Held, Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, lock_writes,
+    txn_name,
 };
 use meridian_types::{Duration, Timestamp, TxnId};
 use prost::Message;
@@ -26,7 +26,8 @@ pub use self::advisory::AdvisoryLocks;
 use self::record::{Bucket, Phase, Record, Writes, decode};
 use crate::changes::PendingLog;
 use crate::context::Statement;
-use crate::{is_retry, sql_error};
+use crate::kv_error::transact_sql;
+use crate::sql_error;
 
 /// `max_prepared_transactions`. A leader compares each lock request with all holds of its shard.
 const PREPARED_MAX: usize = 1000;
@@ -36,9 +37,6 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(15);
 
 /// How old the records may be that a sweep reads, so that the nearest replica has them.
 const SWEEP_STALENESS: Duration = Duration::from_secs(5);
-
-/// Attempts of a step. It conflicts only with other steps on its bucket, and with changes of leaders.
-const ATTEMPTS: u32 = 32;
 
 /// A transaction identifier, and the session that names it.
 #[derive(Debug)]
@@ -270,16 +268,8 @@ async fn forget(kv: &dyn Kv, record: &Record) -> Result<()> {
 
 /// Takes a step in a transaction of its own. Returns `false` if the stored record does not allow it.
 async fn take(kv: &dyn Kv, record: &Record, step: Step<'_>) -> Result<bool> {
-    let mut attempt = 1;
-    loop {
-        let txn = kv.begin(ReadWriteOptions { retry_of: Some(record.id().finisher()), ..Default::default() });
-        let taken = try_step(kv, &*txn, record, &step).await;
-        txn.rollback().await;
-        if !taken.as_ref().is_err_and(is_retry) || attempt == ATTEMPTS {
-            return taken;
-        }
-        attempt += 1;
-    }
+    let (attempts, step) = (Attempts { age_of: Some(record.id().finisher()), ..Attempts::ONCE }, &step);
+    transact_sql(kv, attempts, |txn| async move { try_step(kv, &*txn, record, step).await }).await
 }
 
 async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>) -> Result<bool> {

@@ -60,7 +60,10 @@ async fn a_strong_read_of_an_idle_shard_outlasts_a_rising_horizon() {
     let refuse = |horizon| fake.answer("Read", Err(ShardError::BelowHorizon { at, horizon }));
 
     refuse(horizon);
-    assert_eq!(read_only(&gateway, ReadBound::Strong, true).get(k("b"), Locking::PLAIN).await, Ok(Some(v("1"))));
+    assert_eq!(
+        read_only(&gateway, ReadBound::Strong, true).get(k("b"), Locking::PLAIN).await,
+        Ok(Some(v("1")))
+    );
 
     let txn = read_only(&gateway, ReadBound::Strong, true);
     refuse(horizon);

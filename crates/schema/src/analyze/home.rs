@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use meridian_catalog::{Part, TableDesc, TableStatistics};
 use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result};
-use meridian_exec::{Statement, is_retry, sql_error};
+use meridian_exec::{Statement, sql_error};
 use meridian_keys::regional;
-use meridian_kv_api::{KvWrite, ReadWriteOptions};
+use meridian_kv_api::{KvWrite, write_blindly};
 use meridian_types::{Gate, Key};
 
 use super::read;
 use super::sample::Row;
-use crate::{ATTEMPTS_MAX, DdlServices};
+use crate::DdlServices;
 
 /// For each of the values, the region of a sampled row that has it in a column.
 fn regions_having(
@@ -63,17 +63,6 @@ impl DdlServices {
 
     /// Commits those writes. That precedes the catalog's change, so that nodes find the values that it names.
     pub(super) async fn store_values(&self, writes: Vec<KvWrite>) -> Result<()> {
-        let mut attempt = 1;
-        loop {
-            let txn = self.kv.begin(ReadWriteOptions::default());
-            let store = async {
-                txn.write(writes.clone()).await?;
-                txn.commit().await
-            };
-            match self.cancel.guard(store).await?.map_err(sql_error) {
-                Err(error) if is_retry(&error) && attempt < ATTEMPTS_MAX => attempt += 1,
-                stored => return stored.map(drop),
-            }
-        }
+        self.cancel.guard(write_blindly(&*self.kv, &writes)).await?.map_err(sql_error)
     }
 }

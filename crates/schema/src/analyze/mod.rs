@@ -20,8 +20,8 @@ use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_exec::for_schema::load_row;
 use meridian_exec::table::{Decoded, IndexReader};
-use meridian_exec::{Statement, sql_error};
-use meridian_kv_api::{Locking, ReadWriteOptions, ScanRequest};
+use meridian_exec::{Statement, sql_error, transact_sql};
+use meridian_kv_api::{Attempts, Locking, ScanRequest};
 use meridian_types::limits;
 
 use self::sample::{Row, Sample};
@@ -120,15 +120,13 @@ impl DdlServices {
             };
             // PostgreSQL's measure: a tenth of the rows, and fifty.
             let enough = 50 + (known / 10.0) as u64;
-            let txn = self.kv.begin(ReadWriteOptions::default());
-            let is_enough = match CatalogStore::count_changes(&*txn, id, written, enough).await {
-                Ok(is_enough) => is_enough,
-                Err(e) => {
-                    txn.rollback().await;
-                    return Err(catalog_error(e));
-                }
-            };
-            txn.commit().await.map_err(sql_error)?;
+            let is_enough = transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
+                let is_enough =
+                    CatalogStore::count_changes(&*txn, id, written, enough).await.map_err(catalog_error)?;
+                txn.commit().await.map_err(sql_error)?;
+                Ok(is_enough)
+            })
+            .await?;
             if is_enough && let Some(found) = self.explored(id, None).await? {
                 self.change(vec![found]).await?;
             }

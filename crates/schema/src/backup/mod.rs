@@ -70,14 +70,14 @@ use meridian_backup::{
 use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::timestamptz;
-use meridian_exec::{is_retry, sql_error};
+use meridian_exec::sql_error;
 use meridian_keys::{JobId, SystemKey};
-use meridian_kv_api::{KvWrite, Locking, ReadWriteOptions};
+use meridian_kv_api::{Attempts, KvWrite, Locking, transact};
 use meridian_plan::backup::Things;
 use meridian_types::{Duration, Timestamp};
 
 use crate::jobs::{LEASE, Running};
-use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+use crate::{DdlServices, catalog_error};
 
 /// The row that tells backups of this cluster from those of others. It is no setting by itself.
 const ORIGIN: &str = "backup.origin";
@@ -409,27 +409,19 @@ impl DdlServices {
 
     /// The random number of the cluster, which its first backup draws.
     async fn origin(&self) -> Result<String> {
-        let key = SystemKey::Setting(ORIGIN.to_owned()).encode();
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions::default());
-            let step = async {
-                if let Some(known) = txn.get(key.clone(), Locking::EXCLUSIVE).await? {
-                    return Ok(String::from_utf8_lossy(&known).into_owned());
-                }
-                let drawn = format!("{:016x}{:016x}", self.random, self.kv.now()?.latest().as_nanos());
-                let value = Some(Bytes::from(drawn.clone()));
-                txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
-                txn.commit().await?;
-                Ok(drawn)
-            };
-            let stepped = step.await.map_err(sql_error);
-            txn.rollback().await;
-            match stepped {
-                Err(e) if is_retry(&e) && attempt < ATTEMPTS_MAX => {}
-                other => return other,
+        let key = &SystemKey::Setting(ORIGIN.to_owned()).encode();
+        transact(&*self.kv, Attempts::ONCE, |txn| async move {
+            if let Some(known) = txn.get(key.clone(), Locking::EXCLUSIVE).await? {
+                return Ok(String::from_utf8_lossy(&known).into_owned());
             }
-        }
-        unreachable!("the loop returns")
+            let drawn = format!("{:016x}{:016x}", self.random, self.kv.now()?.latest().as_nanos());
+            let value = Some(Bytes::from(drawn.clone()));
+            txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
+            txn.commit().await?;
+            Ok(drawn)
+        })
+        .await
+        .map_err(sql_error)
     }
 }
 

@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 
 use async_trait::boxed;
 use futures::future::BoxFuture;
-use meridian_catalog::{
-    CatalogError, CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef,
-};
+use meridian_catalog::{CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::{is_retry, outdated_plan, sql_error};
+use meridian_exec::{is_retry, outdated_plan, sql_error, transact_sql};
 use meridian_keys::JobId;
-use meridian_kv_api::{KvError, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Attempts, KvError, Locking, ReadBound, ReadOnlyOptions, transact};
 use meridian_types::{Duration, Timestamp};
 use tokio::task::JoinHandle;
 
 use super::{Directive, LEASE, Running};
-use crate::{ATTEMPTS_MAX, DdlServices, backup, catalog_error, clean, constrain, index, near, rewrite};
+use crate::{DdlServices, backup, catalog_error, clean, constrain, index, near, rewrite};
 
 /// How often a waiting statement checks its job.
 pub(crate) const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
@@ -78,28 +76,13 @@ impl DdlServices {
 
     /// Writes the record of a new job.
     pub(crate) async fn put_job(&self, job: &Job) -> Result<JobId> {
-        let mut retry_of = None;
-        for attempt in 1.. {
+        transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
             self.cancel.check()?;
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                job.put(&*txn).await?;
-                txn.commit().await?;
-                Ok::<_, CatalogError>(())
-            };
-            match step.await {
-                Ok(()) => break,
-                Err(CatalogError::Kv(KvError::Retry { .. })) if attempt < ATTEMPTS_MAX => {
-                    retry_of = txn.id();
-                    txn.rollback().await;
-                }
-                Err(e) => {
-                    txn.rollback().await;
-                    return Err(catalog_error(e));
-                }
-            }
-        }
-        Ok(job.id)
+            job.put(&*txn).await.map_err(catalog_error)?;
+            txn.commit().await.map_err(sql_error)?;
+            Ok(job.id)
+        })
+        .await
     }
 
     /// Reads a job's record.
@@ -122,29 +105,17 @@ impl DdlServices {
         id: JobId,
         change: impl Fn(&Job) -> Option<Job>,
     ) -> Result<Option<Job>> {
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                let Some(stored) = Job::get(&*txn, id, Locking::EXCLUSIVE).await? else { return Ok(None) };
-                if let Some(next) = change(&stored) {
-                    next.put(&*txn).await?;
-                }
-                txn.commit().await?;
-                Ok::<_, CatalogError>(Some(stored))
-            };
-            let stepped = step.await;
-            if stepped.is_err() {
-                retry_of = txn.id();
-                txn.rollback().await;
+        let change = &change;
+        transact(&*self.kv, Attempts::IDEMPOTENT, |txn| async move {
+            let Some(stored) = Job::get(&*txn, id, Locking::EXCLUSIVE).await? else { return Ok(None) };
+            if let Some(next) = change(&stored) {
+                next.put(&*txn).await?;
             }
-            match stepped {
-                Err(CatalogError::Kv(KvError::Retry { .. } | KvError::Ambiguous))
-                    if attempt < ATTEMPTS_MAX => {}
-                other => return other.map_err(catalog_error),
-            }
-        }
-        unreachable!("the loop returns")
+            txn.commit().await?;
+            Ok(Some(stored))
+        })
+        .await
+        .map_err(catalog_error)
     }
 
     /// Waits for a job to end, even if another node adopts it. `task` runs the job here, and outlives the statement and
@@ -443,13 +414,13 @@ impl DdlServices {
     }
 
     async fn forget_job(&self, id: JobId) -> Result<()> {
-        let txn = self.kv.begin(ReadWriteOptions::default());
-        Job::delete(&*txn, id).await.map_err(catalog_error)?;
-        let committed = txn.commit().await;
-        if committed.is_err() {
-            txn.rollback().await;
-        }
-        committed.map(drop).map_err(sql_error)
+        transact(&*self.kv, Attempts::ONCE, |txn| async move {
+            Job::delete(&*txn, id).await?;
+            txn.commit().await?;
+            Ok(())
+        })
+        .await
+        .map_err(catalog_error)
     }
 
     /// `true` if other tables are interleaved in this one.

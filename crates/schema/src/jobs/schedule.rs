@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use meridian_backup::SchedulePlan;
 use meridian_catalog::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, TableId, Times};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_kv_api::ReadWriteOptions;
+use meridian_kv_api::{Attempts, transact};
 use meridian_types::{Duration, Gate, Timestamp};
 
 use super::{Directive, Running};
@@ -262,8 +262,8 @@ impl Schedules<'_> {
             }
             new.push((declaration, Job { plan: plan.to_bytes(), ..job }));
         }
-        let txn = services.kv.begin(ReadWriteOptions::default());
-        let step = async {
+        let new = &new;
+        transact(&*services.kv, Attempts::ONCE, |txn| async move {
             let jobs = Job::all(&*txn).await?;
             // This time is later than the last run of any schedule that the new one replaces.
             let now = services.kv.now()?.latest();
@@ -275,12 +275,9 @@ impl Schedules<'_> {
             }
             txn.commit().await?;
             Ok(())
-        };
-        let created = step.await.map_err(catalog_error);
-        if created.is_err() {
-            txn.rollback().await;
-        }
-        created
+        })
+        .await
+        .map_err(catalog_error)
     }
 
     /// Waits for the schedule's time, and for the jobs of its last run. Returns `true` if that run was interrupted.

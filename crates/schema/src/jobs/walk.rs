@@ -18,7 +18,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::Prefix;
 use meridian_exec::{is_retry, sql_error};
 use meridian_keys::JobId;
-use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
+use meridian_kv_api::{Attempts, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest, transact};
 use meridian_types::{Key, Span, limits};
 use tokio::task::JoinHandle;
 
@@ -203,9 +203,9 @@ impl Walks<'_> {
 
     /// Stores a first checkpoint, unless the batches have begun. Returns the checkpoint that counts.
     async fn store(&self, running: &Running, first: Checkpoint) -> Result<Checkpoint> {
-        let (id, txn) = (running.id(), self.services.kv.begin(ReadWriteOptions::default()));
-        txn.set_lock_timeout(Some(WALK_PATIENCE));
-        let step = async {
+        let (id, first) = (running.id(), &first);
+        transact(&*self.services.kv, Attempts::ONCE, |txn| async move {
+            txn.set_lock_timeout(Some(WALK_PATIENCE));
             let stored = Checkpoint::get(&*txn, id, Locking::EXCLUSIVE).await?;
             let begun = stored.filter(|stored| !stored.is_starting);
             if begun.is_none() {
@@ -217,13 +217,10 @@ impl Walks<'_> {
             }
             txn.limit_commit_timestamp(running.lease_end());
             txn.commit().await?;
-            Ok(begun.unwrap_or(first))
-        };
-        let stored = step.await.map_err(catalog_error);
-        if stored.is_err() {
-            txn.rollback().await;
-        }
-        stored
+            Ok(begun.unwrap_or_else(|| first.clone()))
+        })
+        .await
+        .map_err(catalog_error)
     }
 
     /// Marks the tables, and waits for the writers that have not seen the mark.
@@ -317,26 +314,23 @@ impl Walks<'_> {
     pub(super) async fn forget(&self, id: JobId) -> Result<()> {
         let mut last = Checkpoint::default();
         loop {
-            let txn = self.services.kv.begin(ReadWriteOptions::default());
-            txn.set_lock_timeout(Some(WALK_PATIENCE));
-            let step = async {
-                if let Some(stored) = Checkpoint::get(&*txn, id, Locking::EXCLUSIVE).await? {
-                    last = stored;
-                }
+            let known = &last;
+            let (stored, notes) = transact(&*self.services.kv, Attempts::ONCE, |txn| async move {
+                txn.set_lock_timeout(Some(WALK_PATIENCE));
+                let last =
+                    Checkpoint::get(&*txn, id, Locking::EXCLUSIVE).await?.unwrap_or_else(|| known.clone());
                 let noted = last.noted_keys(&*txn, id, None, limits::SCAN_PAGE_ROWS).await?;
                 let writes = noted.iter().map(|key| last.note(id, key, false)).chain(last.removals(id));
                 txn.write(writes.collect()).await?;
                 txn.commit().await?;
-                Ok(noted.len())
-            };
-            match step.await.map_err(catalog_error) {
-                Ok(notes) if notes < limits::SCAN_PAGE_ROWS => return Ok(()),
-                Ok(_) => {}
-                Err(error) => {
-                    txn.rollback().await;
-                    return Err(error);
-                }
+                Ok((last, noted.len()))
+            })
+            .await
+            .map_err(catalog_error)?;
+            if notes < limits::SCAN_PAGE_ROWS {
+                return Ok(());
             }
+            last = stored;
         }
     }
 }

@@ -19,5 +19,5 @@ mod far;
 mod node;
 mod session;
 
-pub(crate) use node::{NodeLocks, ended};
+pub(crate) use node::NodeLocks;
 pub(crate) use session::{SessionLocks, Wanted};

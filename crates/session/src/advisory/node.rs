@@ -11,8 +11,8 @@ use meridian_catalog::advisory::{
 };
 use meridian_keys::{AdvisoryKey, SystemKey};
 use meridian_kv_api::{
-    Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
-    Swap,
+    Attempts, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, Swap,
+    transact,
 };
 use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp, limits};
 use parking_lot::Mutex;
@@ -28,8 +28,6 @@ const LEASE: Duration = Duration::from_secs(8);
 const EXTEND: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long a statement waits for its request to be withdrawn. After that the node does it.
 pub(super) const WITHDRAW: std::time::Duration = std::time::Duration::from_secs(2);
-/// Attempts of a change of one row; each of them can be made again.
-const ATTEMPTS: usize = 50;
 
 /// An incarnation of this node as a holder of locks.
 pub(super) struct Incarnation {
@@ -60,27 +58,6 @@ pub(crate) struct NodeLocks {
     left: Mutex<Vec<Left>>,
     /// A lock was given up here.
     pub(super) given_up: Notify,
-}
-
-/// What becomes of an attempt: its result, or another one.
-pub(crate) async fn ended<T>(
-    txn: &dyn KvTxn,
-    step: Result<T, KvError>,
-    attempt: usize,
-) -> Option<Result<T, KvError>> {
-    match step {
-        Err(KvError::Retry { .. } | KvError::Ambiguous) if attempt < ATTEMPTS => {
-            txn.rollback().await;
-            let pause = rand::random_range(0..=attempt as u64);
-            tokio::time::sleep(std::time::Duration::from_millis(pause)).await;
-            None
-        }
-        Err(error) => {
-            txn.rollback().await;
-            Some(Err(error))
-        }
-        Ok(result) => Some(Ok(result)),
-    }
 }
 
 pub(super) fn corrupt(error: UnreadableLock) -> KvError {
@@ -180,28 +157,19 @@ impl NodeLocks {
         until: Option<Timestamp>,
         set: impl Fn(Option<Timestamp>) -> Option<Timestamp>,
     ) -> Result<Option<Timestamp>, KvError> {
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            retry_of = txn.id().or(retry_of);
-            let step = async {
-                let old = txn.get(key.clone(), Locking::EXCLUSIVE).await?.map(|row| decode_lease(&row));
-                let new = set(old);
-                if new == old {
-                    txn.rollback().await;
-                    return Ok(new);
-                }
-                txn.write(vec![KvWrite { key: key.clone(), value: new.map(encode_lease) }]).await?;
-                until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
-                txn.commit().await?;
-                Ok(new)
-            };
-            let step = step.await;
-            if let Some(result) = ended(&*txn, step, attempt).await {
-                return result;
+        let (key, set) = (&key, &set);
+        transact(&*self.kv, Attempts::IDEMPOTENT, |txn| async move {
+            let old = txn.get(key.clone(), Locking::EXCLUSIVE).await?.map(|row| decode_lease(&row));
+            let new = set(old);
+            if new == old {
+                return Ok(new);
             }
-        }
-        unreachable!("the last attempt returns")
+            txn.write(vec![KvWrite { key: key.clone(), value: new.map(encode_lease) }]).await?;
+            until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
+            txn.commit().await?;
+            Ok(new)
+        })
+        .await
     }
 
     /// Changes a lock, within a bound. Dead holders are forgotten first. Also returns the row, if it has changed.
@@ -211,30 +179,21 @@ impl NodeLocks {
         until: Option<Timestamp>,
         change: impl Fn(&mut AdvisoryLock) -> T,
     ) -> Result<(T, Option<Row>), KvError> {
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            retry_of = txn.id().or(retry_of);
-            let step = async {
-                let row = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
-                let mut lock = AdvisoryLock::decode(row.as_deref()).map_err(corrupt)?;
-                self.forget_dead(&*txn, &mut lock).await?;
-                let result = change(&mut lock);
-                let value = lock.encode();
-                if value == row {
-                    txn.rollback().await;
-                    return Ok((result, None));
-                }
-                txn.write(vec![KvWrite { key: key.clone(), value: value.clone() }]).await?;
-                until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
-                Ok((result, txn.commit().await?.map(|at| Row { at, value })))
-            };
-            let step = step.await;
-            if let Some(result) = ended(&*txn, step, attempt).await {
-                return result;
+        let change = &change;
+        transact(&*self.kv, Attempts::IDEMPOTENT, |txn| async move {
+            let row = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
+            let mut lock = AdvisoryLock::decode(row.as_deref()).map_err(corrupt)?;
+            self.forget_dead(&*txn, &mut lock).await?;
+            let result = change(&mut lock);
+            let value = lock.encode();
+            if value == row {
+                return Ok((result, None));
             }
-        }
-        unreachable!("the last attempt returns")
+            txn.write(vec![KvWrite { key: key.clone(), value: value.clone() }]).await?;
+            until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
+            Ok((result, txn.commit().await?.map(|at| Row { at, value })))
+        })
+        .await
     }
 
     /// Forgets the requests of holders whose lease is surely over. The lock on the lease's row makes it sure: an extension

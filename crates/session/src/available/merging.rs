@@ -10,9 +10,7 @@ use meridian_datum::{EvalContext, Result, SqlError, SqlState};
 use meridian_exec::available::{CONFLICTS_KEPT, Conflict, Reconciler};
 use meridian_exec::{Deferred, Environment, MemoryAccount, Statement, sql_error};
 use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{
-    Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
-};
+use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, write_blindly};
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::execute::write_placeholder;
@@ -138,11 +136,7 @@ pub(crate) async fn trim_conflicts(kv: &dyn Kv, before: Timestamp) -> Result<()>
                 start = start.max(SystemKey::conflicts_from(database, origin).end);
             }
         }
-        if !removals.is_empty() {
-            let txn = kv.begin(ReadWriteOptions::default());
-            txn.write(removals).await.map_err(sql_error)?;
-            txn.commit().await.map_err(sql_error)?;
-        }
+        write_blindly(kv, &removals).await.map_err(sql_error)?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use meridian_exec::table::Prefix;
 use meridian_keys::home::Home;
 use meridian_keys::{Direction, IndexId, KeyBuilder, notifications};
 use meridian_kv_api::{
-    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, write_blindly,
 };
 use meridian_types::{Duration, Gate, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
@@ -97,11 +97,7 @@ impl Lane {
             let page = kv.begin_read_only(options).scan(request).await?;
             let writes: Vec<KvWrite> =
                 page.rows.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect();
-            if !writes.is_empty() {
-                let txn = kv.begin(ReadWriteOptions::default());
-                txn.write(writes).await?;
-                txn.commit().await?;
-            }
+            write_blindly(kv, &writes).await?;
             rest = page.resume;
         }
         Ok(())

@@ -13,7 +13,8 @@ use meridian_datum::SqlError;
 use meridian_exec::{CancelHandle, queue_is_full, sql_error};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{
-    Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, Signal,
+    Attempts, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Signal,
+    TransactError, transact,
 };
 use meridian_types::{Duration, NodeId, Timestamp};
 use parking_lot::Mutex;
@@ -22,7 +23,6 @@ use tokio::sync::Notify;
 use super::feed::{Feed, corrupt};
 use super::lanes::{Lane, LaneWriter};
 use super::session::Listening;
-use crate::advisory::ended;
 use crate::factory::SessionFactory;
 
 /// How long a queue keeps notifications for a node that it does not hear of.
@@ -78,6 +78,16 @@ pub(super) enum Unsent {
 impl From<KvError> for Unsent {
     fn from(error: KvError) -> Self {
         Unsent::Store(error)
+    }
+}
+
+impl TransactError for Unsent {
+    fn is_conflict(&self) -> bool {
+        matches!(self, Unsent::Store(error) if error.is_conflict())
+    }
+
+    fn is_ambiguous(&self) -> bool {
+        matches!(self, Unsent::Store(error) if error.is_ambiguous())
     }
 }
 
@@ -176,27 +186,12 @@ impl NodeNotifications {
         pid: i32,
         notes: &[meridian_exec::Notification],
     ) -> Result<Vec<NodeId>, Unsent> {
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            retry_of = txn.id().or(retry_of);
-            let step = match self.append(&*txn, database, lane, pid, notes).await {
-                Ok(nodes) => txn.commit().await.map(|_| nodes),
-                Err(Unsent::Store(error)) => Err(error),
-                Err(Unsent::Full) => {
-                    txn.rollback().await;
-                    return Err(Unsent::Full);
-                }
-            };
-            // What may have been committed is not said again.
-            if let Err(KvError::Ambiguous) = step {
-                return Err(KvError::Ambiguous.into());
-            }
-            if let Some(result) = ended(&*txn, step, attempt).await {
-                return Ok(result?);
-            }
-        }
-        unreachable!("the last attempt returns")
+        transact(&*self.kv, Attempts::ONCE, |txn| async move {
+            let nodes = self.append(&*txn, database, lane, pid, notes).await?;
+            txn.commit().await?;
+            Ok(nodes)
+        })
+        .await
     }
 
     /// New notifications were committed: tells the nodes that listen.
@@ -279,31 +274,22 @@ impl NodeNotifications {
         database: DescriptorId,
         change: impl Fn(&mut Queue) -> (T, Option<Timestamp>),
     ) -> Result<T, KvError> {
-        let key = SystemKey::NotificationQueue(database).encode();
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            retry_of = txn.id().or(retry_of);
-            let step = async {
-                let row = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
-                let mut queue = Queue::decode(row.as_deref()).map_err(corrupt)?;
-                queue.expire(self.kv.now()?.earliest());
-                let (result, until) = change(&mut queue);
-                let entry = |number| SystemKey::Notification { database, number }.encode();
-                let read = queue.release(RELEASE).map(|number| KvWrite { key: entry(number), value: None });
-                let mut writes: Vec<KvWrite> = read.collect();
-                writes.push(KvWrite { key: key.clone(), value: Some(queue.encode()) });
-                txn.write(writes).await?;
-                until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
-                txn.commit().await?;
-                Ok(result)
-            };
-            let step = step.await;
-            if let Some(result) = ended(&*txn, step, attempt).await {
-                return result;
-            }
-        }
-        unreachable!("the last attempt returns")
+        let (key, change) = (&SystemKey::NotificationQueue(database).encode(), &change);
+        transact(&*self.kv, Attempts::IDEMPOTENT, |txn| async move {
+            let row = txn.get(key.clone(), Locking::EXCLUSIVE).await?;
+            let mut queue = Queue::decode(row.as_deref()).map_err(corrupt)?;
+            queue.expire(self.kv.now()?.earliest());
+            let (result, until) = change(&mut queue);
+            let entry = |number| SystemKey::Notification { database, number }.encode();
+            let read = queue.release(RELEASE).map(|number| KvWrite { key: entry(number), value: None });
+            let mut writes: Vec<KvWrite> = read.collect();
+            writes.push(KvWrite { key: key.clone(), value: Some(queue.encode()) });
+            txn.write(writes).await?;
+            until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
+            txn.commit().await?;
+            Ok(result)
+        })
+        .await
     }
 
     async fn queue(&self, database: DescriptorId) -> Result<Queue, KvError> {

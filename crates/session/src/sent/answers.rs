@@ -13,7 +13,8 @@ use bytes::Bytes;
 use meridian_keys::Direction;
 use meridian_keys::home::{Home, Kind};
 use meridian_kv_api::{
-    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, transact,
+    write_blindly,
 };
 use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp};
 use prost::Message;
@@ -62,41 +63,27 @@ pub(super) async fn settle(
     sent: Timestamp,
     max_ts: Timestamp,
 ) -> Result<Option<Answer>, KvError> {
-    let mut retry_of = None;
-    loop {
-        let txn = kv.begin(ReadWriteOptions { retry_of, ..ReadWriteOptions::default() });
-        let attempt = async {
-            let found = txn.get(key.clone(), Locking::EXCLUSIVE).await?.map(decode).transpose()?;
-            if found.is_none() && !planted::has(Bug::SenderOnlyReads) {
-                let trusted_until =
-                    if planted::has(Bug::SweptKeyIsTrusted) { Timestamp::MAX } else { sent + TRUST };
-                if kv.now()?.latest() > trusted_until {
-                    return Ok(Err(KvError::Ambiguous));
-                }
-                let void = Answer { keep_until: (max_ts.max(sent) + KEEP).as_nanos(), ..Answer::default() };
-                txn.write(vec![KvWrite { key: key.clone(), value: Some(void.encode_to_vec().into()) }])
-                    .await?;
-                txn.limit_commit_timestamp(trusted_until);
+    let settled = transact(kv, Attempts::IDEMPOTENT, |txn| async move {
+        let found = txn.get(key.clone(), Locking::EXCLUSIVE).await?.map(decode).transpose()?;
+        if found.is_none() && !planted::has(Bug::SenderOnlyReads) {
+            let trusted_until =
+                if planted::has(Bug::SweptKeyIsTrusted) { Timestamp::MAX } else { sent + TRUST };
+            if kv.now()?.latest() > trusted_until {
+                return Ok(Err(KvError::Ambiguous));
             }
-            // Even without a write, the commit confirms that the value was not one of a commit that is lost.
-            txn.commit().await?;
-            Ok::<_, KvError>(Ok(found.filter(|answer| answer.ending.is_some())))
-        };
-        let outcome = attempt.await;
-        retry_of = txn.id();
-        txn.rollback().await;
-        match outcome {
-            Ok(Ok(Some(answer))) => {
-                kv.await_answerable(kv.now()?.latest()).await?;
-                return Ok(Some(answer));
-            }
-            Ok(settled) => return settled,
-            Err(KvError::Retry { .. } | KvError::Ambiguous) => {
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            }
-            Err(error) => return Err(error),
+            let void = Answer { keep_until: (max_ts.max(sent) + KEEP).as_nanos(), ..Answer::default() };
+            txn.write(vec![KvWrite { key: key.clone(), value: Some(void.encode_to_vec().into()) }]).await?;
+            txn.limit_commit_timestamp(trusted_until);
         }
+        // Even without a write, the commit confirms that the value was not one of a commit that is lost.
+        txn.commit().await?;
+        Ok::<_, KvError>(Ok(found.filter(|answer| answer.ending.is_some())))
+    })
+    .await??;
+    if settled.is_some() {
+        kv.await_answerable(kv.now()?.latest()).await?;
     }
+    Ok(settled)
 }
 
 /// Deletes the keys of a home whose time has passed by `now`.
@@ -113,11 +100,7 @@ pub(super) async fn sweep(kv: &dyn Kv, home: Home<'_>, now: Timestamp) -> Result
         let due = page.rows.iter().filter(|(_, value)| is_due(value));
         let writes: Vec<KvWrite> =
             due.map(|(key, _)| KvWrite { key: Key::copy_from(key), value: None }).collect();
-        if !writes.is_empty() {
-            let txn = kv.begin(ReadWriteOptions::default());
-            txn.write(writes).await?;
-            txn.commit().await?;
-        }
+        write_blindly(kv, &writes).await?;
         rest = page.resume;
     }
     Ok(())

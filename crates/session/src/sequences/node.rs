@@ -8,13 +8,13 @@ use std::time::Duration;
 use meridian_catalog::{CatalogSnapshot, Counter, CounterSite, ObjectId, Run, SequenceDesc, StoredCounter};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
-use meridian_kv_api::{Kv, KvError, KvWrite, ReadWriteOptions, trips};
+use meridian_kv_api::{Attempts, Kv, KvError, KvWrite, transact, trips};
 use meridian_types::{Duration as Span, ReadMostly, Timestamp};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::barging::BargingLock;
-use super::store::{self, ATTEMPTS, Record, Source, Target};
+use super::store::{self, Record, Source, Target};
 use crate::planted::{self, Bug};
 use crate::wall_clock::wait_past;
 
@@ -345,54 +345,42 @@ impl NodeSequences {
         ahead.await_fetch().await;
         let rest = ahead.block.take();
         let source = Source::of_sequence(&*self.kv, catalog, of).everywhere();
-        let mut retry_of = None;
         // The change that an attempt made whose end is not known.
-        let unsure = AtomicU64::new(u64::MAX);
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                let (records, _) = source.lock(&*txn).await?;
-                let (mut until, mut changes) = (Timestamp::ZERO, 0);
-                for record in &records {
-                    let found = with_rest_of(record, rest.as_ref());
-                    (until, changes) = (until.max(found.until), found.changes.max(changes));
-                }
-                // Set once more, it would take back what others have drawn since.
-                if changes >= unsure.load(Ordering::Relaxed) {
-                    txn.rollback().await;
-                    return Ok(None);
-                }
-                // Nobody takes values meanwhile, since the records are locked.
-                wait_past(&*self.kv, until.min(self.kv.now()?.latest() + GOOD_MAX)).await?;
-                let counter =
-                    Counter { last: value, is_called, until: Timestamp::ZERO, changes: changes + 1 };
-                let stored = StoredCounter::new(counter, source.site, source.increment).encode();
-                let mut writes: Vec<KvWrite> = Vec::with_capacity(records.len() + 1);
-                for record in records {
-                    writes.push(KvWrite { key: record.key, value: Some(stored.clone()) });
-                }
-                // Several parts are joined with their root by the greatest value.
-                if matches!(source.site, CounterSite::Buckets { .. }) {
-                    writes.push(KvWrite { key: CounterSite::root(source.id), value: Some(stored) });
-                }
-                txn.write(writes).await?;
-                let committed = txn.commit().await;
-                if matches!(committed, Err(KvError::Ambiguous)) {
-                    unsure.store(counter.changes, Ordering::Relaxed);
-                }
-                committed
-            };
-            let error = match step.await {
-                Ok(_) => return Ok(()),
-                Err(error) => error,
-            };
-            retry_of = txn.id().or(retry_of);
-            txn.rollback().await;
-            if !matches!(error, KvError::Retry { .. } | KvError::Ambiguous) || attempt == ATTEMPTS {
-                return Err(sql_error(error));
+        let unsure = &AtomicU64::new(u64::MAX);
+        let (source, rest) = (&source, &rest);
+        transact(&*self.kv, Attempts::IDEMPOTENT, |txn| async move {
+            let (records, _) = source.lock(&*txn).await?;
+            let (mut until, mut changes) = (Timestamp::ZERO, 0);
+            for record in &records {
+                let found = with_rest_of(record, rest.as_ref());
+                (until, changes) = (until.max(found.until), found.changes.max(changes));
             }
-        }
-        unreachable!("the last attempt returns")
+            // Set once more, it would take back what others have drawn since.
+            if changes >= unsure.load(Ordering::Relaxed) {
+                return Ok(None);
+            }
+            // Nobody takes values meanwhile, since the records are locked.
+            wait_past(&*self.kv, until.min(self.kv.now()?.latest() + GOOD_MAX)).await?;
+            let counter = Counter { last: value, is_called, until: Timestamp::ZERO, changes: changes + 1 };
+            let stored = StoredCounter::new(counter, source.site, source.increment).encode();
+            let mut writes: Vec<KvWrite> = Vec::with_capacity(records.len() + 1);
+            for record in records {
+                writes.push(KvWrite { key: record.key, value: Some(stored.clone()) });
+            }
+            // Several parts are joined with their root by the greatest value.
+            if matches!(source.site, CounterSite::Buckets { .. }) {
+                writes.push(KvWrite { key: CounterSite::root(source.id), value: Some(stored) });
+            }
+            txn.write(writes).await?;
+            let committed = txn.commit().await;
+            if matches!(committed, Err(KvError::Ambiguous)) {
+                unsure.store(counter.changes, Ordering::Relaxed);
+            }
+            committed
+        })
+        .await
+        .map(drop)
+        .map_err(sql_error)
     }
 
     /// The counter, without what this node has taken ahead.

@@ -2,20 +2,16 @@
 //! moves it there, so no schema change needs to know of counters (docs/decisions/0135).
 
 use std::ops::Range;
-use std::time::Duration;
 
 use meridian_catalog::{
     CatalogSnapshot, Counter, CounterSite, ObjectId, SequenceDesc, StoredCounter, TableDesc,
 };
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, transact};
 use meridian_types::{Key, Timestamp};
 
 use crate::planted::{self, Bug};
-
-/// Attempts of a change of one counter.
-pub(super) const ATTEMPTS: usize = 50;
 
 /// The records of a counter that a node draws from.
 #[derive(Clone, Debug)]
@@ -154,36 +150,21 @@ impl Target<'_> {
         kv: &dyn Kv,
         change: impl Fn(&[Record]) -> Result<(Option<Record>, T), KvError>,
     ) -> Result<T, SqlError> {
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                let (records, has_written) = self.lock(&*txn).await?;
-                let (changed, result) = change(&records)?;
-                if let Some(record) = &changed {
-                    txn.write(vec![record.write()]).await?;
-                }
-                if has_written || changed.is_some() {
-                    txn.commit().await?;
-                } else {
-                    txn.rollback().await;
-                }
-                Ok(result)
-            };
-            let error = match step.await {
-                Ok(result) => return Ok(result),
-                Err(error) => error,
-            };
-            retry_of = txn.id().or(retry_of);
-            txn.rollback().await;
-            // Values that were taken without an answer are left out.
-            if !matches!(error, KvError::Retry { .. } | KvError::Ambiguous) || attempt == ATTEMPTS {
-                return Err(sql_error(error));
+        let (source, change) = (&self, &change);
+        // Values that were taken without an answer are left out.
+        transact(kv, Attempts::IDEMPOTENT, |txn| async move {
+            let (records, has_written) = source.lock(&*txn).await?;
+            let (changed, result) = change(&records)?;
+            if let Some(record) = &changed {
+                txn.write(vec![record.write()]).await?;
             }
-            let pause = rand::random_range(0..=attempt as u64);
-            tokio::time::sleep(Duration::from_millis(pause)).await;
-        }
-        unreachable!("the last attempt returns")
+            if has_written || changed.is_some() {
+                txn.commit().await?;
+            }
+            Ok(result)
+        })
+        .await
+        .map_err(sql_error)
     }
 }
 

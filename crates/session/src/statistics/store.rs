@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_exec::statements::{StatementRecord, StatementReport};
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{Kv, KvError, KvWrite, ReadBound, ReadOnlyOptions, write_blindly};
 use meridian_types::{Gate, Key, NodeId, Span};
 use tokio::time::{sleep, timeout};
 
@@ -226,15 +226,7 @@ async fn write(kv: &dyn Kv, mut writes: Vec<KvWrite>) -> Result<(), KvError> {
             bytes += write.key.as_bytes().len() + write.value.as_ref().map_or(0, Bytes::len);
             batch.push(write);
         }
-        let txn = kv.begin(ReadWriteOptions::default());
-        let committed = async {
-            txn.write(batch).await?;
-            txn.commit().await
-        };
-        if let Err(error) = committed.await {
-            txn.rollback().await;
-            return Err(error);
-        }
+        write_blindly(kv, &batch).await?;
     }
     Ok(())
 }
