@@ -1,30 +1,22 @@
-//! Commits descriptor changes and brings the new catalog version into force (docs/decisions/0014).
+//! Lone changes of the catalog, and the announcement of an activation in one region (docs/decisions/0014).
 //!
-//! ```text
-//!   nothing conflicts (new tables):  commit -> published
-//!   otherwise:   announce T -> every node bounds its commits by T -> commit below T -> published -> T has passed
-//! ```
-//!
-//! A near `T` is told to the nodes, and any other is stored for them to read (docs/decisions/0081). Between far
-//! regions, `afar` overlaps these steps.
-//!
-//! `T` is far enough ahead for all these steps, so no statement has to wait at `T`. If the commit is too late, the
-//! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
-//! is unknown, a read of the catalog at `T - 1` settles it.
+//! A near activation is told to the nodes, and any other is stored for them to read (docs/decisions/0081). Every node
+//! then bounds its commits by it. It is far enough ahead for all steps of the [commit](crate::commit), so no statement
+//! has to wait for it. After a commit that was too late, the next attempt doubles the lead time.
 
 use meridian_catalog::{
-    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims,
-    JobState,
+    CatalogCache, CatalogChange, CatalogError, CatalogGuard, CatalogSnapshot, CatalogStore, CatalogVersion,
+    Draft,
 };
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::{is_ambiguous, is_retry, sql_error};
-use meridian_kv_api::{Attempts, transact, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_exec::{is_retry, sql_error};
+use meridian_kv_api::{Attempts, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, transact};
 use meridian_types::{Duration, Gate, Timestamp};
 
-use crate::afar::{FarChange, FarOutcome};
-use crate::closing::{Closing, Manner};
+use crate::closing::Manner;
+use crate::commit::{Commit, Committer, Failure};
 use crate::pace::Activation;
-use crate::{ATTEMPTS_MAX, DdlServices, catalog_error, scaffold};
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
 /// Least lead time for a long transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
@@ -43,7 +35,7 @@ const BLOCK_BYTES_PER_MILLISECOND: u64 = 4_000;
 /// Lead time if a node is unreachable, so that its schema lease (3 s) expires first.
 const AHEAD_OF_LEASE: Duration = Duration::from_millis(3_600);
 /// No activation is announced further ahead than this.
-const AHEAD_MAX: Duration = Duration::from_secs(10);
+pub(crate) const AHEAD_MAX: Duration = Duration::from_secs(10);
 
 /// So many attempts of a change give way to a transaction that waits for their claims while they wait for it.
 const ATTEMPTS_THAT_GIVE_WAY: u32 = 4;
@@ -87,18 +79,6 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
     }
 }
 
-/// `true` if one of the changes concerns all databases.
-fn is_of_cluster(changes: &[CatalogChange]) -> bool {
-    changes.iter().any(|change| matches!(change, CatalogChange::BeginChangeLog | CatalogChange::Upgrade(_)))
-}
-
-/// Changes that are committed, and may not be in force yet.
-enum Committed {
-    /// With the activation, or else the commit timestamp.
-    Near(CatalogVersion, Timestamp),
-    Far(FarOutcome),
-}
-
 fn kv_cause(error: &CatalogError) -> Option<&KvError> {
     match error {
         CatalogError::Kv(error) => Some(error),
@@ -137,11 +117,11 @@ impl DdlServices {
     /// returns the activation time.
     pub(crate) async fn change(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
         crate::check_changes(&changes)?;
-        let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-        let changes = crate::roles::with_default_privileges(changes, &before);
+        let base = self.catalog.acquire().await.map_err(sql_error)?;
+        let changes = crate::roles::with_default_privileges(changes, base.snapshot());
         let changes = self.recorded(self.with_statement_job(changes)?).await?;
-        Box::pin(self.warn_of_old_rights(&changes, &before)).await?;
-        let at = Box::pin(self.commit_changes(&changes, &before)).await?;
+        Box::pin(self.warn_of_old_rights(&changes, base.snapshot())).await?;
+        let at = Box::pin(self.commit_changes(&changes, &base)).await?;
         if let Some(job) = &self.statement_job {
             *job.lock() = None;
         }
@@ -161,9 +141,11 @@ impl DdlServices {
     }
 
     /// Makes attempts until the changes are committed, and waits until they are in force.
-    async fn commit_changes(&self, changes: &[CatalogChange], before: &CatalogSnapshot) -> Result<Timestamp> {
-        let is_announced = changes.iter().any(|c| concerns_plans(c, before));
-        if let Some(at) = self.activate_at.filter(|_| !is_announced) {
+    async fn commit_changes(&self, changes: &[CatalogChange], base: &CatalogGuard) -> Result<Timestamp> {
+        let before = base.snapshot();
+        let mut draft = Draft::lone(before.clone(), changes.to_vec(), self.planned_on);
+        draft.concerns_plans = changes.iter().any(|c| concerns_plans(c, before));
+        if let Some(at) = self.activate_at.filter(|_| !draft.concerns_plans) {
             self.cancel.guard(self.wait_until(at)).await??;
         }
         let writing = Duration::from_micros(MICROS_PER_CHANGE * changes.len() as u64);
@@ -176,122 +158,28 @@ impl DdlServices {
             txn.set_lock_timeout(self.lock_timeout);
             let manner = if tried < ATTEMPTS_THAT_GIVE_WAY { Manner::GivesWay } else { Manner::Insists };
             let closing = self.closing(changes, before, manner);
-            let announced = is_announced.then_some(&mut ahead);
-            let attempt = self.try_changes(&*txn, (changes, &closing), before, announced, tried).await;
-            if !matches!(attempt, Ok(Ok(_))) {
-                retry_of = txn.id();
-                txn.rollback().await;
+            if !draft.claims().is_empty() {
+                // It must wait for a transaction that is being prepared, and not wound it.
+                txn.take_precedence();
             }
-            match attempt {
-                Err(error) if is_retry(&error) && !meridian_exec::table::awaits_schema_change(&error) => {}
-                Err(error) => return Err(error),
-                Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
-                Ok(verdict) => {
-                    let committed = self.unless_refused(verdict).await?;
-                    let version = match &committed {
-                        Committed::Near(stored, _) => stored.version,
-                        Committed::Far(outcome) => outcome.version(),
-                    };
-                    if !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table()))
-                    {
-                        self.pace.note_no_new_job(version);
-                    }
-                    let (stored, at) = match committed {
-                        Committed::Near(stored, at) => (stored, at),
-                        Committed::Far(outcome) => return Box::pin(outcome.in_force(self)).await,
-                    };
-                    // If the previous version is still pending, an unannounced one takes effect together with it.
-                    self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
-                    return Ok(at.max(stored.valid_from));
-                }
+            let mut commit = Commit {
+                services: self,
+                txn: &*txn,
+                draft: &draft,
+                base,
+                closing: &closing,
+                committer: Committer::Lone { ahead: &mut ahead },
+                caution: if tried == 0 { 0 } else { tried + 1 },
+            };
+            let outcome = commit.run().await;
+            retry_of = txn.id();
+            txn.rollback().await;
+            match outcome {
+                Err(Failure::Missed(_)) => {}
+                outcome => return Ok(outcome.map_err(Failure::into_error)?.since),
             }
         }
         Err(too_busy())
-    }
-
-    /// One attempt to commit changes, after `tried` others. The inner error is the catalog's reason to refuse them.
-    /// With `ahead` it announces an activation, and doubles that lead time for the next attempt.
-    async fn try_changes(
-        &self,
-        txn: &dyn KvTxn,
-        (changes, closing): (&[CatalogChange], &Closing),
-        before: &CatalogSnapshot,
-        mut ahead: Option<&mut Duration>,
-        tried: u32,
-    ) -> Result<Result<Committed, CatalogError>> {
-        let claims = Claims::of(changes, before);
-        if !claims.is_empty() {
-            // It must wait for a transaction that is being prepared, and not wound it.
-            txn.take_precedence();
-        }
-        // A change that meets a scaffold first waits for its block's claims, below.
-        if self.distances().is_some()
-            && scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)
-                .is_ok()
-        {
-            let (is_fenced, caution) = (ahead.is_some(), if tried == 0 { 0 } else { tried + 1 });
-            let change = FarChange {
-                changes,
-                claims: &claims,
-                closing,
-                is_fenced,
-                beside: std::time::Duration::ZERO,
-                caution,
-            };
-            if let Some(verdict) = Box::pin(self.commit_changes_afar(txn, before, change)).await? {
-                return Ok(verdict.map(Committed::Far));
-            }
-        }
-        self.lock_claims(txn, &claims).await?;
-        scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)?;
-        self.close(closing, txn).await?;
-        let CatalogVersion { version: found, valid_from: previous, .. } = self.lock_version(txn).await?;
-        // A job is not planned again: the version of its table is its only precondition.
-        if self.planned_on.is_some()
-            && let Err(refusal) = claims.check(before, &*self.stored_catalog(found).await?)
-        {
-            return Ok(Err(refusal));
-        }
-        // Statistics and the records of jobs concern no region.
-        if !claims.is_empty() || is_of_cluster(changes) {
-            let newest = self.stored_catalog(found).await?;
-            Box::pin(self.recall_leases(txn, changes, &newest)).await?;
-        }
-        let mut activation = None;
-        let mut changes = changes.to_vec();
-        if let Some(ahead) = ahead.as_deref_mut() {
-            let announced = self.fence(previous, ahead).await?;
-            *ahead = (*ahead + *ahead).min(AHEAD_MAX);
-            changes = changes.into_iter().map(|change| valid_from(change, announced.at)).collect();
-            activation = Some(announced);
-        }
-        let write = async {
-            let mut stored = CatalogStore::apply_planned(txn, self.planned_on, changes).await?;
-            if let Some(activation) = activation {
-                self.stamp(txn, activation).await?;
-                stored.valid_from = activation.at;
-            }
-            Ok::<_, CatalogError>(stored)
-        };
-        let stored = match self.cancel.guard(write).await? {
-            Ok(stored) => stored,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        if let (Some(ahead), Some(activation)) = (ahead, activation) {
-            let late = self.timestamp()?.since(activation.at);
-            *ahead = (*ahead + late + late).min(AHEAD_MAX);
-        }
-        let committed = self.cancel.commit(txn).await;
-        let Some(activation) = activation else {
-            return Ok(Ok(Committed::Near(stored, committed?.unwrap_or(Timestamp::ZERO))));
-        };
-        if is_ambiguous(&committed) {
-            self.find_change(activation.at).await.map_err(not_retryable)?.ok_or_else(too_busy)?;
-        } else {
-            committed?;
-        }
-        self.pace.note(activation, self.timestamp()?);
-        Ok(Ok(Committed::Near(stored, activation.at)))
     }
 
     /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
@@ -332,10 +220,24 @@ impl DdlServices {
         Err(too_busy())
     }
 
+    /// Announces the activation of a small table's change.
+    pub(crate) async fn fence_small(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Activation> {
+        let activation = match self.tell_fence(previous, ahead).await? {
+            Some(activation) => activation,
+            // With an unreachable node, the locks would be held until its schema lease expires. A job holds none.
+            None if !self.cluster.silent_lessees().await.map_err(sql_error)?.is_empty() => {
+                return Err(too_busy());
+            }
+            None => self.store_fence(ahead).await?,
+        };
+        self.pace.note_announced(activation, self.timestamp()?);
+        Ok(activation)
+    }
+
     /// Announces an activation `ahead` of now, and doubles `ahead` until the announcement is in time. On return the
     /// activation is still in the future, and every node either limits its commits by it or loses its lease before it.
     /// The caller holds the lock on the version record, whose activation is `previous`.
-    async fn fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Activation> {
+    pub(crate) async fn fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Activation> {
         match self.tell_fence(previous, ahead).await? {
             Some(activation) => Ok(activation),
             None => self.store_fence(ahead).await,
@@ -344,11 +246,7 @@ impl DdlServices {
 
     /// Waits for the `previous` activation, and announces the next by one round of messages. Returns `None` if it
     /// lies too far ahead for that, or if a node does not answer.
-    pub(crate) async fn tell_fence(
-        &self,
-        previous: Timestamp,
-        ahead: &mut Duration,
-    ) -> Result<Option<Activation>> {
+    async fn tell_fence(&self, previous: Timestamp, ahead: &mut Duration) -> Result<Option<Activation>> {
         self.cancel.guard(self.wait_until(previous)).await??;
         let most = CatalogCache::TOLD_AHEAD_MAX;
         let mut may_tell = self.activate_at.is_none() && self.catalog.latest().has(Gate::Catalog3);
@@ -372,7 +270,7 @@ impl DdlServices {
     }
 
     /// Announces an activation through the store, after [`Self::tell_fence`] has declined.
-    pub(crate) async fn store_fence(&self, ahead: &mut Duration) -> Result<Activation> {
+    async fn store_fence(&self, ahead: &mut Duration) -> Result<Activation> {
         let nodes = self.cluster.silent_lessees().await.map_err(sql_error)?;
         let silent: Vec<String> = nodes.iter().map(|node| node.get().to_string()).collect();
         if !silent.is_empty() {
@@ -412,40 +310,19 @@ impl DdlServices {
     }
 
     async fn announce(&self, at: Timestamp, now: Timestamp) -> std::result::Result<(), CatalogError> {
-transact(&*self.kv, Attempts::ONCE, |txn| async move {
+        transact(&*self.kv, Attempts::ONCE, |txn| async move {
             CatalogStore::announce(&*txn, at, now).await?;
             txn.commit().await?;
             Ok(())
-}).await
-    }
-
-    /// Sets the activation time of the transaction's catalog version, and limits its commit to timestamps below that.
-    pub(crate) async fn stamp(
-        &self,
-        txn: &dyn KvTxn,
-        Activation { at, is_stored, .. }: Activation,
-    ) -> std::result::Result<(), CatalogError> {
-        let before = self.kv.now()?.earliest();
-        if is_stored {
-            CatalogStore::activate_at(txn, at, before).await?;
-        } else {
-            CatalogStore::set_activation(txn, at, before).await?;
-        }
-        txn.limit_commit_timestamp(at.prev());
-        Ok(())
-    }
-
-    /// Resolves an ambiguous commit: waits until `at`, and returns the version that took effect then, if any.
-    pub(crate) async fn find_change(&self, at: Timestamp) -> Result<Option<u64>> {
-        self.wait_until(at).await?;
-        let options = ReadOnlyOptions { bound: ReadBound::At(at.prev()), single_operation: false };
-        let txn = self.kv.begin_read_only(options);
-        let stored = CatalogStore::version(&*txn).await.map_err(catalog_error)?;
-        Ok((stored.valid_from == at).then_some(stored.version))
+        })
+        .await
     }
 
     /// Makes a version known to all nodes, and returns once it has taken effect.
-    pub(crate) async fn in_force(&self, version: u64, at: Timestamp) -> Result<()> {
+    pub(crate) async fn in_force(
+        &self,
+        CatalogVersion { version, valid_from: at, .. }: CatalogVersion,
+    ) -> Result<()> {
         // The change is committed, so these waits ignore cancellation.
         self.cluster.publish_catalog(version).await.map_err(sql_error)?;
         self.catalog.publish(version).await.map_err(catalog_error)?;
@@ -466,20 +343,6 @@ transact(&*self.kv, Attempts::ONCE, |txn| async move {
             self.pace.sleep((at.since(now) + Duration::from_nanos(1_000)).into()).await;
         }
     }
-}
-
-/// Fills in the fields that depend on the activation time. A running job's lease is counted from `at`: the announcement
-/// may have taken longer than a lease, and another node would then adopt the job at once.
-pub(crate) fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
-    match &mut change {
-        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.valid_from = at,
-        CatalogChange::SetJob(job) if job.state == JobState::Running => {
-            job.lease_end = job.lease_end.max(at + crate::jobs::LEASE);
-        }
-        CatalogChange::SetJob(job) if job.state.is_over() => job.finished = Some(at),
-        _ => {}
-    }
-    change
 }
 
 /// Makes an error after the commit non-retryable, so that the session does not apply the change twice.

@@ -15,17 +15,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join, join3};
 use meridian_catalog::{
-    CatalogChange, CatalogError, CatalogGuard, CatalogSnapshot, CatalogStore, CatalogVersion, Claims,
-    CommitPermit, Draft, Footprint, ObjectId, Prefetched,
+    CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, Footprint, Prefetched,
 };
 use meridian_datum::{Result, SqlError};
-use meridian_exec::{is_ambiguous, outdated_plan, sql_error};
+use meridian_exec::sql_error;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{ChangeAttempt, FAR_ROUND_TRIP, KvError, KvTxn, Lessee, LockWait};
 use meridian_types::{Gate, NodeId, Timestamp};
 use parking_lot::Mutex;
 
-use crate::activate::{MICROS_PER_CHANGE, not_retryable, too_busy, valid_from};
+use crate::activate::MICROS_PER_CHANGE;
 use crate::closing::Closing;
 use crate::pace::Activation;
 use crate::{DdlServices, catalog_error};
@@ -39,8 +38,6 @@ const MARGIN_DOUBLINGS_MAX: u32 = 3;
 const CAUTION_MAX: u32 = 8;
 /// The same for one whose announcement was late so often.
 const ANNOUNCEMENTS_MAX: usize = 4;
-/// The same for a block with more writes, which it sends ahead.
-const WRITTEN_BYTES_MAX: usize = 256 << 10;
 /// A node that takes so much longer than its distance counts as silent.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// A change waits for the outcome of a fence that lies less far ahead.
@@ -94,16 +91,6 @@ pub(crate) struct FarCommit<'a> {
     lessees: Vec<Lessee>,
     /// The fence that the lessees were told.
     told: Mutex<Option<Timestamp>>,
-}
-
-/// A committed change that may not be in force yet.
-pub(crate) struct FarOutcome {
-    stored: CatalogVersion,
-    /// The commit timestamp.
-    pub(crate) committed: Option<Timestamp>,
-    records: Bytes,
-    /// The lessees that must confirm the version. A fence makes that needless.
-    unaware: Option<Vec<Lessee>>,
 }
 
 impl DdlServices {
@@ -213,66 +200,6 @@ impl DdlServices {
         self.recall_leases(txn, changes, &newest).await?;
         Ok(newest)
     }
-
-    /// Commits changes in a transaction of their own. `None` as for [`Self::lock_and_announce`].
-    pub(crate) async fn commit_changes_afar(
-        &self,
-        txn: &dyn KvTxn,
-        before: &CatalogSnapshot,
-        change: FarChange<'_>,
-    ) -> Result<Option<Result<FarOutcome, CatalogError>>> {
-        let (changes, claims) = (change.changes, change.claims);
-        let Some((attempt, newest)) = self.lock_and_announce(txn, change).await? else { return Ok(None) };
-        if self.planned_on.is_some()
-            && let Err(refusal) = claims.check(before, &newest)
-        {
-            return Ok(Some(Err(refusal)));
-        }
-        let at = attempt.at();
-        let dated = |change: CatalogChange| match at {
-            Some(at) => valid_from(change, at),
-            None => change,
-        };
-        let changes: Vec<CatalogChange> = changes.iter().cloned().map(dated).collect();
-        match self.cancel.guard(CatalogStore::apply_planned(&attempt.txn, self.planned_on, changes)).await? {
-            Ok(stored) => Ok(Some(Ok(attempt.commit(stored, None).await?))),
-            Err(refusal) => Ok(Some(Err(refusal))),
-        }
-    }
-
-    /// Commits a transaction with its draft. `None` as for [`Self::lock_and_announce`].
-    pub(crate) async fn commit_draft_afar(
-        &self,
-        txn: &dyn KvTxn,
-        (draft, closing): (&Draft, &Closing),
-        (guard, used): (&CatalogGuard, &[ObjectId]),
-        caution: u32,
-    ) -> Result<Option<FarOutcome>> {
-        if self.distances().is_none() || txn.is_large() || txn.written_bytes() > WRITTEN_BYTES_MAX {
-            return Ok(None);
-        }
-        let beside = txn.lead_beside(&SystemKey::CatalogVersion.encode());
-        let changes = draft.changes_on(&self.catalog.latest());
-        let change = FarChange {
-            changes: &changes,
-            claims: draft.claims(),
-            closing,
-            is_fenced: draft.concerns_plans,
-            beside: beside.unwrap_or_default(),
-            caution,
-        };
-        let Some((attempt, newest)) = self.lock_and_announce(txn, change).await? else { return Ok(None) };
-        self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
-        let stored = self.cancel.guard(draft.store(&attempt.txn, &newest)).await?.map_err(catalog_error)?;
-        match attempt.at() {
-            None => self.date_records(txn, stored.version).await?,
-            // Rows that the block has read or written stay locked until the activation (docs/decisions/0022).
-            Some(at) if beside.is_some() => txn.raise_commit_timestamp(at.prev()),
-            Some(_) => {}
-        }
-        let permit = self.cancel.guard(self.catalog.commit_permit(guard, used)).await?.map_err(sql_error)?;
-        attempt.commit(stored, Some(permit.ok_or_else(outdated_plan)?)).await.map(Some)
-    }
 }
 
 impl FarCommit<'_> {
@@ -334,82 +261,53 @@ impl FarCommit<'_> {
         self.services.cluster.tell_outcome(&self.lessees, attempt, false);
     }
 
-    /// Commits the version that was written, and sends the outcome on its way.
-    async fn commit(&self, mut stored: CatalogVersion, permit: Option<CommitPermit>) -> Result<FarOutcome> {
-        let services = self.services;
-        if let Some(at) = self.at() {
-            let activation =
-                Activation { at, ahead: meridian_types::Duration::ZERO, tells_need: false, is_stored: false };
-            services.stamp(&self.txn, activation).await.map_err(catalog_error)?;
-            stored.valid_from = at;
+    /// The transaction, with the records that were fetched along with the locks.
+    pub(crate) fn txn(&self) -> &dyn KvTxn {
+        &self.txn
+    }
+
+    /// The activation that the lessees were told.
+    pub(crate) fn activation(&self) -> Option<Activation> {
+        let ahead = meridian_types::Duration::ZERO;
+        self.at().map(|at| Activation { at, ahead, tells_need: false, is_stored: false })
+    }
+
+    /// Precedes the commit. From here on, only a known failure may withdraw the fence.
+    pub(crate) fn keep_fence(&self) {
+        self.told.lock().take();
+    }
+
+    /// Sends the outcome of the activation `at` on its way.
+    pub(crate) fn tell_outcome(&self, at: Timestamp, version: u64, is_committed: bool) {
+        let attempt = ChangeAttempt { at, version, records: self.txn.records() };
+        match is_committed {
+            true => self.services.cluster.tell_outcome(&self.lessees, attempt, true),
+            false => self.tell_failure(attempt),
         }
-        permit.iter().for_each(|permit| self.kv.limit_commit_timestamp(permit.limit()));
-        let records = self.txn.records();
-        // From here on, only a known failure may withdraw the fence.
-        let told = self.told.lock().take();
-        let mut committed = services.cancel.commit(self.kv).await;
-        if let Some(permit) = permit.filter(|_| !is_ambiguous(&committed)) {
-            permit.end();
-        }
-        let Some(at) = told else {
-            return Ok(FarOutcome {
-                stored,
-                committed: committed?,
-                records,
-                unaware: Some(self.lessees.clone()),
-            });
+    }
+
+    /// Waits until no node plans without the version. Lessees must confirm it, unless they have heard of its fence.
+    /// Ignores cancellation.
+    pub(crate) async fn in_force(&self, stored: CatalogVersion, is_fenced: bool) -> Result<()> {
+        let (services, records) = (self.services, self.txn.records());
+        let published = async {
+            match is_fenced {
+                true => Ok(()),
+                false => {
+                    services.cluster.publish_records(&self.lessees, stored.version, records.clone()).await
+                }
+            }
         };
-        if is_ambiguous(&committed) {
-            let is_found = services.find_change(at).await.map_err(not_retryable)?.is_some();
-            if is_found {
-                services.kv.await_answerable(at).await.map_err(|_| sql_error(KvError::Ambiguous))?;
-            }
-            committed = if is_found { Ok(Some(at.prev())) } else { Err(too_busy()) };
-        }
-        let attempt = ChangeAttempt { at, version: stored.version, records: records.clone() };
-        match committed {
-            Ok(committed) => {
-                services.cluster.tell_outcome(&self.lessees, attempt, true);
-                Ok(FarOutcome { stored, committed, records, unaware: None })
-            }
-            Err(error) => {
-                self.tell_failure(attempt);
-                Err(error)
-            }
-        }
+        let adopted = services.catalog.adopt(stored.version, &records);
+        let (adopted, published, waited) =
+            join3(adopted, published, services.wait_until(stored.valid_from)).await;
+        adopted.map_err(catalog_error).and(published.map_err(sql_error)).and(waited)
     }
 }
 
 impl Drop for FarCommit<'_> {
     fn drop(&mut self) {
         self.withdraw();
-    }
-}
-
-impl FarOutcome {
-    pub(crate) fn version(&self) -> u64 {
-        self.stored.version
-    }
-
-    /// Returns the activation time, once no node plans without the change. Ignores cancellation.
-    pub(crate) async fn in_force(&self, services: &DdlServices) -> Result<Timestamp> {
-        let CatalogVersion { version, valid_from, .. } = self.stored;
-        let published = async {
-            match &self.unaware {
-                Some(lessees) => {
-                    services.cluster.publish_records(lessees, version, self.records.clone()).await
-                }
-                None => Ok(()),
-            }
-        };
-        let adopted = services.catalog.adopt(version, &self.records);
-        let (adopted, published, waited) = join3(adopted, published, services.wait_until(valid_from)).await;
-        adopted
-            .map_err(catalog_error)
-            .and(published.map_err(sql_error))
-            .and(waited)
-            .map_err(not_retryable)?;
-        Ok(valid_from.max(self.committed.unwrap_or_default()))
     }
 }
 

@@ -4,23 +4,19 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::Statement;
 use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
-use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, LockWait};
 use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
 use meridian_types::Timestamp;
 
-use crate::closing::{Closing, Manner};
+use crate::closing::Manner;
+use crate::commit::{Commit, Committer, Failure};
 use crate::{
     DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, index, roles, rows,
     scaffold,
 };
-
-/// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
-const BUFFERED_BYTES_MAX: usize = 512 << 10;
-/// The least caution of such a block.
-const CAUTION_OF_LARGE: u32 = 3;
 
 impl DdlServices {
     /// Commits a transaction block that has changed the catalog, and returns once the change is in force. The block was
@@ -36,7 +32,7 @@ impl DdlServices {
         draft: &'a Draft,
         guard: &'a CatalogGuard,
         used: &'a [ObjectId],
-        mut caution: u32,
+        caution: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
             let mut draft = draft.clone();
@@ -49,81 +45,10 @@ impl DdlServices {
                 self.await_regions(&changes, guard.snapshot()).await?;
             }
             let closing = &self.closing_of_draft(draft, Manner::Insists);
-            if let Some(outcome) =
-                self.commit_draft_afar(txn, (draft, closing), (guard, used), caution).await?
-            {
-                self.scaffolding.block.iter().for_each(|scaffolds| scaffolds.forget());
-                self.pace.note_no_new_job(outcome.version());
-                outcome.in_force(self).await?;
-                return Ok(outcome.committed);
-            }
-            if draft.concerns_plans && txn.written_bytes() > BUFFERED_BYTES_MAX {
-                self.cancel.guard(txn.send_buffer()).await?.map_err(sql_error)?;
-                caution = caution.max(CAUTION_OF_LARGE);
-            }
-            let needs = self.block_lead_time(caution);
-            let stored = self.store_draft(txn, (draft, closing), guard).await?;
-            let mut at = None;
-            if draft.concerns_plans {
-                let activation = self.fence_block(stored.valid_from, needs, txn.written_bytes()).await?;
-                self.stamp(txn, activation).await.map_err(catalog_error)?;
-                at = Some(activation.at);
-            }
-            // What takes long comes before the permit, which lasts no longer than the schema lease.
-            self.cancel.guard(txn.send_ahead()).await?.map_err(sql_error)?;
-            if let Some(at) = at {
-                self.cancel.guard(self.wait_until(at.saturating_sub(needs))).await??;
-            }
-            let permit =
-                self.cancel.guard(self.catalog.commit_permit(guard, used)).await?.map_err(sql_error)?;
-            let permit = permit.ok_or_else(outdated_plan)?;
-            txn.limit_commit_timestamp(permit.limit());
-            if let Some(at) = at {
-                txn.raise_commit_timestamp(at.prev());
-            }
-            let committed = self.cancel.commit(txn).await;
-            if !is_ambiguous(&committed) {
-                permit.end();
-            }
-            let committed = committed?;
-            self.scaffolding.block.iter().for_each(|scaffolds| scaffolds.forget());
-            self.pace.note_no_new_job(stored.version);
-            self.in_force(stored.version, at.unwrap_or(stored.valid_from))
-                .await
-                .map_err(activate::not_retryable)?;
-            Ok(committed)
+            let committer = Committer::Block { used };
+            let mut commit = Commit { services: self, txn, draft, base: guard, closing, committer, caution };
+            Ok(commit.run().await.map_err(Failure::into_error)?.committed)
         })
-    }
-
-    /// Locks the catalog's version, checks a draft against the changes since `guard`, and writes it in `txn`.
-    pub(crate) async fn store_draft(
-        &self,
-        txn: &dyn KvTxn,
-        (draft, closing): (&Draft, &Closing),
-        guard: &CatalogGuard,
-    ) -> Result<meridian_catalog::CatalogVersion> {
-        if self.kv.geography().spans_regions() {
-            // The statements may not have waited for their claims.
-            self.lock_claims(txn, draft.claims()).await?;
-        }
-        self.close(closing, txn).await?;
-        let newest = self.stored_catalog(self.lock_version(txn).await?.version).await?;
-        self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
-        if newest.autonomous().next().is_some() {
-            Box::pin(self.recall_leases(txn, &draft.changes_on(&newest), &newest)).await?;
-        }
-        if !draft.concerns_plans {
-            // The announcement of a change that has failed would leave this commit too little time.
-            self.cancel
-                .guard(self.catalog.pass_fence(meridian_types::Duration::from_secs(1)))
-                .await?
-                .map_err(catalog_error)?;
-        }
-        let stored = self.cancel.guard(draft.store(txn, &newest)).await?.map_err(catalog_error)?;
-        if !draft.concerns_plans {
-            self.date_records(txn, stored.version).await?;
-        }
-        Ok(stored)
     }
 
     /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
@@ -167,9 +92,8 @@ impl DdlServices {
                     return Ok(outcome);
                 }
                 Ddl::CreateTable(table) => {
-                    let (desc, sequences) = create::table(self, table).await?;
-                    let mut changes = create::changes(&statement.catalog, desc.clone())?;
-                    changes.extend(sequences);
+                    let changes = self.simple_changes(ddl, &statement.catalog).await?;
+                    let desc = create::made(&changes).expect("CREATE TABLE makes one").clone();
                     self.apply(statement, committed, changes, &mut outcome).await?;
                     self.note_on_commit(table, desc.id);
                     outcome.made = (!desc.id.is_temporary()).then(|| Box::new(desc));

@@ -250,6 +250,14 @@ pub(crate) fn changes(catalog: &CatalogSnapshot, mut desc: TableDesc) -> Result<
     Ok(changes)
 }
 
+/// The table that the changes of a statement create.
+pub(crate) fn made(changes: &[CatalogChange]) -> Option<&TableDesc> {
+    changes.iter().find_map(|change| match change {
+        CatalogChange::CreateTable(table) => Some(&**table),
+        _ => None,
+    })
+}
+
 /// Integers that tables of several shards are split at: so many apart. Benchmarks and applications number rows from 1,
 /// and a shard of this many rows of ordinary size is worth having.
 const INTEGERS_PER_SHARD: i64 = 100_000;

@@ -11,6 +11,7 @@ use meridian_datum::{Result, SqlError};
 use meridian_exec::outdated_plan;
 use meridian_plan::ddl::{Ddl, Dropped};
 
+use crate::create;
 use crate::{DdlServices, roles, without_members};
 
 impl DdlServices {
@@ -21,6 +22,12 @@ impl DdlServices {
         catalog: &CatalogSnapshot,
     ) -> Result<Vec<CatalogChange>> {
         Ok(match ddl {
+            Ddl::CreateTable(table) => {
+                let (desc, sequences) = create::table(self, table).await?;
+                let mut changes = create::changes(catalog, desc)?;
+                changes.extend(sequences);
+                changes
+            }
             Ddl::CreateDatabase { name, owner, regions, hints, .. } => {
                 self.check_regions(None, regions.as_ref()).await?;
                 let id = DatabaseId(self.allocate().await?);

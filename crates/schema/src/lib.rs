@@ -1,7 +1,7 @@
 //! Schema changes and their jobs, ANALYZE, BACKUP and RESTORE. The entry point is [`DdlServices`].
 //!
 //! A change of descriptors is a catalog transaction that takes effect at an announced timestamp, its *activation*
-//! (`activate`, docs/decisions/0014). Transactions planned on the old version commit below that timestamp, and those
+//! (`commit`, docs/decisions/0014). Transactions planned on the old version commit below that timestamp, and those
 //! planned on the new version above it.
 //!
 //! # Online changes
@@ -41,6 +41,7 @@ mod block;
 mod claims;
 mod clean;
 mod closing;
+mod commit;
 mod constrain;
 mod create;
 mod descriptors;
@@ -346,16 +347,6 @@ impl DdlServices {
             }
             match ddl {
                 Ddl::Nothing => {}
-                Ddl::CreateTable(table) => {
-                    let (desc, sequences) = create::table(self, table).await?;
-                    let guard = self.catalog.acquire().await.map_err(sql_error)?;
-                    let mut changes = create::changes(guard.snapshot(), desc.clone())?;
-                    changes.extend(sequences);
-                    let _reserved = self.catalog.reserve(guard.snapshot(), NewStorage::Tables(&[&desc]));
-                    drop(guard);
-                    self.change(changes).await?;
-                    create::split(self, &desc).await?;
-                }
                 Ddl::CreateIndex { table, index, more, .. } => {
                     let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
                     index::create(self, table, &indexes).await?;
@@ -382,21 +373,7 @@ impl DdlServices {
                 Ddl::CreateDatabase { name, owner, hints, template: Some(template), .. } => {
                     self.copy_database(*template, name, owner.as_deref(), hints).await?;
                 }
-                Ddl::DropDatabase { database, .. } => {
-                    let slots = Slots::new(self.kv.clone(), self.session.retention());
-                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-                    if let Some(database) = catalog.database_by_id(*database) {
-                        slots.check_idle(database).await?;
-                    }
-                    let changes = self.simple_changes(ddl, &catalog).await?;
-                    self.change(changes).await?;
-                    slots.drop_all_of(*database).await?;
-                }
-                _ => {
-                    let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-                    let changes = self.simple_changes(ddl, &catalog).await?;
-                    self.change(changes).await?;
-                }
+                _ => self.change_catalog(ddl).await?,
             }
             if let Ddl::Regions { database, regions, .. } = ddl {
                 Box::pin(self.await_first_leases(*database, regions.as_ref())).await;
@@ -406,6 +383,28 @@ impl DdlServices {
             outcome.notices.clear();
             Ok(outcome)
         })
+    }
+
+    /// Runs a lone statement that changes only the catalog, as a draft of one step.
+    async fn change_catalog(&self, ddl: &Ddl) -> Result<()> {
+        let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let slots = Slots::new(self.kv.clone(), self.session.retention());
+        let dropped = if let Ddl::DropDatabase { database, .. } = ddl { Some(*database) } else { None };
+        if let Some(database) = dropped.and_then(|id| catalog.database_by_id(id)) {
+            slots.check_idle(database).await?;
+        }
+        let changes = self.simple_changes(ddl, &catalog).await?;
+        let made = create::made(&changes).filter(|_| matches!(ddl, Ddl::CreateTable(_))).cloned();
+        let _reserved =
+            made.as_ref().map(|table| self.catalog.reserve(&catalog, NewStorage::Tables(&[table])));
+        self.change(changes).await?;
+        if let Some(table) = &made {
+            create::split(self, table).await?;
+        }
+        if let Some(database) = dropped {
+            slots.drop_all_of(database).await?;
+        }
+        Ok(())
     }
 
     /// Waits until no job is changing a table that `ddl` affects.

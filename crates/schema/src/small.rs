@@ -8,17 +8,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogGuard, Draft, TableDesc};
+use meridian_catalog::{Draft, TableDesc};
 use meridian_datum::Result;
-use meridian_exec::{is_ambiguous, is_retry, outdated_plan, sql_error};
+use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
-use meridian_types::Timestamp;
 
-use crate::activate::not_retryable;
 use crate::closing::Manner;
-use crate::{BlockChange, DdlServices, catalog_error, rows};
+use crate::commit::{Commit, Committer, Failure};
+use crate::{BlockChange, DdlServices, rows};
 
 /// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(50);
@@ -73,66 +72,28 @@ impl DdlServices {
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
             let draft = block.lock().clone();
-            if draft.concerns_plans {
-                Ok((self.closing_of_draft(&draft, Manner::GivesUp), draft))
-            } else {
-                Err(outdated_plan())
+            if draft.concerns_plans { Ok(draft) } else { Err(outdated_plan()) }
+        };
+        let afar = self.distances().map(|distances| ATTEMPT_TIMEOUT + distances.farthest * ATTEMPT_TRIPS);
+        txn.set_lock_timeout(afar);
+        let deadline = tokio::time::Instant::now() + afar.unwrap_or(ATTEMPT_TIMEOUT);
+        let outcome = match &tokio::time::timeout_at(deadline, drafted).await {
+            Ok(Ok(draft)) => {
+                let closing = &self.closing_of_draft(draft, Manner::GivesUp);
+                let committer = Committer::Small { used: &planned.uses, ahead, deadline };
+                Commit { services: self, txn: &*txn, draft, base: &guard, closing, committer, caution }
+                    .run()
+                    .await
             }
+            _ => Err(Failure::Refused(outdated_plan())),
         };
-        if let Some(distances) = self.distances() {
-            let within = ATTEMPT_TIMEOUT + distances.farthest * ATTEMPT_TRIPS;
-            txn.set_lock_timeout(Some(within));
-            let draft = tokio::time::timeout(within, drafted).await.ok().and_then(Result::ok);
-            let committed = match &draft {
-                Some((closing, draft)) => {
-                    let planned_on = (&guard, &planned.uses[..]);
-                    Box::pin(self.commit_draft_afar(&*txn, (draft, closing), planned_on, caution)).await
-                }
-                None => Ok(None),
-            };
-            if let Ok(Some(outcome)) = committed {
-                self.pace.note_no_new_job(outcome.version());
-                return outcome.in_force(self).await.map(|_| Some(true));
-            }
-            txn.rollback().await;
-            self.cancel.check()?;
-            return match committed {
-                Err(error) if is_retry(&error) => Ok(None),
-                unknown if is_ambiguous(&unknown) => unknown.map(|_| None),
-                _ => Ok(Some(false)),
-            };
+        txn.rollback().await;
+        match outcome {
+            Ok(_) => Ok(Some(true)),
+            Err(Failure::Unconfirmed(error)) => Err(error),
+            Err(Failure::Missed(_)) => self.cancel.check().map(|()| None),
+            Err(Failure::Refused(_)) => self.cancel.check().map(|()| Some(false)),
         }
-        let made = async {
-            let (closing, draft) = drafted.await?;
-            self.store_draft(&*txn, (&draft, &closing), &guard).await.map(|stored| (stored, closing))
-        };
-        let (made, _closing) =
-            tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok).unzip();
-        let at = match &made {
-            Some(stored) => self.announce_small(&*txn, &guard, planned, stored.valid_from, ahead).await.ok(),
-            None => None,
-        };
-        let (Some(change), Some((at, permit))) = (made, at) else {
-            txn.rollback().await;
-            self.cancel.check()?;
-            return Ok(made.is_none().then_some(false));
-        };
-        let committed = self.cancel.commit(&*txn).await;
-        let is_committed = if is_ambiguous(&committed) {
-            drop((permit, guard));
-            self.find_change(at).await?.is_some()
-        } else {
-            permit.end();
-            committed.is_ok()
-        };
-        if is_committed {
-            self.pace.note_no_new_job(change.version);
-            self.in_force(change.version, at).await.map_err(not_retryable)?;
-        } else {
-            txn.rollback().await;
-            self.cancel.check()?;
-        }
-        Ok(is_committed.then_some(true))
     }
 
     /// `true` if the table has fewer rows than the setting allows. Counts them in a snapshot, without locks.
@@ -161,34 +122,5 @@ impl DdlServices {
                 page.resume.map(|span| ScanRequest { span, reverse: false, limit, locking: Locking::SHARED });
         }
         Ok(true)
-    }
-
-    /// Announces the activation, and makes the transaction commit at the timestamp just below it.
-    async fn announce_small(
-        &self,
-        txn: &dyn KvTxn,
-        guard: &CatalogGuard,
-        planned: &PlannedStatement,
-        previous: Timestamp,
-        mut ahead: meridian_types::Duration,
-    ) -> Result<(Timestamp, meridian_catalog::CommitPermit)> {
-        let activation = match self.tell_fence(previous, &mut ahead).await? {
-            Some(activation) => activation,
-            None => {
-                // With an unreachable node, the locks would be held until its schema lease expires. A job holds none.
-                if !self.cluster.silent_lessees().await.map_err(sql_error)?.is_empty() {
-                    return Err(outdated_plan());
-                }
-                self.store_fence(&mut ahead).await?
-            }
-        };
-        let at = activation.at;
-        self.pace.note_announced(activation, self.timestamp()?);
-        self.stamp(txn, activation).await.map_err(catalog_error)?;
-        let permit = self.catalog.commit_permit(guard, &planned.uses).await.map_err(sql_error)?;
-        let permit = permit.ok_or_else(outdated_plan)?;
-        txn.limit_commit_timestamp(permit.limit());
-        txn.raise_commit_timestamp(at.prev());
-        Ok((at, permit))
     }
 }

@@ -42,6 +42,17 @@ pub struct Draft {
     pub table_changes: usize,
     /// Lets the node know the homes of the transaction's new storage.
     reservations: VectorSync<crate::Reservation>,
+    source: Source,
+}
+
+/// Where a draft's changes come from, which decides what they rely on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Source {
+    /// The statements of a transaction, each planned on the draft so far.
+    Block,
+    /// A lone statement that was planned on this version, or else a job's step. A job is not planned again: the
+    /// version of its table is its only precondition.
+    Lone { planned_on: Option<u64> },
 }
 
 impl Draft {
@@ -58,7 +69,14 @@ impl Draft {
             scaffold_job: None,
             table_changes: 0,
             reservations: VectorSync::new_sync(),
+            source: Source::Block,
         }
+    }
+
+    /// The draft of a lone statement or of a job's step. Nothing is planned on it, so [`Draft::catalog`] stays `base`.
+    pub fn lone(base: Arc<CatalogSnapshot>, changes: Vec<CatalogChange>, planned_on: Option<u64>) -> Self {
+        let (claims, source) = (Claims::of(&changes, &base), Source::Lone { planned_on });
+        Draft { claims, source, steps: VectorSync::new_sync().push_back(changes), ..Draft::new(base) }
     }
 
     /// `true` if there is nothing to store.
@@ -105,6 +123,7 @@ impl Draft {
     /// # Errors
     /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
     pub fn apply(&mut self, changes: Vec<CatalogChange>, claims: &Claims) -> Result<(), CatalogError> {
+        assert_eq!(self.source, Source::Block, "a lone draft has one step");
         if !self.catalog.has(Gate::Catalog4) {
             super::gated::refuse_numbered_definitions(&changes)?;
         }
@@ -227,6 +246,9 @@ impl Draft {
     /// # Errors
     /// [`CatalogError::Overtaken`] if a version in between conflicts with them.
     pub fn check(&self, base: &CatalogSnapshot, newest: &CatalogSnapshot) -> Result<(), CatalogError> {
+        if let Source::Lone { planned_on } = self.source {
+            return planned_on.map_or(Ok(()), |_| self.claims.check(base, newest));
+        }
         if self.is_empty() || base.version() == newest.version() {
             return Ok(());
         }
@@ -262,6 +284,9 @@ impl Draft {
     /// The steps as they apply to `newest`, where the transaction's scaffolds have used up versions and numbers.
     fn steps_on(&self, newest: &CatalogSnapshot) -> Vec<Vec<CatalogChange>> {
         let mut steps: Vec<Vec<CatalogChange>> = self.steps.iter().cloned().collect();
+        if self.source != Source::Block {
+            return steps;
+        }
         let bared = self.bared(newest);
         steps.push(bared.iter().map(|table| CatalogChange::ReplaceTable(Box::new(table.next()))).collect());
         for change in steps.iter_mut().flatten() {
@@ -292,17 +317,23 @@ impl Draft {
     }
 
     /// Writes the changes as one version, and returns it. The caller has locked the version record, and has checked the
-    /// draft against that version, which is `newest`.
+    /// draft against that version, which is `newest`. `complete` fills in what depends on the commit.
     #[boxed]
     pub async fn store(
         &self,
         txn: &dyn KvTxn,
         newest: &CatalogSnapshot,
+        complete: &(dyn Fn(&mut CatalogChange) + Sync),
     ) -> Result<CatalogVersion, CatalogError> {
+        let mut steps = self.steps_on(newest);
+        steps.iter_mut().flatten().for_each(complete);
+        if let Source::Lone { planned_on } = self.source {
+            return CatalogStore::apply_planned(txn, planned_on, steps.remove(0)).await;
+        }
         let (mut stored, mut log) = CatalogStore::read_version(txn, Locking::EXCLUSIVE).await?;
         stored.version += 1;
         let mut changed = BTreeSet::new();
-        for step in self.steps_on(newest) {
+        for step in steps {
             changed.extend(super::apply::apply(txn, stored.version, None, step).await?);
         }
         log.note(stored.version, changed.into_iter().collect());
