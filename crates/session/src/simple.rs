@@ -40,6 +40,13 @@ pub(crate) enum Query {
     Several(Vec<Arc<ParsedStatement>>),
 }
 
+/// `false` if a literal's value depends on a modifier that a parameter lacks: `'30'` is 30 days in an `interval day`.
+fn is_read_by_type_alone(ty: &DataType) -> bool {
+    let ty = ty.base();
+    ty.element()
+        .map_or_else(|| ty.of_values() != DataType::Interval, |element| is_read_by_type_alone(&element))
+}
+
 impl Session {
     /// Finds or makes the plan of a single statement. Several statements are only parsed.
     pub(crate) async fn prepare_simple(&mut self, text: Arc<str>) -> Result<Query, SqlError> {
@@ -80,7 +87,8 @@ impl Session {
         Some(Simple { parsed, plan, params, text: Some(text.clone()) })
     }
 
-    /// Plans a template, unless it is seen for the first time or is known to be unfit.
+    /// Plans a template, unless it is seen for the first time or is known to be unfit. `force_generic_plan` plans it
+    /// the first time too.
     fn plan_template(
         &mut self,
         template: &Template,
@@ -91,14 +99,18 @@ impl Session {
             return None;
         }
         let key: Arc<str> = template.text.as_str().into();
-        if self.plans.note_template(&key) != cache::Template::Known {
-            return None;
+        let is_forced = self.settings.lock().effective().plan_choice == crate::custom::Choice::Generic;
+        match self.plans.note_template(&key) {
+            cache::Template::Known => {}
+            cache::Template::New if is_forced => {}
+            cache::Template::New | cache::Template::Unfit => return None,
         }
         let made = template.parametrise(parsed).and_then(|parsed| {
             let parsed = Arc::new(parsed);
             let plan = self.plan(&parsed, &template.types).ok()?;
             let is_of_use = plan.point.is_some() && plan.planned.cacheable && plan.planned.notices.is_empty();
-            is_of_use.then_some((parsed, plan))
+            (is_of_use && plan.planned.param_types.iter().all(is_read_by_type_alone))
+                .then_some((parsed, plan))
         });
         let Some((parsed, plan)) = made else {
             self.plans.mark_unfit(&key);
