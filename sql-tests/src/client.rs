@@ -5,6 +5,8 @@ use std::path::Path;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use crate::routes::{Relay, Route};
+
 /// An error with its SQLSTATE, so that test files can name the code.
 #[derive(Debug, thiserror::Error)]
 #[error("{code}: {message}{detail}")]
@@ -122,18 +124,21 @@ where
 /// A file with more failures than this is broken as a whole.
 const FAILURES_MAX: usize = 100;
 
-/// Runs one file to its end and returns how many records it had.
+/// Runs one file to its end by its [route](Route::of), and returns how many records it had.
 ///
 /// # Errors
 /// The records that failed, with their places in the file, at most a hundred. A file below `sql-tests` is refused if
 /// an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
 pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     let records = read_file(path)?;
-    let url = in_version_of(path, url);
+    let route = Route::of(path);
+    let relay = Relay::start(&in_version_of(path, url), route).await;
+    let url = relay.url.clone();
     let mut runner = Runner::new(move || {
         let url = url.clone();
         async move { SltClient::connect(&url).await }
     });
+    runner.add_label(&route.name());
     if path.extension().is_some_and(|e| e == "test") {
         sqlite_format(&mut runner).await.map_err(|e| e.display(false).to_string())?;
     }
@@ -148,7 +153,7 @@ pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
             break;
         }
         if let Err(error) = runner.run_async(record).await {
-            failures.push(error.display(false).to_string());
+            failures.push(format!("MERIDIAN_ROUTE={}: {}", route.name(), error.display(false)));
         }
         count += usize::from(counted);
         if failures.len() >= FAILURES_MAX {
@@ -161,10 +166,16 @@ pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
 /// The connection string for a file. One that is named `NAME.pg18.slt` runs under version 18. PostgreSQL accepts the
 /// setting under this name, too.
 pub(crate) fn in_version_of(path: &Path, url: &str) -> String {
-    const OPTIONS: &str = "options='-c meridian.postgres_version=18 ";
+    match path.to_string_lossy().ends_with(".pg18.slt") {
+        true => with_setting(url, "meridian.postgres_version=18"),
+        false => url.to_owned(),
+    }
+}
+
+/// Adds `name=value` to the options of a connection string.
+pub(crate) fn with_setting(url: &str, setting: &str) -> String {
     match url.split_once("options='") {
-        _ if !path.to_string_lossy().ends_with(".pg18.slt") => url.to_owned(),
-        Some((before, after)) => format!("{before}{OPTIONS}{after}"),
-        None => format!("{url} {OPTIONS}'"),
+        Some((before, after)) => format!("{before}options='-c {setting} {after}"),
+        None => format!("{url} options='-c {setting}'"),
     }
 }

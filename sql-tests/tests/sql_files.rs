@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use meridian_sql_tests::isolation::{Conflicts, Report, Spec, Verdict, run_spec};
 use meridian_sql_tests::{
-    Cluster, ClusterKind, connect, eventually, package_folder, run_file, skip_outside_data,
+    Cluster, ClusterKind, Relay, Route, connect, eventually, package_folder, run_file, skip_outside_data,
 };
 use tokio_postgres::SimpleQueryMessage;
 
@@ -126,6 +126,15 @@ fn sqlite_corpus() -> Option<PathBuf> {
     Some(target.join("sqlite-sqllogictest/test"))
 }
 
+/// Runs a spec by the route of its name.
+async fn run_routed(urls: &[String], name: &str, spec: &Spec, conflicts: Conflicts) -> Vec<Report> {
+    let route = Route::of(Path::new(name));
+    println!("{name}: MERIDIAN_ROUTE={}", route.name());
+    let relays = futures::future::join_all(urls.iter().map(|url| Relay::start(url, route))).await;
+    let urls: Vec<String> = relays.iter().map(|relay| relay.url.clone()).collect();
+    run_spec(&urls, spec, conflicts).await.unwrap()
+}
+
 /// Prints what came of a spec's interleavings, and answers those that are wrong.
 fn wrong(name: &str, reports: &[Report]) -> Vec<String> {
     let sum = |count: fn(&Report) -> usize| reports.iter().map(count).sum::<usize>();
@@ -170,7 +179,7 @@ async fn isolation_anomalies_do_not_occur() {
         let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
         let spec = Spec::parse(&std::fs::read_to_string(&file).unwrap()).unwrap();
         for conflicts in [Conflicts::Shown, Conflicts::Hidden] {
-            let reports = run_spec(&urls, &spec, conflicts).await.unwrap();
+            let reports = run_routed(&urls, &name, &spec, conflicts).await;
             assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
             failures.extend(wrong(&name, &reports));
             meetings += usize::from(reports.iter().any(|r| r.waited + r.aborted > 0));
@@ -188,7 +197,7 @@ async fn isolation_anomalies_do_not_occur() {
     assert!(scenarios.len() >= 15, "only {} scenarios of Hermitage", scenarios.len());
     for (name, spec) in scenarios {
         for conflicts in [Conflicts::Shown, Conflicts::Hidden] {
-            failures.extend(wrong(&name, &run_spec(&urls, &spec, conflicts).await.unwrap()));
+            failures.extend(wrong(&name, &run_routed(&urls, &name, &spec, conflicts).await));
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
@@ -226,7 +235,7 @@ async fn postgresql_specs(urls: &[String]) -> Vec<String> {
         let spec = Spec::parse(&text).unwrap();
         // A spec makes the tables that it uses, and knows of no others.
         clean(&urls[0]).await;
-        let mut reports = run_spec(urls, &spec, Conflicts::Hidden).await.unwrap();
+        let mut reports = run_routed(urls, name, &spec, Conflicts::Hidden).await;
         assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
         if name.starts_with("skip-locked") {
             // What a statement that skips rows answers is that of no order, and is not judged.

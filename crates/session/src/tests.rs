@@ -26,6 +26,7 @@ mod forks;
 mod gates;
 mod guards;
 mod imported;
+mod injection;
 mod jobs;
 mod large_values;
 mod later_tables;

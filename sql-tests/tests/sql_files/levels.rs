@@ -1,6 +1,6 @@
 //! What each isolation level forbids, and what it lets pass.
 
-use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
+use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict};
 use meridian_sql_tests::{Cluster, ClusterKind, connect, package_folder};
 
 /// The specs in which PostgreSQL 15 lets an interleaving pass that is not serializable. These are forms of write skew.
@@ -26,7 +26,7 @@ async fn weaker_levels_show_their_own_anomalies_and_no_others() {
             let text = std::fs::read_to_string(&file).unwrap();
             let spec =
                 Spec::parse(&text.replace("BEGIN;", &format!("BEGIN ISOLATION LEVEL {level};"))).unwrap();
-            let reports = run_spec(&urls, &spec, Conflicts::Hidden).await.unwrap();
+            let reports = super::run_routed(&urls, &name, &spec, Conflicts::Hidden).await;
             assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
             for report in &reports {
                 assert!(report.committed + report.given_up > 0, "{name} at {level}:\n{}", report.trace);
