@@ -195,7 +195,7 @@ impl Attempt {
             application: &self.application,
             pid: self.pid,
         };
-        self.sessions.audit_login(&event).await
+        self.sessions.services().audit_login(&event).await
     }
 }
 

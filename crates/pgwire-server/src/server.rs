@@ -247,7 +247,7 @@ impl PgServer {
         elsewhere: CancelElsewhere,
         shutdown: CancellationToken,
     ) {
-        sessions.list_rules_by(Box::new(Listing(self.rules.clone())));
+        sessions.services().list_rules_by(Box::new(Listing(self.rules.clone())));
         let shared = Arc::new(Shared {
             sessions,
             cancels: self.cancels,

@@ -228,9 +228,9 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(recorder.run()));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
     let sessions = store.serve(first, &shutdown).await?;
-    sessions.memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
+    sessions.services().memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
-    tokio::spawn(sessions.clone().keep_statistics(shutdown.clone().cancelled_owned()));
+    tokio::spawn(sessions.services().clone().keep_statistics(shutdown.clone().cancelled_owned()));
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(crate::encryption::maintain(folder.clone())));
     // Ends with the shutdown.
     let looking = look_for_departures(store.clone(), admin.clone(), folder.clone(), stop);
@@ -239,7 +239,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     let (closing, served) = (CancellationToken::new(), CancellationToken::new());
     let elsewhere = cancel_elsewhere(peers, admin.me().node);
     let idle = CancellationToken::new();
-    let storing = tokio::spawn(StatementStore::new(&sessions).run(idle.clone().cancelled_owned()));
+    let storing = tokio::spawn(StatementStore::new(sessions.services()).run(idle.clone().cancelled_owned()));
     let serving = pg.serve(sessions, elsewhere, closing.clone());
     let done = served.clone().drop_guard();
     let ending = closing.clone();
@@ -328,12 +328,13 @@ impl Running for RunningMember {
         status.gauges.extend(self.rules.gauges().map(|(name, value)| (name.to_owned(), value)));
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         if let Some(sessions) = self.sessions.get() {
-            status.counters.extend(sessions.counters());
-            let background = meridian_session::Background::of(sessions);
+            status.counters.extend(sessions.services().counters());
+            let background = meridian_session::Background::of(sessions.services());
             status.forked = background.forked();
             status.troubles = meridian_member::health::troubles(&background);
         }
-        let is_overloaded = self.sessions.get().is_some_and(|sessions| sessions.admission().is_overloaded());
+        let is_overloaded =
+            self.sessions.get().is_some_and(|sessions| sessions.services().admission().is_overloaded());
         status.gauges.push(("overloaded".to_owned(), is_overloaded.into()));
         let audit_delay = meridian_session::AuditLog::default().delay();
         status.gauges.push(("audit_log_delay_seconds".to_owned(), audit_delay.as_secs()));
@@ -398,7 +399,7 @@ impl Running for RunningMember {
     }
 
     fn sessions(&self) -> Vec<SessionStatus> {
-        self.sessions.get().map(SessionFactory::sessions).unwrap_or_default()
+        self.sessions.get().map(|sessions| sessions.services().sessions()).unwrap_or_default()
     }
 
     fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
@@ -416,7 +417,7 @@ impl Running for RunningMember {
     }
 
     fn statements(&self) -> bytes::Bytes {
-        self.sessions.get().map(StatementStore::report).unwrap_or_default()
+        self.sessions.get().map(|sessions| StatementStore::report(sessions.services())).unwrap_or_default()
     }
 
     fn history(&self) -> Option<Arc<History>> {
@@ -424,7 +425,7 @@ impl Running for RunningMember {
     }
 
     fn usage(&self) -> Vec<Usage> {
-        self.sessions.get().map(SessionFactory::usage).unwrap_or_default()
+        self.sessions.get().map(|sessions| sessions.services().usage()).unwrap_or_default()
     }
 
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
@@ -438,7 +439,7 @@ impl Running for RunningMember {
             request.at,
             request.span.clone(),
             request.tie,
-            sessions.is_low(&request),
+            sessions.services().is_low(&request),
         );
         let _turn = match if request.is_message() { Ok(None) } else { turn.await.map(Some) } {
             Ok(turn) => turn,
@@ -453,11 +454,15 @@ impl Running for RunningMember {
                 return Err(AdminError::Failed { detail: "too many fragments wait".into() });
             }
         };
-        sessions.run_fragment(request).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
+        sessions
+            .services()
+            .run_fragment(request)
+            .await
+            .map_err(|e| AdminError::Failed { detail: e.to_string() })
     }
 
     fn signal_session(&self, session: u64, signal: Signal) -> bool {
-        self.sessions.get().is_some_and(|sessions| sessions.signal(session, signal))
+        self.sessions.get().is_some_and(|sessions| sessions.services().signal(session, signal))
     }
 
     fn create(&self, request: &BootstrapRequest) -> Result<(), AdminError> {

@@ -1,17 +1,12 @@
 //! The session's side of [admission](meridian_exec::admission): when a statement asks, and when it leaves its place.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
-use meridian_catalog::{Authority, RoleId};
-use meridian_datum::{Datum, SqlError};
-use meridian_exec::Rows;
-use meridian_exec::admission::{Admission, Entry, RoleAccount};
-use meridian_kv_api::Awaited;
+use meridian_catalog::Authority;
+use meridian_datum::SqlError;
+use meridian_exec::admission::Entry;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
-use crate::factory::{SessionFactory, Shared};
 use crate::portal::Portal;
 use crate::session::Session;
 
@@ -24,7 +19,7 @@ pub(crate) fn enter(
 ) -> Option<BoxFuture<'static, Result<(), SqlError>>> {
     crate::role_limits::follow(session);
     // The sender of a request only waits, so the pause and the queue of the node that computes must hold it back.
-    let is_sent = session.view.visit.get().is_some();
+    let is_sent = session.visit.is_some();
     if session.origin.is_node() && !is_sent {
         return None;
     }
@@ -96,49 +91,4 @@ fn administers(planned: Option<&PlannedStatement>, text: &str) -> bool {
         _ => false,
     });
     is_command || ["pg_", "meridian."].iter().any(|name| text.contains(name))
-}
-
-/// The rows of `meridian.role_usage`.
-pub(crate) fn usage_rows(shared: &Shared) -> Rows {
-    let catalog = shared.read_limits();
-    let sessions: Vec<_> = shared
-        .sessions
-        .lock()
-        .values()
-        .map(|session| {
-            let session = session.lock();
-            (session.account.clone(), session.state == "active")
-        })
-        .collect();
-    let row = |role: Arc<RoleAccount>| {
-        let (mut tally, mut open, mut running, mut waiting) = (role.ended(), 0_u64, 0_u64, 0_u64);
-        for (account, is_active) in sessions.iter().filter(|(account, _)| Arc::ptr_eq(account.role(), &role))
-        {
-            let waits = account.awaits() != Awaited::Nothing;
-            tally += account.tally();
-            open += 1;
-            running += u64::from(*is_active && !waits);
-            waiting += u64::from(waits);
-        }
-        let name = match catalog.roles().get(RoleId(role.id())) {
-            Some(desc) => Datum::from(desc.name.as_str()),
-            None if open > 0 => Datum::Null,
-            None => return None,
-        };
-        let int = |count: u64| Datum::Int(count as i64);
-        let (memory, temp_files) = role.bytes();
-        let mut row = vec![name, Datum::from(role.priority().name())];
-        row.extend([open, running, waiting, tally.statements, tally.refused].map(int));
-        row.extend([tally.run_nanos, tally.wait_nanos].map(|nanos| Datum::Float8(nanos as f64 / 1e9)));
-        row.extend([memory, temp_files].map(int));
-        Some(row)
-    };
-    shared.admission.roles().into_iter().filter_map(row).collect()
-}
-
-impl SessionFactory {
-    /// The admission of this node's statements.
-    pub fn admission(&self) -> &Admission {
-        &self.shared.admission
-    }
 }

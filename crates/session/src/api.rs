@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_datum::{Batch, DataType, EvalContext, SqlError};
+pub use meridian_services::notices::Severity;
 
 /// The parameters of a new session, from the start-up packet.
 #[derive(Clone, Debug, Default)]
@@ -194,28 +195,6 @@ impl CommandTag {
 impl std::fmt::Display for CommandTag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.write(f)
-    }
-}
-
-/// The severity of a notice.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Severity {
-    /// `NOTICE`
-    Notice,
-    /// `WARNING`
-    Warning,
-    /// `INFO`
-    Info,
-}
-
-impl Severity {
-    /// As in NoticeResponse's fields S and V.
-    pub fn name(self) -> &'static str {
-        match self {
-            Severity::Notice => "NOTICE",
-            Severity::Warning => "WARNING",
-            Severity::Info => "INFO",
-        }
     }
 }
 

@@ -7,14 +7,14 @@ use meridian_exec::sql_error;
 use meridian_plan::backup::{BackupAction, BackupStatement};
 use meridian_plan::planned::AsOf;
 use meridian_schema::{BackupPlace, DdlServices, Names};
+use meridian_services::modes::read_only_violation;
+use meridian_services::settings::staleness::parse_duration;
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};
 use crate::control::not_in_block;
 use crate::factory::SessionFactory;
 use crate::session::Session;
-use crate::settings::staleness::parse_duration;
-use crate::transaction::read_only_violation;
 
 impl Session {
     /// Runs the statement, and tells the client how far its job is.
@@ -66,7 +66,7 @@ impl Session {
             let database = self.database.clone();
             let names =
                 Names { database: &database, search_path: &effective.search_path, user: &effective.role };
-            let sessions = SessionFactory { shared: self.shared.clone() };
+            let sessions = self.factory.clone();
             let work = run(&sessions, &services, statement, &place, at, &names);
             tokio::pin!(work);
             loop {

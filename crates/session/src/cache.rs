@@ -13,11 +13,11 @@ use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
+use meridian_services::statistics::{Class, PlanCounts, Sender, Shape, Statistics};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::{Field, Format, RowDescription};
-use crate::statistics::{Class, PlanCounts, Sender, Shape, Statistics};
 
 /// Plans that one session keeps.
 const PLANS_MAX: usize = 512;
@@ -178,7 +178,7 @@ impl CachedPlan {
         }
         // A point query does not pass the cache at all, unless it reads stale.
         if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
-            shape.results.set_reason(Some(crate::results::Reason::Point));
+            shape.results.set_reason(Some(meridian_services::results::Reason::Point));
         }
         let counts =
             shape.as_ref().and_then(|shape| statistics.plan_counts(shape, &self.planned, sender.catalog));

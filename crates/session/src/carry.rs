@@ -13,10 +13,8 @@
 //! Invariant (M-2): a change that leaves a transaction's statements valid does not make it fail, except for the
 //! retries that [`can_carry`] and `meridian_exec::Carry` name.
 
-mod closure;
 mod locks;
 mod prepare;
-mod registry;
 mod reliance;
 mod rewrites;
 
@@ -32,12 +30,12 @@ use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::planted::{Bug, has};
+use meridian_services::unattended::write_placeholder;
 use meridian_types::{Duration, Gate};
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::execute::write_placeholder;
-use crate::planted::{Bug, has};
 use crate::portal::Portal;
 use crate::routines::is_routine;
 use crate::session::Session;
@@ -45,10 +43,8 @@ use crate::step_kind::copies_in;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading, StatementMark};
 use crate::txn::journal::{Call, is_transient};
-pub(crate) use closure::{ClusterClosure, Request as ClosureRequest, serve as serve_closure};
 pub(crate) use locks::{keep_in_place, may_need_securing, secure};
 pub(crate) use prepare::lock_descriptors;
-pub(crate) use registry::{Registry, Reliance};
 pub(crate) use reliance::{
     before_command, before_deferred_checks, before_lasting_effect, before_portal, begin_portal,
     continue_routine, exposure_of_statement, release, rely_ahead,

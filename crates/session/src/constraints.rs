@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use meridian_datum::SqlError;
+use meridian_services::unattended::write_placeholder;
 
 use crate::api::{ResultSink, Severity};
 use crate::control::only_in_block;
-use crate::execute::write_placeholder;
 use crate::session::Session;
 
 impl Session {

@@ -10,11 +10,11 @@ use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
 use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
+use meridian_services::modes::{Modes, isolation_name, isolation_of};
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
 use crate::session::Session;
-use crate::txn::modes::{Modes, isolation_name, isolation_of};
 
 fn no_transaction() -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress")
@@ -36,8 +36,8 @@ pub(crate) fn not_in_block(what: &str) -> SqlError {
 /// `2026-01-31 10:00:00.123456789+00`: the form that AS OF SYSTEM TIME reads back exactly.
 pub(crate) fn timestamp_text(t: Timestamp) -> String {
     let nanos = t.as_nanos();
-    let micros =
-        (nanos / 1_000_000_000) as i64 * 1_000_000 - crate::settings::staleness::POSTGRES_EPOCH_MICROS;
+    let micros = (nanos / 1_000_000_000) as i64 * 1_000_000
+        - meridian_services::settings::staleness::POSTGRES_EPOCH_MICROS;
     let text = meridian_datum::to_text(
         &meridian_datum::EvalContext::default(),
         &Datum::TimestampTz(micros),
@@ -395,9 +395,10 @@ impl Session {
                 return self.change_modes(&TransactionModes { isolation: isolation_of(&level), ..modes });
             }
             name @ ("transaction_read_only" | "transaction_deferrable") => {
-                let wanted = value.map_or(Some(false), crate::settings::parse_bool).ok_or_else(|| {
-                    SqlError::invalid_parameter(format!("parameter \"{name}\" requires a Boolean value"))
-                })?;
+                let wanted =
+                    value.map_or(Some(false), meridian_services::settings::parse_bool).ok_or_else(|| {
+                        SqlError::invalid_parameter(format!("parameter \"{name}\" requires a Boolean value"))
+                    })?;
                 let modes = match name {
                     "transaction_read_only" => TransactionModes { read_only: Some(wanted), ..modes },
                     _ => TransactionModes { deferrable: Some(wanted), ..modes },
@@ -477,7 +478,7 @@ impl Session {
             newer: Newer::Fits,
             is_deferrable: false,
         };
-        let planned = Arc::new(crate::execute::write_placeholder());
+        let planned = Arc::new(meridian_services::unattended::write_placeholder());
         let statement = self.statement(&planned, Vec::new())?;
         meridian_introspection::check_dump_of_tables(tables, &*self.view)?;
         for table in tables {

@@ -8,11 +8,11 @@ use async_trait::boxed;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
 use meridian_exec::is_retry;
+use meridian_services::copied::Copied;
 
 use crate::api::{CommandTag, Flow, ResultSink};
 use crate::rerun::Work;
 use crate::session::Session;
-use crate::txn::copied::Copied;
 use crate::txn::digest::Digesting;
 use crate::txn::journal::{Action, Call, Ending, Lost, Step};
 use crate::volatile::Seed;

@@ -15,13 +15,13 @@ use meridian_exec::is_retry;
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
+use meridian_services::activity::CursorInfo;
 
 use crate::api::{CommandTag, Format, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
 use crate::control::only_in_block;
 use crate::execute::drain;
 use crate::extended::{cannot_be_run, duplicate_portal};
-use crate::factory::CursorInfo;
 use crate::portal::{Hold, Portal, PortalState};
 use crate::running::Running;
 use crate::session::Session;
@@ -200,7 +200,7 @@ impl Session {
                 .columns
                 .as_ref()
                 .map(|columns| columns.iter().take(shown).cloned().collect());
-            Arc::new(PlannedStatement { columns, ..crate::execute::write_placeholder() })
+            Arc::new(PlannedStatement { columns, ..meridian_services::unattended::write_placeholder() })
         }))
     }
 

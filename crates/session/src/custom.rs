@@ -8,30 +8,13 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Datum, SqlError};
 use meridian_plan::{CustomSetting, StatementPlan};
+use meridian_services::settings::profile::Choice;
 
 use crate::cache::CachedPlan;
 use crate::session::Session;
 
 /// Custom plans per statement. Further values get the generic plan.
 const PLANS_MAX: usize = 8;
-
-/// `plan_cache_mode`
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Choice {
-    Auto,
-    Generic,
-    Custom,
-}
-
-impl Choice {
-    pub(crate) fn named(name: &str) -> Choice {
-        match name {
-            "force_generic_plan" => Choice::Generic,
-            "force_custom_plan" => Choice::Custom,
-            _ => Choice::Auto,
-        }
-    }
-}
 
 /// Plans by the magnitudes of their probes.
 pub(crate) type CustomPlans = Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>;

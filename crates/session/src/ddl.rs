@@ -11,13 +11,14 @@ use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, Explain, OutputColumn};
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Scaffolding, Unsplit};
+use meridian_services::modes::read_only_violation;
+use meridian_services::planted;
+use meridian_services::planted::Bug;
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
 use crate::control::not_in_block;
-use crate::planted::{self, Bug};
 use crate::session::{Origin, Session};
-use crate::transaction::read_only_violation;
 use crate::txn::Txn;
 
 impl Txn {
@@ -502,7 +503,8 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     if session.transaction.as_ref().is_none_or(|t| !t.is_block() || t.modes.read_only) {
         return Ok(());
     }
-    let statement = session.statement(&Arc::new(crate::execute::write_placeholder()), Vec::new())?;
+    let statement =
+        session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
     let t = session.transaction.as_mut().expect("a transaction is open");
     t.guard(tables, (&session.shared.kv, &session.locks));
     match t.guards.current() {

@@ -9,20 +9,20 @@ use meridian_exec::copy::{CopyIn, CopyOut};
 use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
 use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
-use meridian_plan::planned::CommandTag as Tag;
-use meridian_plan::planned::Explain;
+use meridian_plan::planned::{CommandTag as Tag, Explain};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::modes::read_only_violation;
+use meridian_services::results::{Fill, Reason};
+use meridian_services::settings::staleness::Staleness;
 
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
-use crate::carry::{self, Redo};
+use crate::carry;
+use crate::carry::Redo;
 use crate::portal::Portal;
-use crate::results::{Fill, Reason};
 use crate::routines::is_routine;
 use crate::session::{CopyState, Session};
-use crate::settings::staleness::Staleness;
-use crate::transaction::read_only_violation;
 use crate::txn::journal::Call;
 
 /// The tag of a statement that sent `rows` and wrote `affected` rows.
@@ -47,35 +47,6 @@ fn command_name(planned: &PlannedStatement) -> &'static str {
         Tag::Merge => "MERGE",
         Tag::Copy => "COPY FROM",
         Tag::Plain(s) => s,
-    }
-}
-
-/// An empty plan that counts as a write. LOCK TABLE, routines and deferred checks use it to get a read-write
-/// transaction.
-pub(crate) fn write_placeholder() -> PlannedStatement {
-    PlannedStatement {
-        plan: StatementPlan::Session(Box::new(SessionStatement::Empty)),
-        param_types: Vec::new(),
-        columns: None,
-        tag: Tag::Plain("LOCK TABLE"),
-        ctes: Vec::new(),
-        uses: Vec::new(),
-        needs: Default::default(),
-        is_read_only: false,
-        single_operation: false,
-        writes_apart: false,
-        locks_for_session: false,
-        locks_rows: false,
-        guarded: Vec::new(),
-        has_effects: false,
-        writes_by_calls: false,
-        is_costly: false,
-        cacheable: false,
-        as_of: None,
-        notices: Vec::new(),
-        probes: Vec::new(),
-        wire_types: Default::default(),
-        cursors: Default::default(),
     }
 }
 
@@ -245,7 +216,7 @@ impl Session {
         let planned = &plan.planned;
         self.check_failed(planned)?;
         self.check_room(planned)?;
-        self.view.visit.get().map_or(Ok(()), |visit| visit.admit(planned))?;
+        self.visit.as_ref().map_or(Ok(()), |visit| visit.admit(planned))?;
         self.transaction.iter().try_for_each(|t| t.available.check(planned))?;
         self.send_notices(planned, sink);
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {

@@ -421,7 +421,7 @@ impl Session {
             let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
             shape.note(&result, begins, self.clock.row_count, took);
             shape.note_under(plan.counts.as_deref(), &result, begins, took, self.clock.started);
-            shape.results.set_reason(Some(crate::results::Reason::Portal));
+            shape.results.set_reason(Some(meridian_services::results::Reason::Portal));
         }
         if let Some(audited) = audited {
             crate::audit::end(self, audited, result.as_ref().err(), false);

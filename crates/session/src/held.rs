@@ -7,8 +7,8 @@ use meridian_exec::admission::SessionAccount;
 use meridian_exec::{CancelHandle, Holding, Supervisor};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::Services;
 
-use crate::factory::Shared;
 use crate::session::Session;
 use crate::temporary::Temporaries;
 
@@ -23,7 +23,7 @@ pub(crate) struct SessionMemory {
 }
 
 impl SessionMemory {
-    pub(crate) fn new(shared: &Shared, cancel: CancelHandle, account: Arc<SessionAccount>) -> Self {
+    pub(crate) fn new(shared: &Services, cancel: CancelHandle, account: Arc<SessionAccount>) -> Self {
         let supervisor = Supervisor::new(cancel, shared.server.memory.clone(), account);
         SessionMemory { held: supervisor.holding(), supervisor, shown_limits: 0 }
     }

@@ -4,26 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use meridian_catalog::{Job, JobSession, JobWish, JobWork, ROOT};
-use meridian_datum::{Batch, Clock, EvalContext, SqlError};
-use meridian_exec::{CancelHandle, NO_LOGIN, Owner, RunClock, RunContext};
+use meridian_catalog::{Job, JobSession, JobWish, JobWork};
+use meridian_datum::{Batch, EvalContext, SqlError};
+use meridian_exec::CancelHandle;
 use meridian_keys::JobId;
 use meridian_kv_api::KvTxn;
 use meridian_plan::session::JobAction;
 use meridian_schema::{DdlServices, Directive, Running, is_outage};
+use meridian_services::unattended::settings_of;
 use meridian_types::Gate;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::advisory::SessionLocks;
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionParams, Severity, SinkClosed};
-use crate::factory::{SessionFactory, SessionInfo};
+use crate::factory::SessionFactory;
 use crate::roles::Login;
-use crate::sequences::SessionSequences;
 use crate::session::{Origin, Session};
-use crate::settings::{Setter, Settings};
-use crate::view::View;
 use crate::walk::walker::Walker;
 
 /// How often a node looks for jobs that nobody runs.
@@ -37,7 +34,7 @@ impl SessionFactory {
     /// Runs jobs that nobody runs, until `shutdown` resolves. The server spawns it once per node.
     pub(crate) async fn run_jobs(self, shutdown: impl Future<Output = ()> + Send) {
         tokio::pin!(shutdown);
-        let services = match self.job_services() {
+        let services = match self.shared.job_services() {
             Ok(services) => services,
             Err(error) => return tracing::error!(%error, "jobs cannot be run on this node"),
         };
@@ -108,7 +105,7 @@ impl SessionFactory {
     /// Continues a change of a table. Its conditions and its error details have the privileges of the job's role.
     async fn run_change(&self, job: Job) -> Result<(), SqlError> {
         let statement_text = job.statement.as_str().into();
-        DdlServices { statement_text, ..self.services_for(&job.session)? }.run_job(job).await
+        DdlServices { statement_text, ..self.shared.services_for(&job.session)? }.run_job(job).await
     }
 
     /// Plans and runs a statement as whoever has scheduled it.
@@ -154,106 +151,6 @@ impl SessionFactory {
             }
         }
     }
-
-    /// What jobs need that are no statement.
-    pub(crate) fn job_services(&self) -> Result<DdlServices, SqlError> {
-        self.services_in("defaultdb")
-    }
-
-    /// The services for the node's own work in a database. That work has no privileges. It runs users' code as that
-    /// code's owner, who is then its login too.
-    pub(crate) fn services_in(&self, database: &str) -> Result<DdlServices, SqlError> {
-        let (user, database) = (NO_LOGIN.to_owned(), database.to_owned());
-        let services =
-            self.services_for(&JobSession { user, is_listed: true, database, ..JobSession::default() })?;
-        // The jobs that the node makes by itself are listed under this name. They run no code of users.
-        let job_session = JobSession { user: ROOT.to_owned(), ..JobSession::default() };
-        Ok(DdlServices { owner: ROOT.into(), job_session, ..services })
-    }
-
-    /// The services for work without a client, in the context that a job has stored. Its code is restricted.
-    fn services_for(&self, job: &JobSession) -> Result<DdlServices, SqlError> {
-        let (shared, catalog) = (self.shared.clone(), self.shared.known_catalog());
-        let (user, database): (Arc<str>, Arc<str>) = (job.user.as_str().into(), job.database.as_str().into());
-        let setter = Setter::at_login(&catalog, &user, !job.is_listed);
-        let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
-        settings.limit_rights(shared.server.cluster.default_postgres_version());
-        settings.set_owner(Some(Owner { role: user.clone(), is_restricted: true }));
-        let account = shared.job_account(&user);
-        let memory = shared.memory_limits(settings.effective(), &account);
-        let clock = shared.clock.clone();
-        let context = RunContext {
-            profile: settings.effective().profile.clone(),
-            clock: RunClock {
-                source: Some(Clock::new(move || clock.now())),
-                ..RunClock::stopped(shared.clock.now())
-            },
-        };
-        let info = SessionInfo {
-            id: 0,
-            pid: 0,
-            user: job.user.clone(),
-            database: database.to_string(),
-            client: None,
-            application: "jobs".into(),
-            state: "active",
-            query: "".into(),
-            started: shared.clock.now(),
-            query_started: shared.clock.now(),
-            state_changed: shared.clock.now(),
-            transaction_started: None,
-            txn: None,
-            awaits: meridian_kv_api::Awaited::Nothing,
-            account,
-            written: Default::default(),
-            waits_for: Vec::new(),
-            cancel: CancelHandle::default(),
-            term: shared.catalog.term(),
-            transaction_id: None,
-            tally: crate::usage::Tally::default(),
-            has_id: false,
-            modes: None,
-            prepared: Vec::new(),
-            channels: Vec::new(),
-            causes: Default::default(),
-            cursors: Vec::new(),
-        };
-        let view = View::new(
-            shared.clone(),
-            (user.clone(), !job.is_listed),
-            database,
-            Arc::new(Mutex::new(settings)),
-            Arc::new(Mutex::new(info)),
-            SessionLocks::new(shared.locks.clone(), 0, 0, shared.server.memory.holding()),
-            SessionSequences::new(shared.sequences.clone()),
-        );
-        Ok(DdlServices {
-            kv: shared.kv.clone(),
-            cluster: shared.cluster.clone(),
-            catalog: shared.catalog.clone(),
-            cancel: CancelHandle::default(),
-            owner: user,
-            shards_per_table: 0,
-            session: Arc::new(view),
-            context,
-            // Jobs that somebody goes on with have in their records what is random about them.
-            random: 0,
-            memory,
-            pace: shared.server.cluster.pace(),
-            statement_text: "".into(),
-            job_session: job.clone(),
-            notices: None,
-            statement_job: None,
-            activate_at: None,
-            planned_on: None,
-            block: None,
-            is_last: false,
-            lock_timeout: None,
-            claimants: None,
-            temporary: None,
-            scaffolding: Default::default(),
-        })
-    }
 }
 
 /// Cancels a session's statements from the time that its job is cancelled.
@@ -273,22 +170,6 @@ pub(crate) async fn commit_within_lease(running: &Running, kv: &dyn KvTxn) -> Re
     }
     kv.limit_commit_timestamp(running.lease_end());
     Ok(())
-}
-
-/// The settings in a job's record, by name.
-pub(crate) fn settings_of(job: &JobSession) -> Vec<(String, String)> {
-    // Only the jobs of sessions have these three, and a time zone is never empty.
-    let named =
-        [("search_path", &job.search_path), ("timezone", &job.time_zone), ("datestyle", &job.date_style)];
-    let named = named.into_iter().filter(|_| !job.time_zone.is_empty());
-    // A job that names no version keeps the one it began under, whatever the cluster's default has become.
-    let version =
-        ("postgres_version".to_owned(), meridian_datum::PostgresVersion::default().name().to_owned());
-    named
-        .map(|(name, value)| (name.to_owned(), value.clone()))
-        .chain([version])
-        .chain(job.settings.clone())
-        .collect()
 }
 
 impl Session {

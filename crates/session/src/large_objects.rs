@@ -9,10 +9,10 @@ use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
 use meridian_plan::session::LargeObjectChange;
+use meridian_services::modes::read_only_violation;
+use meridian_services::unattended::write_placeholder;
 
-use crate::execute::write_placeholder;
 use crate::session::Session;
-use crate::transaction::read_only_violation;
 
 impl Session {
     /// Runs ALTER, COMMENT, GRANT or REVOKE.

@@ -6,10 +6,10 @@ use meridian_kv_api::{Batching, FarWrites, Reads};
 use meridian_plan::modify::ModifyAction;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
+use meridian_services::settings::Effective;
 
 use crate::api::{Flow, ResultSink};
 use crate::session::Session;
-use crate::settings::Effective;
 use crate::txn::Txn;
 use crate::txn::journal::{Action, Lost, Step, is_transient};
 

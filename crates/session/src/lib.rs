@@ -33,20 +33,16 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod access;
 mod admission;
-mod advisory;
 pub mod api;
 mod ask;
 mod audit;
 mod available;
-mod background;
 mod backslashes;
 mod backups;
 mod cache;
 mod carry;
 mod catalog_access;
-mod cluster_settings;
 mod constraints;
 mod control;
 mod copy;
@@ -59,20 +55,15 @@ mod execute;
 mod extended;
 mod extensions;
 mod factory;
-mod fragment;
 mod held;
 mod imported;
 mod jobs;
 mod large_objects;
 mod late_locks;
-mod learner;
-mod links;
 mod measure;
-mod notices;
 mod notify;
 mod peers;
 mod pipeline;
-mod planted;
 mod portal;
 mod portals;
 mod receipts;
@@ -87,55 +78,50 @@ mod routines;
 mod running;
 mod schedules;
 mod sent;
-mod sequences;
 mod session;
-mod settings;
 mod several;
 mod simple;
 mod site;
 mod statements;
-mod statistics;
 mod step_kind;
 mod subscription;
-mod system_rows;
 mod temporary;
 mod transaction;
-mod transaction_ids;
 mod transaction_timeout;
 mod trips;
 mod txn;
 mod undrop;
-mod usage;
-mod view;
 mod volatile;
 mod walk;
-mod wall_clock;
 mod watch;
-mod written;
 
-pub use access::{NamedRow, RuleListing};
 pub use api::{
     BindParams, CommandTag, CopyHeader, Field, Flow, Format, ResultSink, RowDescription, SessionParams,
     Severity, SinkClosed, StatementDescription, TransactionStatus,
 };
-pub use audit::{AuditLog, AuditTrail, LoginEvent, LoginOutcome, LoginPort, OperatorCommand};
-pub use available::{CopiesStatus, describe_uncommitted, describe_write};
-pub use background::{Background, JobsStatus, Overview, SlotStatus, SubscriptionStatus};
-pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
 pub use event_triggers::fire_login_triggers;
-pub use factory::{ServerSettings, SessionFactory, SessionInfo};
+pub use factory::SessionFactory;
 pub use meridian_catalog::notify::Notification;
 pub use meridian_datum::collation::check_sort_keys;
 pub use meridian_exec::statements::StatementReport;
 pub use meridian_exec::{CancelHandle, TemporaryFiles};
 pub use meridian_kv_api::trips::metered;
 pub use meridian_schema::ScheduleStatus;
+pub use meridian_services::access::{NamedRow, RuleListing};
+pub use meridian_services::activity::SessionInfo;
+pub use meridian_services::audit::{
+    AuditLog, AuditTrail, LoginEvent, LoginOutcome, LoginPort, OperatorCommand,
+};
+pub use meridian_services::available::{CopiesStatus, describe_uncommitted, describe_write};
+pub use meridian_services::background::{Background, JobsStatus, Overview, SlotStatus, SubscriptionStatus};
+pub use meridian_services::cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
+pub use meridian_services::settings::network::NetworkSettings;
+pub use meridian_services::statistics::{Distribution, LATENCY_BUCKETS, Part, StatementStore, latency_bound};
+pub use meridian_services::{ServerSettings, Services};
 pub use peers::serve_peer;
 pub(crate) use schedules::Scheduler;
 pub use sent::VisitHost;
 pub use session::Session;
-pub use settings::network::NetworkSettings;
-pub use statistics::{Distribution, LATENCY_BUCKETS, Part, StatementStore, latency_bound};
 
 #[cfg(test)]
 mod tests;

@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use meridian_datum::SqlError;
 use meridian_kv_api::{Awaited, KvTxn};
+use meridian_services::statistics::{Shape, Took, Totals, nanos};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::ResultSink;
-use crate::factory::Shared;
-use crate::session::{Origin, Session};
-use crate::statistics::{Event, Shape, Took, Totals, nanos};
+use crate::session::Session;
 use crate::txn::Txn;
 use crate::watch::Watch;
 
@@ -135,14 +134,5 @@ impl Session {
         self.info.lock().awaits = Awaited::Nothing;
         self.clock.sending += begun.elapsed();
         sent
-    }
-}
-
-impl Shared {
-    /// Counts an event of a session, unless the node itself has opened that.
-    pub(crate) fn count_event(&self, origin: &Origin, event: Event) {
-        if !origin.is_node() {
-            self.statistics.totals.note(event);
-        }
     }
 }

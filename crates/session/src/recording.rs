@@ -250,7 +250,7 @@ impl Session {
 
     /// Commits. After a conflict, replays the journal and commits again.
     pub(crate) async fn commit_journaled(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        if let Some(visit) = self.view.visit.get() {
+        if let Some(visit) = self.visit.as_ref() {
             visit.note_output(sink);
         }
         let result = match self.commit().await {

@@ -1,92 +1,15 @@
-//! The priority and the limits of roles: settings that only `ALTER ROLE ... SET` by a superuser changes.
-//!
-//! They are read from the catalog, for the role that has logged in. A session's own settings only show them. So nothing
-//! that a session can set raises them, and a change reaches open sessions.
+//! Applies the [limits of a role](meridian_services::role_limits) to its sessions, and checks changes of them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use meridian_catalog::{CatalogSnapshot, ObjectId, RoleDesc, RoleId, Roles, settings_in};
+use meridian_catalog::{CatalogSnapshot, ObjectId, settings_in};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::admission::{RoleAccount, RoleLimits, SessionAccount};
+use meridian_exec::admission::RoleLimits;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
+use meridian_services::role_limits::{MEMORY, PRIORITY, STATEMENTS, TEMP_FILES, refuse_elsewhere};
 use meridian_types::{Gate, Priority};
-use parking_lot::Mutex;
 
-use crate::factory::Shared;
 use crate::held::SessionMemory;
 use crate::session::Session;
-use crate::settings::table::{self, Access};
-use crate::settings::value::{Unit, parse_int};
-
-const PRIORITY: &str = "priority";
-const MEMORY: &str = "role_memory_limit";
-const TEMP_FILES: &str = "role_temp_file_limit";
-const STATEMENTS: &str = "role_statement_limit";
-
-fn limits_of(role: &RoleDesc) -> RoleLimits {
-    let value = |name: &str| {
-        let mut own = role.settings.iter().filter(|setting| setting.database.is_none());
-        own.rfind(|setting| setting.name.eq_ignore_ascii_case(name)).map(|setting| setting.value.trim())
-    };
-    // -1 is no limit.
-    let number = |name: &str, unit: Unit| u64::try_from(parse_int(value(name)?, unit)?).ok();
-    RoleLimits {
-        priority: value(PRIORITY).and_then(Priority::named).unwrap_or_default(),
-        memory: number(MEMORY, Unit::Kilobytes).map(|kilobytes| kilobytes << 10),
-        temp_files: number(TEMP_FILES, Unit::Kilobytes).map(|kilobytes| kilobytes << 10),
-        statements: number(STATEMENTS, Unit::None),
-    }
-}
-
-/// The roles whose limits the node's accounts have.
-#[derive(Default)]
-pub(crate) struct KnownLimits {
-    /// The version of their catalog.
-    version: AtomicU64,
-    roles: Mutex<Option<Arc<Roles>>>,
-}
-
-impl Shared {
-    /// Gives the node's accounts the limits of its present catalog, which is returned.
-    pub(crate) fn read_limits(&self) -> Arc<CatalogSnapshot> {
-        // The catalog is taken under the lock, so that an older one never replaces a newer one.
-        let mut known = self.limits.roles.lock();
-        let (version, catalog) = (self.catalog.version(), self.known_catalog());
-        let roles = catalog.shared_roles();
-        if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, roles)) {
-            self.admission.set_limits(&roles.iter().map(|role| (role.id.0, limits_of(role))).collect());
-            *known = Some(roles.clone());
-        }
-        self.limits.version.store(version, Ordering::Release);
-        catalog
-    }
-
-    /// The same, only if the catalog has changed.
-    pub(crate) fn follow_limits(&self) {
-        if self.limits.version.load(Ordering::Acquire) != self.catalog.version() {
-            self.read_limits();
-        }
-    }
-
-    /// The account of a role that logs in. Names without a role share one.
-    pub(crate) fn role_account(&self, user: &str) -> Arc<RoleAccount> {
-        self.admission.role(self.read_limits().roles().named(user).map_or(0, |role| role.id.0))
-    }
-
-    /// The account for a role's jobs and schedules. A limited member could have made them after SET ROLE, so a role
-    /// without limits of its own takes those of such a member.
-    pub(crate) fn job_account(&self, user: &str) -> Arc<SessionAccount> {
-        let (own, catalog) = (self.role_account(user), self.known_catalog());
-        let is_limited_member = |member: &Arc<RoleAccount>| {
-            member.limits().restrict() && catalog.roles().may_become(RoleId(member.id()), RoleId(own.id()))
-        };
-        let is_free = !own.limits().restrict();
-        let member = self.admission.roles().into_iter().find(is_limited_member).filter(|_| is_free);
-        SessionAccount::new(self.admission.clone(), member.unwrap_or(own))
-    }
-}
 
 /// Puts a new session under the limits of its role's jobs.
 pub(crate) fn of_job(mut session: Session) -> Session {
@@ -114,16 +37,6 @@ pub(crate) fn follow(session: &mut Session) {
         (STATEMENTS, statements.map(|count| count.to_string())),
     ]);
     session.memory.shown_limits = generation;
-}
-
-/// Refuses a limit that is given by another route than `ALTER ROLE ... SET`.
-pub(crate) fn refuse_elsewhere(name: &str) -> Result<(), SqlError> {
-    let Some(setting) = table::find(name).filter(|setting| setting.access == Access::Role) else {
-        return Ok(());
-    };
-    let message = format!("parameter \"{}\" can be set only for a role", setting.name);
-    Err(SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
-        .with_hint(format!("Use ALTER ROLE name SET {} = value, without IN DATABASE.", setting.name)))
 }
 
 /// Refuses a schema change that puts a limit into the wrong place, or that gives a limited role another login.

@@ -18,12 +18,13 @@ use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
+use meridian_services::Services;
+use meridian_services::settings::{Setter, Settings};
 use parking_lot::Mutex;
 
 use crate::api::SessionParams;
-use crate::factory::{SessionFactory, Shared};
+use crate::factory::SessionFactory;
 use crate::session::Session;
-use crate::settings::{Setter, Settings};
 
 /// Reads the newest version of a role; `None` if it does not exist.
 ///
@@ -313,13 +314,16 @@ fn unknown(name: &str) -> SqlError {
 }
 
 /// Counts sessions of this node's own clients.
-fn connections(shared: &Shared, counts: impl Fn(&crate::SessionInfo) -> bool) -> usize {
+fn connections(shared: &Services, counts: impl Fn(&crate::SessionInfo) -> bool) -> usize {
     let sessions = shared.sessions.lock();
-    sessions.iter().filter(|(id, session)| !crate::sent::is_visitor(**id) && counts(&session.lock())).count()
+    sessions
+        .iter()
+        .filter(|(id, session)| !meridian_services::activity::is_visitor(**id) && counts(&session.lock()))
+        .count()
 }
 
 /// Enforces a database's connection limit, per node.
-fn check_database_limit(shared: &Shared, database: &DatabaseDesc) -> Result<(), SqlError> {
+fn check_database_limit(shared: &Services, database: &DatabaseDesc) -> Result<(), SqlError> {
     let Some(limit) = database.connection_limit() else { return Ok(()) };
     if connections(shared, |session| session.database == database.name) < limit {
         return Ok(());
@@ -329,7 +333,7 @@ fn check_database_limit(shared: &Shared, database: &DatabaseDesc) -> Result<(), 
 }
 
 /// Enforces a role's connection limit, per node.
-fn check_role_limit(shared: &Shared, role: &RoleDesc) -> Result<(), SqlError> {
+fn check_role_limit(shared: &Services, role: &RoleDesc) -> Result<(), SqlError> {
     let Ok(limit) = usize::try_from(role.connection_limit) else { return Ok(()) };
     let sessions = connections(shared, |session| session.user == role.name);
     if sessions < limit {

@@ -15,9 +15,10 @@ use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, PlannedStatement, StatementPlan};
+use meridian_services::notices::severity;
+use meridian_services::unattended::write_placeholder;
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
-use crate::execute::write_placeholder;
 use crate::session::Session;
 pub(crate) use commands::Calls;
 
@@ -274,23 +275,13 @@ impl Host for TopLevel<'_> {
 
     async fn drain(&mut self) -> Result<(), SqlError> {
         if self.session.locks.alarm.is_due() {
-            crate::notices::send_ahead(self.session, self.sink).await;
+            crate::routines::commands::send_ahead(self.session, self.sink).await;
         }
         if self.sink.is_full() {
             Box::pin(crate::carry::before_lasting_effect(self.session)).await?;
             self.session.stop_late_locks().await?;
         }
         crate::execute::drain(self.sink).await
-    }
-}
-
-/// The severity of a RAISE level; `None` if it is not sent to the client.
-pub(crate) fn severity(level: Level) -> Option<Severity> {
-    match level {
-        Level::Debug | Level::Log => None,
-        Level::Info => Some(Severity::Info),
-        Level::Notice => Some(Severity::Notice),
-        Level::Warning | Level::Exception => Some(Severity::Warning),
     }
 }
 
@@ -320,7 +311,7 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
 pub(crate) struct Answer<'s> {
     /// `None` within a query, whose notices wait in `locks` until it ends.
     inner: Option<&'s mut dyn ResultSink>,
-    locks: Option<Arc<crate::advisory::SessionLocks>>,
+    locks: Option<Arc<meridian_services::advisory::SessionLocks>>,
     outcome: Outcome,
     pub(crate) tag: Option<CommandTag>,
 }

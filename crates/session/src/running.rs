@@ -11,8 +11,8 @@ use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Statement
 use meridian_plan::StatementPlan;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
+use meridian_services::reliances::registry::Reliance;
 
-use crate::carry::Reliance;
 use crate::txn::journal::is_transient;
 
 /// Batches that a suspended statement is assumed to hold: the one being fetched, and those that its scan has read

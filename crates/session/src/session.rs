@@ -12,37 +12,42 @@ use meridian_exec::{CancelHandle, CompiledPoint, RunContext, Supervisor, is_retr
 use meridian_kv_api::Awaited;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
+use meridian_services::Services;
+use meridian_services::activity::SessionInfo;
+use meridian_services::advisory::SessionLocks;
+use meridian_services::notify::listening::Listening;
+use meridian_services::sequences::SessionSequences;
+use meridian_services::settings::Settings;
+use meridian_services::settings::network::NetworkSettings;
+use meridian_services::view::View;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
-use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
 use crate::cache::{CachedPlan, PlanCache};
 use crate::catalog_access::PastCatalog;
 use crate::copy::KeptCopy;
-use crate::factory::{SessionInfo, Shared};
+use crate::factory::SessionFactory;
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
-use crate::notify::Listening;
 use crate::portals::Portals;
 use crate::replication::Replication;
 use crate::rerun::Work;
 use crate::roles::Identity;
-use crate::sequences::SessionSequences;
-use crate::settings::Settings;
-use crate::settings::network::NetworkSettings;
 use crate::simple::{Query, Simple};
 use crate::statements::PreparedStatements;
 use crate::step_kind::restarts_alone;
 use crate::temporary::Temporaries;
 use crate::txn::{Txn, in_failed_transaction};
-use crate::view::View;
 use crate::volatile::VolatileSources;
 
 /// A client's session. One statement runs at a time.
 pub struct Session {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Services>,
+    pub(crate) factory: SessionFactory,
     pub(crate) origin: Origin,
+    /// Set if the session runs a request of another node's client.
+    pub(crate) visit: Option<Arc<crate::sent::Visit>>,
     pub(crate) identity: Identity,
     pub(crate) database: Arc<str>,
     pub(crate) settings: Arc<Mutex<Settings>>,
@@ -91,6 +96,13 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
+    /// Counts an event of a session, unless the node itself has opened that.
+    pub(crate) fn count(&self, shared: &Services, event: meridian_services::statistics::Event) {
+        if !self.is_node() {
+            shared.statistics.totals.note(event);
+        }
+    }
+
     pub(crate) fn is_node(&self) -> bool {
         matches!(self, Origin::Node)
     }
@@ -121,12 +133,13 @@ pub(crate) struct CopyState {
 
 impl Session {
     pub(crate) fn new(
-        shared: Arc<Shared>,
+        factory: SessionFactory,
         (id, seed): (u64, [u8; 32]),
         params: SessionParams,
         settings: Settings,
         is_unlisted: bool,
     ) -> Self {
+        let shared = factory.shared.clone();
         let application = settings.show("application_name").map_or_else(|_| "".into(), |(_, v)| v);
         let (now, clock) = (shared.clock.now(), shared.clock.clone());
         let cancel = CancelHandle::default();
@@ -152,7 +165,7 @@ impl Session {
             cancel: cancel.clone(),
             term: shared.catalog.term(),
             transaction_id: None,
-            tally: crate::usage::Tally::default(),
+            tally: meridian_services::usage::Tally::default(),
             has_id: false,
             modes: None,
             prepared: Vec::new(),
@@ -177,6 +190,8 @@ impl Session {
             sequences.clone(),
         ));
         Session {
+            factory,
+            visit: None,
             origin: Origin::Client,
             identity: Identity::new(user, is_unlisted, shared.known_catalog().shared_roles().clone()),
             memory: SessionMemory::new(&shared, cancel.clone(), account),
@@ -441,8 +456,12 @@ impl Session {
             return Ok(plan);
         }
         let (profile, application) = (&*context.profile, &*self.clock.application);
-        let sender =
-            crate::statistics::Sender { catalog: &snapshot, database: &self.database, profile, application };
+        let sender = meridian_services::statistics::Sender {
+            catalog: &snapshot,
+            database: &self.database,
+            profile,
+            application,
+        };
         let is_committed = !self.has_private_catalog() && !parsed.has_past_queries();
         let plan = plan.counted(&self.shared.statistics, &sender, is_committed);
         self.clock.note_plan(begun.elapsed(), plan.shape.as_deref());
@@ -628,7 +647,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         // A session that is dropped within a transaction may have been committing.
-        self.view.trail.end_transaction(crate::audit::Ending::Unknown);
+        self.view.trail.end_transaction(meridian_services::audit::Ending::Unknown);
         let id = self.id();
         self.shared.end_session(id);
     }

@@ -99,7 +99,8 @@ impl Session {
             return None;
         }
         let key: Arc<str> = template.text.as_str().into();
-        let is_forced = self.settings.lock().effective().plan_choice == crate::custom::Choice::Generic;
+        let is_forced = self.settings.lock().effective().plan_choice
+            == meridian_services::settings::profile::Choice::Generic;
         match self.plans.note_template(&key) {
             cache::Template::Known => {}
             cache::Template::New if is_forced => {}

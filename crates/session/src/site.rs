@@ -49,9 +49,9 @@ impl SessionFactory {
                 workers.spawn(self.clone().run_jobs(pending()));
                 workers.spawn(crate::Scheduler::of(&self).keep());
                 workers.spawn(self.clone().run_subscriptions(pending()));
-                workers.spawn(crate::Background::of(&self).watch());
-                workers.spawn(self.clone().keep_change_log(pending()));
-                workers.spawn(self.clone().keep_conflicts());
+                workers.spawn(crate::Background::of(&self.shared).watch());
+                workers.spawn(self.shared.clone().keep_change_log(pending()));
+                workers.spawn(self.shared.clone().keep_conflicts());
                 workers.spawn(crate::sent::sweep_regularly(shared.clone()));
             }
             tokio::select! {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use meridian_datum::{SqlError, SqlState};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, StatementPlan};
+use meridian_services::activity::PreparedInfo;
 use parking_lot::Mutex;
 
 use crate::cache::CachedPlan;
-use crate::factory::PreparedInfo;
 use crate::txn::journal::PLAN_BYTES_PER_TEXT_BYTE;
 
 pub(crate) struct Prepared {

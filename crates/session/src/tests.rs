@@ -54,7 +54,7 @@ mod rehearsal;
 mod relabel;
 mod replace;
 mod replay;
-pub(crate) mod results;
+mod results;
 mod retry;
 mod rights;
 mod routine_work;

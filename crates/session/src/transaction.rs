@@ -1,20 +1,21 @@
 //! Begins, commits and rolls back the session's transaction.
 
 use futures::future::BoxFuture;
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::SqlError;
 use meridian_exec::{is_retry, sql_error};
 use meridian_plan::PlannedStatement;
+use meridian_services::audit::Ending;
+use meridian_services::modes::Modes;
+use meridian_services::receipts::Floors;
+use meridian_services::settings::Effective;
+use meridian_services::statistics::Event;
 use meridian_types::TxnId;
 
 use crate::api::{Flow, ResultSink};
-use crate::audit::{self, Ending};
-use crate::receipts::Floors;
+use crate::audit;
 use crate::session::Session;
-use crate::settings::Effective;
 use crate::simple::Simple;
-use crate::statistics::Event;
 use crate::txn::journal::{Lost, is_transient};
-use crate::txn::modes::Modes;
 use crate::txn::{Txn, in_failed_transaction};
 
 impl Session {
@@ -149,7 +150,7 @@ impl Session {
         if !self.view.trail.is_clear() {
             audit::await_lines(self).await?;
         }
-        match self.view.visit.get().cloned() {
+        match self.visit.clone() {
             Some(visit) => visit.before_commit(self).await?,
             None => crate::sent::learn(self),
         }
@@ -197,7 +198,7 @@ impl Session {
         }
         self.stamp_commits_apart();
         self.info.lock().tally.commits += 1;
-        self.shared.count_event(&self.origin, Event::Commit);
+        self.origin.count(&self.shared, Event::Commit);
         self.close_portals(true);
         self.settings.lock().end_transaction();
         if let Some(told) = told {
@@ -218,7 +219,7 @@ impl Session {
         let Some(mut t) = self.transaction.take() else { return };
         self.view.trail.end_transaction(Ending::Rollback);
         self.info.lock().tally.rollbacks += 1;
-        self.shared.count_event(&self.origin, Event::Rollback);
+        self.origin.count(&self.shared, Event::Rollback);
         self.close_portals(false);
         self.copy = None;
         if let Some(kv) = t.kv.take() {
@@ -263,7 +264,7 @@ impl Session {
     pub(crate) fn note_error(&self, e: &SqlError) {
         audit::fail(self, e);
         self.clock.watch_error(e);
-        self.shared.count_event(&self.origin, Event::Error);
+        self.origin.count(&self.shared, Event::Error);
         if is_retry(e) {
             self.shared.retries.note_shown();
             self.note_conflict(e);
@@ -303,11 +304,4 @@ impl Session {
         let failed = self.transaction.as_ref().is_some_and(|t| t.is_failed);
         if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
     }
-}
-
-/// 25006.
-#[cold]
-pub(crate) fn read_only_violation(command: &str) -> SqlError {
-    let message = format!("cannot execute {command} in a read-only transaction");
-    SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
 }

@@ -8,14 +8,15 @@ use std::sync::Arc;
 use meridian_catalog::Locality;
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Analyzed;
-use meridian_kv_api::trips::{self, Cause, Trip, Trips};
+use meridian_kv_api::trips;
+use meridian_kv_api::trips::{Cause, Trip, Trips};
 use meridian_plan::StatementPlan;
 use meridian_plan::session::SessionStatement;
+use meridian_services::statistics::Shape;
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
 use crate::session::Session;
-use crate::statistics::Shape;
 
 fn spans_regions(session: &Session) -> bool {
     session.shared.kv.geography().spans_regions()
@@ -40,7 +41,7 @@ pub(crate) fn begin_request(session: &mut Session) {
     session.clock.shown_plan = None;
     trips::allow();
     trips::take();
-    if session.view.visit.get().is_some() {
+    if session.visit.is_some() {
         trips::note(Trip::new(Cause::Statement, session.shared.kv.geography().own_region()));
     }
 }
@@ -142,7 +143,7 @@ impl Commit {
         }
         let trips = trips::take();
         self.shape.iter().for_each(|shape| shape.note_trips(&trips));
-        if let Some(visit) = session.view.visit.get() {
+        if let Some(visit) = session.visit.as_ref() {
             visit.note_trips(&trips);
         }
         if let Some(shown) = &mut session.clock.shown_plan {
@@ -190,7 +191,7 @@ pub(crate) fn send_analyzed(
     let (start, trips) = (sink.position(), spans_regions(session).then(trips::so_far));
     send_lines(&analyzed.lines(trips.clone()), &rows, eval, sink)?;
     // A visit keeps no statistics, so its commit would find these trips again.
-    if let Some(visit) = session.view.visit.get() {
+    if let Some(visit) = session.visit.as_ref() {
         visit.note_trips(&trips::take());
     }
     if let Some(trips) = trips.filter(|_| session.transaction.as_ref().is_some_and(|t| !t.is_explicit)) {

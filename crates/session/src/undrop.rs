@@ -4,10 +4,11 @@ use futures::future::BoxFuture;
 use meridian_catalog::Job;
 use meridian_datum::{SqlError, SqlState};
 use meridian_schema::{DdlServices, LostParts, Running, is_outage};
+use meridian_services::unattended::settings_of;
 
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
-use crate::jobs::{NoSink, heed_cancellation, settings_of};
+use crate::jobs::{NoSink, heed_cancellation};
 use crate::roles::Login;
 use crate::session::Session;
 

@@ -170,7 +170,12 @@ impl NodeAdmin for WorldAdmin {
             return Ok(Bytes::new());
         }
         self.ask_face(node, Cause::Call, |face| {
-            Box::pin(async move { face.sessions.get().map(StatementStore::report).unwrap_or_default() })
+            Box::pin(async move {
+                face.sessions
+                    .get()
+                    .map(|sessions| StatementStore::report(sessions.services()))
+                    .unwrap_or_default()
+            })
         })
         .await
     }
@@ -184,7 +189,7 @@ impl NodeAdmin for WorldAdmin {
             Box::pin(async move {
                 let sessions = face.sessions.get()?;
                 if !request.is_statement() {
-                    return sessions.run_fragment(request).await.ok();
+                    return sessions.services().run_fragment(request).await.ok();
                 }
                 let output = meridian_pgwire_server::serve_peer(sessions, request.fragment).await.ok()?;
                 Some(FragmentPage { output, rows_read: 0, resume: None })
@@ -195,7 +200,8 @@ impl NodeAdmin for WorldAdmin {
 
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {
         let signalled = self.ask_face(node, Cause::Call, move |face| {
-            let found = face.sessions.get().is_some_and(|sessions| sessions.signal(session, signal));
+            let found =
+                face.sessions.get().is_some_and(|sessions| sessions.services().signal(session, signal));
             Box::pin(std::future::ready(found))
         });
         signalled.await

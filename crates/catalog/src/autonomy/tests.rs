@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use meridian_kv_api::MemoryKv;
+use meridian_kv_api::{MemoryKv, ReadWriteOptions};
 
 use super::*;
 use crate::{AutonomyScope, CatalogChange, DEFAULT_DATABASE, DatabaseDesc, Part};

@@ -73,9 +73,9 @@ impl Recorder {
             cpu_millis: share(cpu_millis().unwrap_or_default()),
             memory: share(crate::memory::resident().unwrap_or_default() as u64),
             memory_limit: share(crate::memory::of_process() as u64),
-            active_sessions: sessions.map_or(0, SessionFactory::active_sessions) as u64,
+            active_sessions: sessions.map_or(0, |sessions| sessions.services().active_sessions()) as u64,
             leaders: self.node.upgrade()?.led_groups().len() as u64,
-            latencies: sessions.map(SessionFactory::latency_buckets).unwrap_or_default(),
+            latencies: sessions.map(|sessions| sessions.services().latency_buckets()).unwrap_or_default(),
         })
     }
 

@@ -5,7 +5,7 @@ use meridian_session::SessionFactory;
 use super::metrics::write_gauge;
 
 pub(super) fn metrics(sessions: Option<&SessionFactory>) -> String {
-    let (mut out, admission) = (String::new(), sessions.map(SessionFactory::admission));
+    let (mut out, admission) = (String::new(), sessions.map(|sessions| sessions.services().admission()));
     let waiting = admission.map_or(0, |admission| admission.waiting());
     write_gauge(
         &mut out,

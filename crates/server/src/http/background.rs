@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 100;
 type Family<T> = (&'static str, &'static str, fn(&T) -> f64);
 
 pub(super) fn metrics(sessions: Option<&SessionFactory>) -> String {
-    let background = sessions.map(Background::of);
+    let background = sessions.map(|sessions| Background::of(sessions.services()));
     let overview = background.as_ref().and_then(Background::overview);
     render(overview.as_deref(), background.as_ref().and_then(Background::age))
 }

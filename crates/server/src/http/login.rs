@@ -198,7 +198,7 @@ impl Logins {
         if !peer.is_private() {
             return Err(forbid(&mut attempt, unauthorized, use_https.to_owned()).await);
         }
-        let roles = sessions.known_roles_of(&user);
+        let roles = sessions.services().known_roles_of(&user);
         let client = Client {
             address: peer.address.ip(),
             is_encrypted: peer.is_encrypted,

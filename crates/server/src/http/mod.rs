@@ -176,23 +176,27 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
         Ok(status) => {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             let outages = outages::metrics(&pages.peers, &status).await + &metrics::evictions();
-            let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
+            let latencies =
+                pages.sessions.get().map(|sessions| sessions.services().latencies()).unwrap_or_default();
             let status = metrics::render(&status, pages.peers.addresses().len());
             let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
             let member = pages.site.member();
             let node = member.as_ref().map(|member| &*member.node);
             let status = status + &memory::metrics(engines.as_slice().as_flattened(), node);
             let status = status + &encryption::metrics(pages.folder.upgrade().as_deref());
-            let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
-            let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
+            let accounted = pages.sessions.get().map_or(0, |sessions| sessions.services().memory().used());
+            let tasks = pages.sessions.get().map_or(0, |sessions| sessions.services().query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let resources = resources
                 + &admission::metrics(pages.sessions.get())
-                + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes))
+                + &metrics::result_cache(
+                    pages.sessions.get().map_or(0, |sessions| sessions.services().result_cache_bytes()),
+                )
                 + &background::metrics(pages.sessions.get());
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
-            let copies =
-                copies::metrics(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());
+            let copies = copies::metrics(
+                pages.sessions.get().map(|sessions| sessions.services().copies_status()).unwrap_or_default(),
+            );
             (kind, status + &outages + &resources + &site + &copies + &metrics::latencies(latencies))
                 .into_response()
         }
@@ -216,8 +220,9 @@ async fn cluster_view(
     if let Some(site) = SiteSeen::of(&pages.site) {
         view["site"] = site.json();
         if let Some(alerts) = view["alerts"].as_array_mut() {
-            let of_copies =
-                copies::alerts(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());
+            let of_copies = copies::alerts(
+                pages.sessions.get().map(|sessions| sessions.services().copies_status()).unwrap_or_default(),
+            );
             alerts.extend(site.alerts().into_iter().chain(of_copies).map(serde_json::Value::String));
         }
     }

@@ -10,33 +10,19 @@ use meridian_exec::available::written_rows;
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvError, KvTxn, RetryReason};
 use meridian_plan::PlannedStatement;
+use meridian_services::available::own::{Proposal, Verdict};
+use meridian_services::available::txn::CopyTxn;
+use meridian_services::available::{LocalCopy, merging};
+use meridian_services::unattended::write_placeholder;
 use meridian_types::{Gate, Key};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::consistency::Mode;
-use super::own::{Proposal, Verdict};
-use super::txn::CopyTxn;
-use super::{LocalCopy, merging};
-use crate::execute::write_placeholder;
+use crate::available::consistency::Mode;
 use crate::session::Session;
 
 /// The longest wait for a turn. Its holder may be waiting for its client.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
-
-impl LocalCopy {
-    /// One of the keys for which retried transactions queue. A new transaction must not overtake them.
-    fn contended(&self, keys: &[Key]) -> Option<Key> {
-        let turns = self.turns.lock();
-        keys.iter().find(|key| turns.get(*key).is_some_and(|queue| Arc::strong_count(queue) > 1)).cloned()
-    }
-
-    fn queue_of(&self, key: Key) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock();
-        turns.retain(|_, queue| Arc::strong_count(queue) > 1);
-        turns.entry(key).or_default().clone()
-    }
-}
 
 impl Session {
     /// Commits an available transaction. `kv` may wrap its transaction for the sake of temporary tables.

@@ -13,18 +13,17 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvTxn, Reads};
 use meridian_plan::ParsedStatement;
+use meridian_services::available::LocalCopy;
+use meridian_services::available::state::State;
+use meridian_services::available::txn::{Asked, CopyTxn, User};
+use meridian_services::settings::Effective;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use super::LocalCopy;
-use super::state::State;
-use super::txn::{Asked, CopyTxn, User};
 use crate::catalog_access::Lease;
-use crate::factory::Shared;
 use crate::session::Session;
-use crate::settings::Effective;
 use crate::txn::Txn;
 
 /// A transaction's use of a copy.
@@ -90,21 +89,6 @@ impl Txn {
     /// True if a query has run under the schema lease.
     fn stays_strict(&self) -> bool {
         self.has_run && !self.available.is_at_base()
-    }
-}
-
-impl Shared {
-    /// Refuses a base that is older than `available.max_age`: other nodes no longer keep what it needs.
-    pub(super) fn check_age(&self, copy: &LocalCopy, state: &State) -> Result<()> {
-        let age = copy.host.time().aging.since(state.base.at);
-        if age <= self.server.cluster.available_max_age() {
-            return Ok(());
-        }
-        let message = "this copy has been cut off for longer than available.max_age";
-        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).with_detail(format!(
-            "Its base is {} s old. It keeps its tentative writes.",
-            age.as_millis() / 1000
-        )))
     }
 }
 

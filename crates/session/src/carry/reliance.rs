@@ -17,12 +17,12 @@ use meridian_kv_api::{Awaited, KvError, Reads};
 use meridian_plan::ddl::Ddl;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
+use meridian_services::planted::{Bug, has};
+use meridian_services::reliances::registry::{Code, Courtesy, Need, Reliance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::registry::{Code, Courtesy, Need, Reliance};
 use super::{can_carry, has_read_in_time, newest_catalog, to_present};
-use crate::planted::{Bug, has};
 use crate::routines::is_routine;
 use crate::session::Session;
 use crate::step_kind::copies_in;
@@ -186,7 +186,7 @@ pub(crate) async fn continue_routine(session: &mut Session) -> Result<()> {
     if !open(session).can_rely() {
         return Ok(());
     }
-    rely_ahead(session, Impact::ALL, &crate::execute::write_placeholder()).await
+    rely_ahead(session, Impact::ALL, &meridian_services::unattended::write_placeholder()).await
 }
 
 /// Brings a committing transaction to the catalog in force. Returns the reliance for its deferred checks.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
 use meridian_plan::PlannedStatement;
 use meridian_plan::session::ArgumentCalls;
+use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
-use crate::execute::write_placeholder;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement, unknown_statement};
 

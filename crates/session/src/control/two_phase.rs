@@ -1,7 +1,6 @@
 //! PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED: what the session checks, and how its block ends.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::boxed;
 use meridian_catalog::{DatabaseId, TableId};
@@ -13,14 +12,10 @@ use meridian_types::Gate;
 
 use super::not_in_block;
 use crate::api::ResultSink;
-use crate::factory::SessionFactory;
 use crate::session::Session;
 
 /// The longest identifier, as in PostgreSQL.
 const GID_BYTES_MAX: usize = 199;
-
-/// How often a node looks for what others have left unfinished.
-const SWEEP_PAUSE: Duration = Duration::from_secs(5);
 
 impl Session {
     /// Ends the block like a COMMIT, with its deferred checks and its retries.
@@ -123,19 +118,6 @@ impl Session {
             role_id: self.snapshot().roles().named(&self.role()).map_or(0, |role| role.id.0),
             is_superuser: self.is_superuser(),
             database,
-        }
-    }
-}
-
-impl SessionFactory {
-    /// Releases the locks that dead nodes have left behind. Never resolves.
-    pub(crate) async fn sweep_prepared(&self) {
-        loop {
-            tokio::time::sleep(SWEEP_PAUSE).await;
-            match two_phase::sweep(&*self.shared.kv).await {
-                Ok(backlog) => self.shared.background.note_prepared(backlog),
-                Err(error) => tracing::debug!(%error, "prepared transactions could not be swept"),
-            }
         }
     }
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use meridian_datum::SqlError;
 use meridian_exec::Statement;
 use meridian_plan::planned::{CommandTag, Explain};
+use meridian_services::results::look::{Look, look};
+use meridian_services::results::notes::Inputs;
+use meridian_services::results::store::Entry;
+use meridian_services::results::{COSTLY, Mode, Reason};
+use meridian_services::statistics::{Class, Sender};
 use tokio::time::Instant;
 
-use super::look::{Look, look};
-use super::notes::Inputs;
-use super::store::Entry;
-use super::{COSTLY, Mode, Reason};
 use crate::cache::CachedPlan;
 use crate::control::timestamp_text;
 use crate::session::Session;
-use crate::statistics::{Class, Sender};
 
 /// Gives the line once the query has run.
 type Verdict = Box<dyn FnOnce() -> Option<String> + Send>;

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{Datum, encode_values};
-use meridian_exec::Statement;
+use meridian_datum::{Datum, Result, encode_values};
+use meridian_exec::{Statement, sql_error};
 use meridian_introspection::SessionInfo;
+use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::results::look::{AGE_MAX, AGE_UNNAMED, Freshness};
+use meridian_services::results::planted::Bug;
+use meridian_services::results::{Habits, Mode, Reason};
+use meridian_types::Duration;
 
-use super::planted::Bug;
-use super::{Habits, Mode, Reason};
 use crate::api::{Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::session::Session;
@@ -102,5 +105,32 @@ impl Session {
             push(&mut key, &value.unwrap_or_default());
         }
         (key.len() <= KEY_BYTES_MAX).then_some((key, names.len()))
+    }
+}
+
+impl Session {
+    /// `true` if the statement has its snapshot to itself, and no frontier dictates it.
+    pub(super) fn may_move_snapshot(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|t| t.kv_is_spent && t.frontier().is_none())
+    }
+
+    /// `None` if the statement must read at its transaction's timestamp.
+    pub(super) fn freshness(&self) -> Result<Option<Freshness>> {
+        let Some(t) = self.transaction.as_ref().filter(|_| self.may_move_snapshot()) else { return Ok(None) };
+        let now = self.shared.kv.now().map_err(sql_error)?;
+        let mut freshness = Freshness { least: now.latest(), age: Duration::ZERO, arrival: now.earliest() };
+        if self.reads_stale() {
+            let staleness = self.settings.lock().effective().staleness;
+            let floors = if self.shared.results.has(Bug::HitIgnoresReceipt) {
+                Default::default()
+            } else {
+                self.floors()?
+            };
+            if let ReadBound::AtLeast(least) = t.stale_bound(staleness, floors, now) {
+                freshness.age = staleness.age().unwrap_or(AGE_UNNAMED).min(AGE_MAX);
+                freshness.least = least.max(now.earliest().saturating_sub(freshness.age));
+            }
+        }
+        Ok(Some(freshness))
     }
 }

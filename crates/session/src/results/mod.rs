@@ -1,72 +1,25 @@
-//! The result cache (docs/result-cache.md, docs/decisions/0087).
-//!
-//! **C-1: a hit gives the rows that the statement could give at its read timestamp.** An execution is a function of its
-//! [`key`], the catalog and the rows in the spans that it [`notes`]. A result therefore holds until one of those spans
-//! gets a version. Readers ask the shards about that ([`look`]), so writers do nothing for the cache.
-//!
-//! ```text
-//!   key --> entry --unchanged--> hit
-//!    |        | changed
-//!    v        v
-//!   lease --taken by another--> wait, then look at that result; twice at most
-//!    |
-//!    v
-//!   execute, and note the inputs --> entry
-//! ```
+//! A session's use of the [result cache](meridian_services::results).
 
 mod explain;
-mod habits;
 mod key;
-mod look;
-mod notes;
-pub(crate) mod planted;
-mod renewal;
-mod store;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use meridian_datum::Result;
 use meridian_exec::Statement;
+use meridian_services::results::habits::Outcome;
+use meridian_services::results::look::Look;
+use meridian_services::results::planted::Bug;
+use meridian_services::results::store::{Claim, Eagerness, Entry, Lease};
+use meridian_services::results::{COSTLY, Fill, Habits, Reason, look};
 use tokio::time::Instant;
 
 use crate::api::{CommandTag, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
 use crate::session::Session;
-use habits::Outcome;
-pub(crate) use habits::{Habits, Reason};
-use look::Look;
-pub(crate) use notes::Fill;
-use planted::Bug;
-pub(crate) use store::ResultCache;
-use store::{Claim, Eagerness, Entry, Lease};
-
-/// Under `auto`, a quicker statement is not worth an entry.
-const COSTLY: Duration = Duration::from_millis(1);
-
-/// A statement this slow takes a lease even for a key that is new, because others may come while it runs.
-const SLOW: Duration = Duration::from_millis(10);
 
 /// Results that are replaced as fast as a reader can look at them do not hold it up for more rounds.
 const ROUNDS_MAX: usize = 6;
-
-/// `result_cache`
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mode {
-    Off,
-    Auto,
-    On,
-}
-
-impl Mode {
-    pub(crate) fn named(name: &str) -> Mode {
-        match name {
-            "off" => Mode::Off,
-            "on" => Mode::On,
-            _ => Mode::Auto,
-        }
-    }
-}
 
 /// A query that the cache may answer.
 #[derive(Clone, Copy)]

@@ -96,7 +96,7 @@ impl Session {
             if let Some(request) = request {
                 self.answer_request(request, &deferred).await;
             } else if let Some(sink) = &mut sink {
-                Box::pin(crate::notices::send_ahead(self, &mut **sink)).await;
+                Box::pin(crate::routines::commands::send_ahead(self, &mut **sink)).await;
             }
         }
     }
@@ -235,4 +235,13 @@ fn refuse_in_query(statement: &SessionStatement) -> Result<(), SqlError> {
         _ => return Ok(()),
     };
     Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
+}
+
+/// Sends all notices that the answer has so far, or will have.
+pub(crate) async fn send_ahead(session: &mut Session, sink: &mut dyn ResultSink) {
+    session.locks.alarm.clear();
+    let effective = session.settings.lock().effective().clone();
+    let mut pending = session.locks.warnings();
+    pending.retain(|(severity, _)| effective.sends(*severity));
+    sink.send_notices_ahead(&pending).await;
 }

@@ -14,12 +14,12 @@ use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_schema::{DdlServices, Declaration, RunOutcome, Running, ScheduleSource, is_outage};
+use meridian_services::planted::{Bug, has};
 use meridian_types::{Gate, Timestamp};
 
 use crate::api::{CommandTag, Flow};
 use crate::factory::SessionFactory;
 use crate::jobs::{NoSink, heed_cancellation};
-use crate::planted::{Bug, has};
 use crate::session::{Origin, Session};
 use cron::CronTables;
 pub(crate) use expiry::Rule;
@@ -58,7 +58,7 @@ impl Scheduler {
 
     /// Creates, changes and drops the declared schedules once.
     pub(crate) async fn look(&self) -> Result<()> {
-        let services = self.factory.job_services()?;
+        let services = self.factory.shared.job_services()?;
         let schedules = services.schedules();
         let mut known = schedules.all().await?;
         let catalog = self.catalog().await?;

@@ -16,12 +16,11 @@ use meridian_kv_api::{
     Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, transact,
     write_blindly,
 };
+use meridian_services::peers::message::Answer;
+use meridian_services::planted::Bug;
+use meridian_services::{Services, planted};
 use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp};
 use prost::Message;
-
-use super::message::Answer;
-use crate::factory::Shared;
-use crate::planted::{self, Bug};
 
 /// A key is kept for so long after the last timestamp at which its visit may commit.
 pub(super) const KEEP: Duration = Duration::from_secs(600);
@@ -107,7 +106,7 @@ pub(super) async fn sweep(kv: &dyn Kv, home: Home<'_>, now: Timestamp) -> Result
 }
 
 /// Sweeps the answers of this node's region, while it is the first live node there.
-pub(crate) async fn sweep_regularly(shared: Arc<Shared>) {
+pub(crate) async fn sweep_regularly(shared: Arc<Services>) {
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
         let (geography, catalog) = (shared.kv.geography(), shared.catalog.latest());

@@ -7,9 +7,9 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use meridian_datum::{Batch, EvalContext, SqlError};
 
-use super::message::{Ending, Reply};
 use super::visit::Visit;
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
+use meridian_services::peers::message::{Ending, Reply};
 
 /// An answer up to this size takes one trip.
 const PAGE_BYTES: u64 = 1 << 20;

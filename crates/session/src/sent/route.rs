@@ -16,17 +16,17 @@ use meridian_keys::{IndexId, index_span};
 use meridian_plan::needs::Need;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
+use meridian_services::peers::message::{Bound, Column, Parameter};
+use meridian_services::settings::staleness::Staleness;
 use meridian_types::{Gate, Key};
 use parking_lot::RwLock;
 
-use super::message::{Bound, Column, Parameter};
 use super::send::Request;
 use super::visit::is_portable;
 use crate::api::{Format, ResultSink};
 use crate::cache::CachedPlan;
 use crate::portal::Portal;
 use crate::session::{Origin, Session};
-use crate::settings::staleness::Staleness;
 use crate::simple::Query;
 
 /// More habits are all forgotten.
@@ -98,7 +98,7 @@ pub(crate) fn learn(session: &mut Session) {
     let (Some(kind), Some(t)) = (session.clock.habit.take(), &mut session.transaction) else { return };
     t.gather_used();
     if let Some(lease) = &t.lease {
-        session.shared.sent.habits.note(kind, lease.used_objects(), false);
+        session.factory.sent.habits.note(kind, lease.used_objects(), false);
     }
 }
 
@@ -264,7 +264,7 @@ fn choose(
     }
     let kind = kind_of(&plans, catalog);
     session.clock.habit = Some(kind);
-    let earlier = match session.shared.sent.habits.0.read().get(&kind) {
+    let earlier = match session.factory.sent.habits.0.read().get(&kind) {
         Some(habit) if habit.needs_session => return None,
         Some(habit) => habit.used.clone(),
         None => Vec::new(),

@@ -10,19 +10,19 @@ use meridian_catalog::ObjectId;
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::home::Home;
-use meridian_kv_api::trips::{self, Cause, Trip};
-use meridian_kv_api::{Cluster, KvError};
+use meridian_kv_api::trips::{Cause, Trip};
+use meridian_kv_api::{Cluster, KvError, trips};
+use meridian_services::Services;
+use meridian_services::advisory::SessionLocks;
+use meridian_services::peers::message::{Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
+use meridian_services::statistics::{Event, Took};
 use meridian_types::{Key, NodeId, Timestamp};
 use prost::Message;
 
 use super::answers;
-use super::message::{Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
-use crate::advisory::SessionLocks;
 use crate::api::{CommandTag, ResultSink};
 use crate::cache::CachedPlan;
-use crate::factory::Shared;
 use crate::session::Session;
-use crate::statistics::{Event, Took};
 
 /// A visit replies at least so often, and hears of its sender so often.
 pub(super) const CALL_EVERY: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ pub(super) fn state_of(session: &Session) -> State {
 
 /// The calls of one visit.
 struct Line {
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     locks: Arc<SessionLocks>,
     node: NodeId,
     key: Key,
@@ -70,7 +70,8 @@ struct Line {
 }
 
 async fn exchange(cluster: &dyn Cluster, node: NodeId, call: Call) -> Option<Reply> {
-    let reply = cluster.call_session(node, crate::peers::Request::Call(Box::new(call)).into_bytes());
+    let reply =
+        cluster.call_session(node, meridian_services::peers::Request::Call(Box::new(call)).into_bytes());
     Reply::decode(tokio::time::timeout(REPLY_WITHIN, reply).await.ok()?.ok()?).ok()
 }
 
@@ -198,7 +199,8 @@ impl Request {
         Box::pin(async move {
             let shared = session.shared.clone();
             let (Ok(now), Ok(_)) = (shared.kv.now(), session.locks.bound()) else { return Ok(false) };
-            let (sent, number) = (now.earliest(), shared.sent.requests.fetch_add(1, Ordering::Relaxed));
+            let (sent, number) =
+                (now.earliest(), session.factory.sent.requests.fetch_add(1, Ordering::Relaxed));
             let home = Home::of_database(self.database, &self.region);
             let key = answers::key(home, sent, shared.cluster.local_node(), number);
             let locks = session.locks.clone();
@@ -215,7 +217,7 @@ impl Request {
                 ..Ending::of(Verdict::Ran)
             });
             let used: Vec<ObjectId> = ending.used.iter().copied().map(ObjectId).collect();
-            line.shared.sent.habits.note(self.kind, &used, ending.verdict() == Verdict::NeedsSession);
+            session.factory.sent.habits.note(self.kind, &used, ending.verdict() == Verdict::NeedsSession);
             if ending.verdict() == Verdict::Ran {
                 return self.adopt(session, ending, begun).map(|()| true);
             }
@@ -285,7 +287,7 @@ impl Request {
         // The visit's session counts nothing. A failed block is counted when the client ends it.
         if !ending.is_in_block {
             let event = if result.is_ok() { Event::Commit } else { Event::Rollback };
-            session.shared.count_event(&session.origin, event);
+            session.origin.count(&session.shared, event);
         }
         if ending.is_in_block {
             // The caller fails it.

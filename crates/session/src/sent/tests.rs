@@ -2,13 +2,14 @@
 
 use meridian_keys::home::Home;
 use meridian_kv_api::{Kv, KvError};
+use meridian_services::peers::message::{Answer, Bound, Call, Column, Ending, Errand, Parameter, Verdict};
+use meridian_services::planted::{Bug, PLANTED};
 use meridian_types::{Duration, Key, NodeId, Timestamp};
 
-use super::answers::{self, KEEP};
-use super::message::{Answer, Bound, Call, Column, Ending, Errand, Parameter, Verdict};
+use super::answers;
+use super::answers::KEEP;
 use super::send::Request;
 use super::visit::{VisitHost, serve};
-use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 use crate::tests::{TextSink, World};
 
@@ -79,7 +80,7 @@ impl Sender {
         loop {
             let (key, max_ts) = (sent.key.clone().into_bytes(), (sent.at + BOUND).as_nanos());
             let call = Call { key, max_ts, errand: errand.take(), ..Call::default() };
-            let reply = serve(&self.world.factory.shared, host, call).await;
+            let reply = serve(&self.world.factory, host, call).await;
             output.extend_from_slice(&reply.output);
             if let Some(ending) = reply.ending {
                 return (String::from_utf8(output).unwrap(), ending);

@@ -13,23 +13,26 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_datum::{Datum, SqlError, SqlState, parse_binary};
 use meridian_exec::{CancelHandle, sql_error};
-use meridian_kv_api::trips::{self, Trips};
+use meridian_kv_api::trips;
+use meridian_kv_api::trips::Trips;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::activity::VISITOR;
+use meridian_services::peers::message::{Answer, Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
+use meridian_services::planted;
+use meridian_services::planted::Bug;
+use meridian_services::settings::Settings;
 use meridian_types::{Key, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::message::{Answer, Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
+use super::answers;
 use super::outbox::{Outbox, VisitSink};
 use super::send::{CALL_EVERY, state_of};
-use super::{VISITOR, answers};
 use crate::api::{BindParams, Format, ResultSink, SessionParams, TransactionStatus};
-use crate::factory::Shared;
-use crate::planted::{self, Bug};
+use crate::factory::SessionFactory;
 use crate::session::{Origin, Session};
-use crate::settings::Settings;
 
 /// A visit ends if its sender is silent for so long, as the locks of a silent gateway do.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -234,18 +237,18 @@ pub(super) fn is_portable(planned: &PlannedStatement) -> bool {
 }
 
 /// Answers a sender's call, within a second.
-pub(crate) async fn serve(shared: &Arc<Shared>, host: VisitHost, call: Call) -> Reply {
+pub(crate) async fn serve(factory: &SessionFactory, host: VisitHost, call: Call) -> Reply {
     let Call { key, max_ts, errand, pauses, cancels } = call;
     let (key, max_ts) = (Key::new(key), Timestamp::from_nanos(max_ts));
-    let known = shared.sent.visits.lock().get(&key).cloned();
+    let known = factory.sent.visits.lock().get(&key).cloned();
     let ended = |verdict| Reply { ending: Some(Ending::of(verdict)), ..Reply::default() };
     let visit = match (known, errand) {
         (Some(visit), None) => visit,
         // Roles, rights and types must mean the same as to the sender.
-        (None, Some(errand)) if shared.known_catalog().version() != errand.catalog_version => {
+        (None, Some(errand)) if factory.shared.known_catalog().version() != errand.catalog_version => {
             return ended(Verdict::Declined);
         }
-        (None, Some(errand)) => begin(shared, host, (key, max_ts), errand),
+        (None, Some(errand)) => begin(factory, host, (key, max_ts), errand),
         _ => return ended(Verdict::Unknown),
     };
     {
@@ -266,7 +269,7 @@ pub(crate) async fn serve(shared: &Arc<Shared>, host: VisitHost, call: Call) -> 
 }
 
 fn begin(
-    shared: &Arc<Shared>,
+    factory: &SessionFactory,
     host: VisitHost,
     (key, max_ts): (Key, Timestamp),
     mut errand: Errand,
@@ -281,9 +284,9 @@ fn begin(
     };
     let unlisted = errand.is_unlisted.then(|| errand.user.as_str().into());
     let settings = Settings::of_layers(&given.defaults, &given.settings, unlisted);
-    let (id, seed) = shared.next_session();
+    let (id, seed) = factory.shared.next_session();
     let mut session =
-        Session::new(shared.clone(), (id | VISITOR, seed), params, settings, errand.is_unlisted);
+        Session::new(factory.clone(), (id | VISITOR, seed), params, settings, errand.is_unlisted);
     // The sender counts and logs the statement.
     session.origin = Origin::Node;
     session.sequences.adopt(&given.current_values, given.last_sequence);
@@ -312,9 +315,10 @@ fn begin(
         outbox: watch::Sender::new(Outbox::default()),
     });
     let own_threads = session.supervisor().account().own_threads().cloned();
-    session.view.visit.get_or_init(|| visit.clone());
-    shared.sent.visits.lock().insert(key, visit.clone());
-    let (shared, sink) = (shared.clone(), VisitSink { inner: (host.new_sink)(), visit: visit.clone() });
+    let declining = session.visit.insert(visit.clone()).clone();
+    session.view.send_home.get_or_init(|| Box::new(move || declining.needs_session()));
+    factory.sent.visits.lock().insert(key, visit.clone());
+    let (factory, sink) = (factory.clone(), VisitSink { inner: (host.new_sink)(), visit: visit.clone() });
     let task: BoxFuture<'static, ()> = Box::pin(async move {
         let visit = sink.visit.clone();
         let work = async {
@@ -323,7 +327,7 @@ fn begin(
             }
         };
         futures::future::join(work, visit.deserted()).await;
-        shared.sent.visits.lock().remove(&visit.key);
+        factory.sent.visits.lock().remove(&visit.key);
     });
     let task: BoxFuture<'static, ()> = Box::pin(trips::metered(task));
     match own_threads {

@@ -1,9 +1,8 @@
 //! Estimates how far a subscription is behind, in time. PostgreSQL's places are positions in its log, so they can't tell.
 
+use meridian_services::settings::staleness::POSTGRES_EPOCH_MICROS;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
-
-use crate::settings::staleness::POSTGRES_EPOCH_MICROS;
 
 /// The stream's reader notes its messages here, and the renewal of the lease stores the result.
 #[derive(Default)]

@@ -10,13 +10,13 @@ use meridian_plan::subscription::{
     PublicationChange, SubscriptionAction, SubscriptionOption, SubscriptionStatement,
 };
 use meridian_publisher::Connection;
+use meridian_services::settings::parse_bool;
 use meridian_types::Gate;
 
 use super::rights::{check_may_create, check_may_subscribe, check_waiver, target_of};
 use super::{publisher_error, quoted_list};
 use crate::api::{ResultSink, Severity};
 use crate::session::Session;
-use crate::settings::parse_bool;
 
 /// What `WITH` and `SET` say; `None` for what they leave out.
 #[derive(Default)]

@@ -70,7 +70,7 @@ impl Following {
 
 #[tokio::test]
 async fn a_receipt_of_the_publisher_waits_for_its_commit() {
-    use crate::receipts::token::{Receipt, Stamp};
+    use meridian_services::receipts::token::{Receipt, Stamp};
     let mut f = Following::new().await;
     let store = Subscriptions::new(f.world.factory.shared.kv.clone());
     f.applier.check_publisher(Publisher { lineage: 7, system: None }, &store).await.unwrap();

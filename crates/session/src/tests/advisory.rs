@@ -5,10 +5,10 @@ use std::time::Duration;
 use meridian_catalog::advisory::{AdvisoryLock, Holder, LockOwner, LockRequest, encode_lease};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvWrite, ReadWriteOptions};
+use meridian_services::advisory::Wanted;
 use meridian_types::{Key, NodeId, Timestamp};
 
 use super::{World, run_block};
-use crate::advisory::Wanted;
 use crate::session::Session;
 
 async fn run(session: &mut Session, sql: &str) -> String {

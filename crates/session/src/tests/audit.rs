@@ -325,7 +325,7 @@ async fn a_node_logs_the_logins_at_its_console_until_it_has_read_the_settings() 
         pid: 0,
     };
     for is_logged in [true, false] {
-        factory.audit_login(&login).await.unwrap();
+        factory.shared.audit_login(&login).await.unwrap();
         let text = String::from_utf8(std::mem::take(&mut *output.bytes.lock())).unwrap();
         assert_eq!(field(&text, "event") == "login", is_logged, "{text}");
         factory.shared.server.cluster.refresh(&*kv).await.unwrap();

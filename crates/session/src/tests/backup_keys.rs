@@ -82,7 +82,7 @@ impl Scene {
     }
 
     async fn backups_lacking_keys(&self) -> usize {
-        let background = crate::Background::of(&self.world.factory);
+        let background = crate::Background::of(&self.world.factory.shared);
         background.look().await.unwrap();
         background.overview().unwrap().backups_lacking_keys
     }
@@ -262,7 +262,7 @@ async fn a_schedule_encrypts_and_removes_old_chains_with_their_keys() {
     scene
         .expect("create schedule s for backup table t into @ with (key = #2) every '1 day' keep '1us'", "")
         .await;
-    let services = scene.world.factory.job_services().unwrap();
+    let services = scene.world.factory.shared.job_services().unwrap();
     for job in services.adopt_jobs(1).await.unwrap() {
         scene.world.factory.clone().run_adopted(services.clone(), job).await;
     }

@@ -312,7 +312,7 @@ async fn a_schedule_makes_backups_until_it_is_dropped() {
     );
     run(&mut session, &create).await;
     assert!(run_block(&mut session, &create).await.contains("already exists"));
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     let adopted = services.adopt_jobs(1).await.unwrap();
     assert_eq!(adopted.len(), 1);
     for job in adopted {

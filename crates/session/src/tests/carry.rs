@@ -7,10 +7,10 @@ mod reliance;
 use std::time::Duration;
 
 use futures::FutureExt;
+use meridian_services::planted::{Bug, PLANTED};
 
 use super::{World, run_block};
 use crate::SessionParams;
-use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];

@@ -30,7 +30,7 @@ async fn store(world: &World, job: &Job, keeps: bool) {
 
 /// Lets a runner go on that knows nothing of what has happened to its job.
 async fn wake(world: &World, job: Job) {
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     services.run_job(job).await.unwrap_err();
 }
 
@@ -129,7 +129,7 @@ async fn a_runner_past_its_lease_deletes_no_rows() {
                   create table c (id int, n int, primary key (id, n)) interleave in parent p; insert into c values (1, 1)";
     run(&mut session, tables).await;
     run(&mut session, "drop table c").await;
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     let claimed = services.adopt_jobs(1).await.unwrap().pop().unwrap();
     let txn = world.kv.begin(ReadWriteOptions::default());
     Job { claim: 2, ..claimed.clone() }.put(&*txn).await.unwrap();

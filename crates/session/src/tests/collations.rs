@@ -59,7 +59,7 @@ async fn what_would_be_compared_in_another_way_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_locale_that_older_nodes_read_otherwise_waits_for_the_cluster_version() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let cases = [
         ("CREATE COLLATION short (provider = icu, locale = 'sv')", ""),
         ("CREATE COLLATION long (provider = icu, locale = 'swe')", "ERROR 0A000"),

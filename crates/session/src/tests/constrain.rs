@@ -266,7 +266,7 @@ async fn a_cancelled_change_is_undone_and_a_paused_one_goes_on() {
     let transition = leave_behind(&world, to_be, |job| job).await;
     run(&mut s, "pause job 900").await;
     assert_eq!(job(&world, LEFT_BEHIND).await.wish, JobWish::Pause);
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     for job in services.adopt_jobs(usize::MAX).await.unwrap() {
         world.factory.clone().run_adopted(services.clone(), job).await;
     }

@@ -41,7 +41,7 @@ async fn settle() {
 async fn start(links: &MemoryCopies, node: u32) -> (World, oneshot::Sender<()>) {
     let (world, (stop, stopped)) =
         (super::merging::node(links.kv(NodeId::new(node)), false).await, oneshot::channel());
-    world.factory.start_copies(async move { stopped.await.unwrap_or_default() });
+    world.factory.shared.start_copies(async move { stopped.await.unwrap_or_default() });
     (world, stop)
 }
 
@@ -117,7 +117,7 @@ async fn all_sides_write_and_converge_across_a_restart() {
     nodes.split([0; 4]);
     settle().await;
     assert_eq!(nodes.answers(LIKES).await, ["7"; 4]);
-    assert!((1..=4).all(|node| nodes.node(node).factory.copies_status().writes == 0));
+    assert!((1..=4).all(|node| nodes.node(node).factory.shared.copies_status().writes == 0));
 }
 
 #[tokio::test]
@@ -178,11 +178,11 @@ async fn quorums_meet_and_hints_are_handed_off() {
 
     assert_eq!(ask(&mut writer, &format!("SET LOCAL sloppy_quorum = off; {LIKE}")).await, "40003");
     run(&mut writer, LIKE).await;
-    assert_eq!(nodes.node(4).factory.copies_status().writes, 3, "a hint has its predecessors");
+    assert_eq!(nodes.node(4).factory.shared.copies_status().writes, 3, "a hint has its predecessors");
     nodes.split([1, 0, 0, 0]);
     settle().await;
     assert_eq!(nodes.answers(LIKES).await, ["3"; 4]);
-    assert_eq!(nodes.node(4).factory.copies_status().writes, 0);
+    assert_eq!(nodes.node(4).factory.shared.copies_status().writes, 0);
 }
 
 #[tokio::test]
@@ -256,7 +256,7 @@ async fn two_long_logs_merge_and_drain_in_linear_work() {
         settle().await;
         assert_eq!(ask(&mut sessions[0], LIKES).await, WRITES.to_string());
     }
-    let counters = nodes.node(1).factory.counters();
+    let counters = nodes.node(1).factory.shared.counters();
     let (_, repeated) = counters.iter().find(|(name, _)| name == "available_repeated").unwrap();
     assert!(*repeated <= 4 * WRITES, "{repeated} writes were applied again");
 }

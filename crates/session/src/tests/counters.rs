@@ -10,12 +10,12 @@ use meridian_keys::home::Home;
 use meridian_kv_api::{
     ChangesPage, ChangesRequest, Geography, Kv, KvError, KvTxn, MemoryKv, ReadOnlyOptions, ReadWriteOptions,
 };
+use meridian_services::planted::{Bug, PLANTED};
 use meridian_types::{KeyValues, Span, Timestamp, TtInterval, TxnId};
 use parking_lot::Mutex;
 
 use super::backups::{Place, in_database, run};
 use super::{World, run_block};
-use crate::planted::{Bug, PLANTED};
 use crate::{ServerSettings, Session, SessionFactory};
 
 /// The store as a node of one region sees it.

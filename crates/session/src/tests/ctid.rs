@@ -65,8 +65,8 @@ async fn a_table_with_wide_ids_keeps_them_until_it_is_empty() {
     let world = World::before_upgrade().await;
     let mut s = world.session().await;
     expect(&mut s, "create table t as select 1 as n", "").await;
-    world.factory.begin_change_log().await.unwrap();
-    world.factory.open_gate(Gate::Catalog4).await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
+    world.factory.services().open_gate(Gate::Catalog4).await.unwrap();
     expect(&mut s, "insert into t values (2)", "").await;
     expect(&mut s, "select n from t where ctid > (select min(ctid) from t)", "[n]\n2\n").await;
     expect(&mut s, COUNT, "ERROR 0A000").await;

@@ -26,7 +26,7 @@ pub(super) async fn vouch(world: &World) -> Runs {
 
 /// The kinds of followers that have an alert.
 pub(super) async fn alerts(world: &World) -> Vec<String> {
-    let background = crate::Background::of(&world.factory);
+    let background = crate::Background::of(&world.factory.shared);
     background.look().await.unwrap();
     background.forked().into_iter().filter(|(_, count)| *count > 0).map(|(kind, _)| kind).collect()
 }
@@ -40,7 +40,7 @@ async fn with_table(name: &str) -> (World, Session, Place) {
 
 /// Runs the jobs that are due, and returns their number.
 async fn run_due(world: &World) -> usize {
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     let adopted = services.adopt_jobs(1).await.unwrap();
     let count = adopted.len();
     for job in adopted {

@@ -38,7 +38,7 @@ async fn later_definitions_wait_for_the_cluster_version() {
             run_block(&mut session, "ROLLBACK").await;
         }
     }
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     for sql in LATER {
         let out = run_block(&mut session, sql).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");
@@ -48,7 +48,7 @@ async fn later_definitions_wait_for_the_cluster_version() {
 #[tokio::test(start_paused = true)]
 async fn definitions_of_an_earlier_release_keep_their_meaning_until_they_are_made_again() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let mut session = world.session().await;
     let definitions = "CREATE OR REPLACE VIEW names AS SELECT name FROM people();
         CREATE OR REPLACE FUNCTION pay() RETURNS int BEGIN ATOMIC SELECT pay FROM person; END";
@@ -63,7 +63,7 @@ async fn definitions_of_an_earlier_release_keep_their_meaning_until_they_are_mad
     };
     expect(setup, "").await;
     expect(definitions, "").await;
-    world.factory.open_gate(meridian_types::Gate::Catalog4).await.unwrap();
+    world.factory.services().open_gate(meridian_types::Gate::Catalog4).await.unwrap();
     expect(look, "Ann70").await;
     expect(drop, "ERROR 2BP01").await;
     expect(rename, "ERROR 0A000").await;
@@ -85,8 +85,8 @@ async fn definitions_from_before_the_upgrade_keep_the_cases_of_unicode() {
     };
     assert!(!run_block(&mut session, &define("earlier")).await.contains("ERROR"));
     assert!(!run_block(&mut session, "INSERT INTO earlier VALUES ('Ä', 1)").await.contains("ERROR"));
-    world.factory.begin_change_log().await.unwrap();
-    world.factory.open_gate(meridian_types::Gate::Catalog4).await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
+    world.factory.services().open_gate(meridian_types::Gate::Catalog4).await.unwrap();
     assert!(!run_block(&mut session, &define("later")).await.contains("ERROR"));
     for (sql, expected) in [
         ("ALTER TABLE earlier RENAME c TO word", "ALTER TABLE"),

@@ -23,7 +23,7 @@ fn snapshot(world: &World) -> Box<dyn KvTxn> {
 
 /// Lets the node run what jobs it finds until none is left open; all jobs then.
 pub(super) async fn settle(world: &World) -> Vec<Job> {
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     loop {
         let adopted = services.adopt_jobs(usize::MAX).await.unwrap();
         let is_idle = adopted.is_empty();
@@ -396,7 +396,7 @@ async fn jobs_are_controlled_by_number() {
     let refused = run_block(&mut s, &format!("cancel job {clean}")).await;
     assert!(refused.contains(&format!("ERROR 55000: job {clean} (clean) cannot be cancelled")), "{refused}");
     run(&mut s, &format!("pause job {clean}")).await;
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     assert!(services.adopt_jobs(usize::MAX).await.unwrap().is_empty(), "nobody runs a paused job");
     assert_eq!(job(&world, clean).await.state, JobState::Paused);
     run(&mut s, &format!("resume job {clean}")).await;
@@ -472,7 +472,7 @@ async fn scheduled_changes_wait_for_their_time_and_can_be_cancelled() {
     let later = run(&mut s, "alter table t add column a int at timestamp '2500-01-01 00:00:00+00'").await;
     let seen = run(&mut s, "select statement, state, scheduled_at from meridian.schema_changes").await;
     assert!(seen.contains("alter table t add column a int | queued | 2500-01-01 00:00:00+00\n"), "{seen}");
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     assert!(services.adopt_jobs(usize::MAX).await.unwrap().is_empty(), "its time has not come");
     run(&mut s, "alter table t add column b int").await;
     run(&mut s, &format!("cancel job {}", number(&later))).await;

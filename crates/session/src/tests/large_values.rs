@@ -80,7 +80,7 @@ async fn values_stay_in_their_rows_until_the_upgrade() {
     run(&mut session, TABLE).await;
     let table = storage(&mut session).await;
     assert_eq!(jobs::keys(&world, table).await, 2);
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     run(&mut session, "update t set n = length(body) where id = 1").await;
     assert_eq!(jobs::keys(&world, table).await, 5);
     run(&mut session, "select meridian.check_table('t')").await;

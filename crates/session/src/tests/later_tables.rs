@@ -32,8 +32,8 @@ async fn new_properties_of_tables_wait_for_the_cluster_version() {
             run_block(&mut session, "ROLLBACK").await;
         }
     }
-    world.factory.begin_change_log().await.unwrap();
-    world.factory.open_gate(Gate::Sql4).await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
+    world.factory.services().open_gate(Gate::Sql4).await.unwrap();
     for sql in LATER {
         let out = run_block(&mut session, sql).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");

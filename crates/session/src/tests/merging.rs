@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_kv_api::{Kv, MemoryCopies, MemoryKv};
+use meridian_services::available::committer::{Bug, PLANTED};
+use meridian_services::available::merging::trim_conflicts;
 use meridian_types::{ClusterVersion, Gate, NodeId, Timestamp};
 
 use super::{World, run_block};
-use crate::available::committer::{Bug, PLANTED};
-use crate::available::merging::trim_conflicts;
 use crate::session::Session;
 use crate::{ClusterSettings, ServerSettings};
 

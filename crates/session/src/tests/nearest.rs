@@ -52,7 +52,7 @@ async fn lists(world: &World) -> Lists {
 }
 
 async fn learn(world: &World) -> meridian_datum::Result<()> {
-    world.factory.job_services().unwrap().learn_lists(table(world, "t").await.id).await
+    world.factory.shared.job_services().unwrap().learn_lists(table(world, "t").await.id).await
 }
 
 /// Asserts a recall of 0.95. The index is created after `early` of the rows, and is also tried after it has learnt from
@@ -238,7 +238,7 @@ async fn analyze_makes_an_index_learn_beside_a_writer() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(300), world.factory.clone().keep_statistics(learnt))
+    tokio::time::timeout(Duration::from_secs(300), world.factory.shared.clone().keep_statistics(learnt))
         .await
         .unwrap();
     run(&mut writer, "commit").await;
@@ -301,7 +301,7 @@ async fn learning_gives_way_to_a_migration() {
             while jobs::job(&world, jobs::LEFT_BEHIND).await.wish != JobWish::Cancel {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            let services = world.factory.job_services().unwrap();
+            let services = world.factory.shared.job_services().unwrap();
             for job in services.adopt_jobs(0).await.unwrap() {
                 world.factory.clone().run_adopted(services.clone(), job).await;
             }

@@ -12,7 +12,7 @@ const QUERIES: &[&str] = &[
 #[tokio::test(start_paused = true)]
 async fn views_of_newer_queries_wait_for_the_cluster_version() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let mut session = world.session().await;
     let setup = "CREATE TABLE t (id int PRIMARY KEY, n int); CREATE VIEW plain AS SELECT id FROM t";
     let out = run_block(&mut session, setup).await;
@@ -23,7 +23,7 @@ async fn views_of_newer_queries_wait_for_the_cluster_version() {
         let out = run_block(&mut session, &format!("CREATE VIEW v AS {sql}")).await;
         assert!(out.contains("ERROR 0A000"), "{sql}: {out}");
     }
-    world.factory.open_gate(Gate::Sql4).await.unwrap();
+    world.factory.services().open_gate(Gate::Sql4).await.unwrap();
     for sql in QUERIES {
         let out = run_block(&mut session, &format!("CREATE VIEW v AS {sql}; DROP VIEW v")).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");

@@ -29,7 +29,7 @@ const GATED: &[&str] = &[
 #[tokio::test(start_paused = true)]
 async fn newer_values_wait_for_the_cluster_version() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let mut session = world.session().await;
     for sql in [
         "CREATE EXTENSION vector",
@@ -43,7 +43,7 @@ async fn newer_values_wait_for_the_cluster_version() {
         let out = run_block(&mut session, sql).await;
         assert!(out.contains("ERROR 0A000"), "{sql}: {out}");
     }
-    world.factory.open_gate(Gate::Sql4).await.unwrap();
+    world.factory.services().open_gate(Gate::Sql4).await.unwrap();
     for sql in GATED {
         let out = run_block(&mut session, sql).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");

@@ -116,7 +116,7 @@ async fn only_a_transaction_with_locks_keeps_its_place_while_it_is_idle() {
     {
         let mut waiting = pin!(run_block(&mut second, "SELECT n + 40 FROM t"));
         assert!(timeout(A_WHILE, &mut waiting).await.is_err());
-        assert!(world.factory.sessions().iter().any(|session| session.awaits == Awaited::RoleLimit));
+        assert!(world.factory.shared.sessions().iter().any(|session| session.awaits == Awaited::RoleLimit));
         expect(&mut root, "SELECT waiting + 70 FROM meridian.role_usage WHERE role = 'app'", "71").await;
         expect(&mut first, "SELECT 1", "SELECT 1").await;
         expect(&mut first, "COMMIT", "COMMIT").await;

@@ -202,7 +202,7 @@ async fn the_catalog_shows_the_same_after_a_restore() {
         // Looking puts back what the node has taken ahead of a sequence, which a backup would have as a gap.
         let expected = look(&mut session).await;
         run(&mut first, &format!("backup into {url} {written}")).await;
-        let catalog = world.factory.job_services().unwrap().catalog.acquire().await.unwrap();
+        let catalog = world.factory.shared.job_services().unwrap().catalog.acquire().await.unwrap();
         kinds.extend(catalog.snapshot().objects().map(kind));
         drop(catalog);
         run(&mut first, &format!("backup database drawn into {url} {written}")).await;

@@ -1,11 +1,11 @@
 //! Receipts between the sessions of one cluster.
 
 use meridian_kv_api::Kv;
+use meridian_services::receipts::token::{Receipt, Stamp};
 use meridian_types::{Duration, Timestamp};
 
 use super::{World, run_block};
 use crate::Session;
-use crate::receipts::token::{Receipt, Stamp};
 
 /// The only value of a result, or the SQLSTATE of its error.
 async fn ask(session: &mut Session, sql: &str) -> String {

@@ -1,12 +1,12 @@
 //! REGIONAL BY ROW tables with rows in several regions: they answer like plain tables, and keep W-2.
 
 use meridian_exec::table::ClaimBug;
+use meridian_services::planted::{Bug, PLANTED};
 use meridian_types::SeededRng;
 
 use super::backups::run;
 use super::parent_flags::{fails, rows, three_regions};
 use super::{World, run_block};
-use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 
 const REGIONS: [&str; 3] = ["local", "eu", "us"];

@@ -101,9 +101,9 @@ async fn a_copy_is_rehearsed_with_the_statements_of_its_original() {
 #[tokio::test]
 async fn counts_outlive_a_restart_once_and_hold_no_literal() {
     let (world, _root) = shop().await;
-    StatementStore::new(&world.factory).store(true).await.unwrap();
+    StatementStore::new(&world.factory.shared).store(true).await.unwrap();
     let restarted = world.another_node().await;
-    let (mut s, mut store) = (restarted.session().await, StatementStore::new(&restarted.factory));
+    let (mut s, mut store) = (restarted.session().await, StatementStore::new(&restarted.factory.shared));
     let counts = "select executions, user_name, search_path, parameterized, parameter_types from meridian.statements \
                   where statement like 'select id from t where customer%'";
     let right = ["2 | app | s | select id from t where customer = $1 | {integer}"];
@@ -122,7 +122,7 @@ async fn nothing_is_stored_before_the_upgrade() {
     let world = World::before_upgrade().await;
     let mut s = world.session().await;
     run(&mut s, "create table t (id int primary key)").await;
-    StatementStore::new(&world.factory).store(true).await.unwrap();
+    StatementStore::new(&world.factory.shared).store(true).await.unwrap();
     let mut other = world.another_node().await.session().await;
     assert_eq!(rows(&mut other, "select statement from meridian.statements").await, [""; 0]);
     assert_eq!(rows(&mut other, "select statement from meridian.schema_changes").await, [""; 0]);

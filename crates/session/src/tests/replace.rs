@@ -290,7 +290,7 @@ async fn a_paused_change_goes_on_and_a_cancelled_one_is_undone() {
     let (world, mut s) = small_world().await;
     let transition = leave_behind(&world, |job| job).await;
     run(&mut s, "pause job 900").await;
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     for job in services.adopt_jobs(usize::MAX).await.unwrap() {
         world.factory.clone().run_adopted(services.clone(), job).await;
     }

@@ -86,7 +86,7 @@ impl Block {
     }
 
     fn count(&self, name: &str) -> u64 {
-        let counters = self.world.factory.counters();
+        let counters = self.world.factory.shared.counters();
         counters.iter().find(|(n, _)| n == name).expect("it is counted").1
     }
 

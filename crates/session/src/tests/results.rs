@@ -1,14 +1,12 @@
 //! The result cache. A seeded run checks C-1, and must find each planted bug of the session's part.
 
-pub(crate) mod store;
-
 use std::sync::Arc;
 
 use futures::future::join_all;
+use meridian_services::results::planted::Bug;
 use meridian_types::SeededRng;
 
 use super::{World, run_block};
-use crate::results::planted::Bug;
 use crate::{ServerSettings, Session, SessionFactory};
 
 const SCHEMA: [&str; 6] = [
@@ -36,7 +34,8 @@ async fn node(bug: Option<Bug>) -> World {
     for sql in SCHEMA {
         ok(&mut session, sql).await;
     }
-    let (shared, kv) = (&plain.factory.shared, Arc::new(store::Slow(plain.kv.clone())));
+    let (shared, kv) =
+        (&plain.factory.shared, Arc::new(meridian_services::results::slow_store::Slow(plain.kv.clone())));
     let settings =
         ServerSettings { defaults: vec![("result_cache".into(), "on".into())], ..ServerSettings::default() };
     let factory = SessionFactory::new(kv, shared.cluster.clone(), shared.catalog.clone(), settings);
@@ -55,7 +54,14 @@ async fn value(session: &mut Session, sql: &str) -> String {
 }
 
 fn count(world: &World, what: &str) -> u64 {
-    world.factory.counters().into_iter().find(|(name, _)| *name == format!("result_cache_{what}")).unwrap().1
+    world
+        .factory
+        .shared
+        .counters()
+        .into_iter()
+        .find(|(name, _)| *name == format!("result_cache_{what}"))
+        .unwrap()
+        .1
 }
 
 /// Writes and reads at random. Each answer must be that of its timestamp, which must follow the session's own commits.
@@ -102,7 +108,11 @@ async fn run(seed: u64, bug: Option<Bug>) -> Result<World, String> {
 async fn each_answer_is_that_of_its_timestamp() {
     for seed in 1..=3 {
         let world = run(seed, None).await.unwrap();
-        assert!(count(&world, "hits") > 50 && count(&world, "shared") > 0, "{:?}", world.factory.counters());
+        assert!(
+            count(&world, "hits") > 50 && count(&world, "shared") > 0,
+            "{:?}",
+            world.factory.shared.counters()
+        );
     }
 }
 
@@ -135,8 +145,8 @@ async fn a_crowd_causes_two_executions_even_while_the_rows_change() {
     let mut reads: Vec<_> = crowd.iter_mut().map(|session| Box::pin(value(session, QUERIES[0]))).collect();
     let sums = tokio::task::unconstrained(async {
         // On a busy machine a statement may use up its time slice, and yield before it reads.
-        let before = store::READS.get();
-        while store::READS.get() == before {
+        let before = meridian_services::results::slow_store::READS.get();
+        while meridian_services::results::slow_store::READS.get() == before {
             assert!(futures::poll!(&mut reads[0]).is_pending());
         }
         ok(&mut writer, "UPDATE t SET v = 101 WHERE k = 1").await;
@@ -211,7 +221,7 @@ async fn the_cache_stays_within_its_share_of_the_nodes_memory() {
     for n in 0..100 {
         ok(session, &format!("SELECT {n}, repeat('x', 10000) FROM t")).await;
         ok(session, QUERIES[0]).await;
-        assert!(world.factory.result_cache_bytes() <= 3 << 20);
+        assert!(world.factory.shared.result_cache_bytes() <= 3 << 20);
     }
     assert!(memory.used() > 2 << 20);
     assert!(count(&world, "hits") >= 95, "a result that is in use stays");

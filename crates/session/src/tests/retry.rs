@@ -19,7 +19,7 @@ async fn world() -> (World, Session) {
 
 fn retries(world: &World) -> u64 {
     let is_retry = |name: &str| ["retried_statements", "retried_blocks"].contains(&name);
-    world.factory.counters().iter().filter(|(name, _)| is_retry(name)).map(|(_, count)| count).sum()
+    world.factory.shared.counters().iter().filter(|(name, _)| is_retry(name)).map(|(_, count)| count).sum()
 }
 
 /// Sends Parse, Bind and Execute.

@@ -4,11 +4,11 @@ mod numbers;
 
 use meridian_catalog::{Job, JobPhase, JobState, JobWork};
 use meridian_kv_api::{Kv, ReadWriteOptions};
+use meridian_services::planted::{Bug, PLANTED};
 use meridian_types::Timestamp;
 
 use super::jobs::{all, forget_past, keys, settle, table};
 use super::{World, run_block};
-use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 
 const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];

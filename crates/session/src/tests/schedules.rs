@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_kv_api::Kv;
+use meridian_services::planted::{Bug, PLANTED};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::walks::{run, value};
 use super::{World, run_block};
 use crate::Scheduler;
-use crate::planted::{Bug, PLANTED};
 
 /// Moves the clock to the first second of a later minute. It then stands still, since it is far ahead of the machine's.
 pub(super) fn pass_minutes(world: &World, minutes: u64) {
@@ -21,7 +21,7 @@ pub(super) fn pass_minutes(world: &World, minutes: u64) {
 /// A node looks at the declarations, and takes the jobs that are due.
 pub(super) async fn adopt(world: &World) -> BoxFuture<'static, ()> {
     Scheduler::of(&world.factory).look().await.unwrap();
-    let services = world.factory.job_services().unwrap();
+    let services = world.factory.shared.job_services().unwrap();
     let jobs = services.adopt_jobs(0).await.unwrap();
     let runs: Vec<_> =
         jobs.into_iter().map(|job| world.factory.clone().run_adopted(services.clone(), job)).collect();
@@ -29,7 +29,7 @@ pub(super) async fn adopt(world: &World) -> BoxFuture<'static, ()> {
 }
 
 async fn statuses(world: &World) -> Vec<crate::ScheduleStatus> {
-    let background = crate::Background::of(&world.factory);
+    let background = crate::Background::of(&world.factory.shared);
     background.look().await.unwrap();
     background.overview().unwrap().schedules.clone()
 }

@@ -1,7 +1,8 @@
 //! Settings that take rights, through every route by which a setting gets a value.
 
+use meridian_services::settings::table::{Access, SETTINGS, find};
+
 use super::{World, error_text, run_block};
-use crate::settings::table::{Access, SETTINGS, find};
 use crate::{Session, SessionParams};
 
 /// Every setting that takes rights, with a value that `eve` may not give it. Names may have any case.

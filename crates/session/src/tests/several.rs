@@ -130,7 +130,7 @@ async fn world() -> (World, Session, Session) {
 }
 
 fn count(world: &World, name: &str) -> u64 {
-    let counters = world.factory.counters();
+    let counters = world.factory.shared.counters();
     counters.iter().find(|(n, _)| n == name).expect("it is counted").1
 }
 

@@ -30,9 +30,9 @@ async fn a_change_of_plan_is_dated_and_outlives_a_restart() {
                  from meridian.statement_plans where statement like 'select id from t%' order by 2";
     assert_eq!(rows(&mut s, plans).await, ["2 | false | false", "1 | true | true"]);
 
-    StatementStore::new(&world.factory).store(true).await.unwrap();
+    StatementStore::new(&world.factory.shared).store(true).await.unwrap();
     let restarted = world.another_node().await;
-    StatementStore::new(&restarted.factory).store(true).await.unwrap();
+    StatementStore::new(&restarted.factory.shared).store(true).await.unwrap();
     let mut s = restarted.session().await;
     run(&mut s, &["drop index by_k", query]).await;
     assert_eq!(rows(&mut s, plans).await, ["3 | false | true", "1 | true | true"]);
@@ -90,9 +90,9 @@ async fn the_totals_count_each_statement_of_a_client_once() {
     let mut s = world.session().await;
     run(&mut s, &[TABLE]).await;
     let totals = || {
-        let counters = world.factory.counters();
+        let counters = world.factory.shared.counters();
         let of = |name: &str| counters.iter().find(|(known, _)| known == name).unwrap().1;
-        let latencies: u64 = world.factory.latency_buckets().iter().sum();
+        let latencies: u64 = world.factory.services().latency_buckets().iter().sum();
         [of("sql_statements"), latencies, of("sql_selects"), of("sql_writes"), of("sql_errors")]
     };
     let before = totals();

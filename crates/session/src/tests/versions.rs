@@ -126,7 +126,7 @@ async fn a_dump_under_15_fails_where_it_would_lose_something() {
 #[tokio::test(start_paused = true)]
 async fn version_18_and_newer_rights_wait_for_the_cluster_version() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let mut session = world.session().await;
     let setup = "CREATE ROLE ann; CREATE ROLE staff; CREATE TABLE t (id int);
         GRANT ALL ON t TO ann; REVOKE ALL ON t FROM ann; GRANT staff TO ann WITH INHERIT TRUE";
@@ -145,7 +145,7 @@ async fn version_18_and_newer_rights_wait_for_the_cluster_version() {
     }
     assert!(open(&world, Some("18")).await.is_err_and(|error| error.contains("0A000")));
     expect(&mut session, "SET CLUSTER SETTING postgres_version.default = 18", "ERROR 0A000").await;
-    world.factory.open_gate(Gate::Sql4).await.unwrap();
+    world.factory.services().open_gate(Gate::Sql4).await.unwrap();
     for sql in later {
         expect(&mut session, sql, "").await;
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use meridian_catalog::{Job, JobState};
 use meridian_keys::JobId;
 use meridian_kv_api::{Kv, KvError, ReadWriteOptions};
+use meridian_services::planted::{Bug, PLANTED};
 use meridian_types::Timestamp;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::jobs::{job, table};
 use super::{TextSink, World, run_block};
-use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 use crate::walk::walker::Walker;
 use crate::{BindParams, Flow};
@@ -251,7 +251,7 @@ async fn a_portal_with_parameters_and_a_row_limit_becomes_a_job() {
 #[tokio::test(start_paused = true)]
 async fn jobs_of_rows_wait_for_the_cluster_version() {
     let world = World::before_upgrade().await;
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let mut session = world.session().await;
     run(&mut session, "create table t (at timestamptz); set autocommit_dml_mode = partitioned_non_atomic")
         .await;
@@ -264,7 +264,7 @@ async fn jobs_of_rows_wait_for_the_cluster_version() {
     for sql in later {
         assert!(run_block(&mut session, sql).await.contains("ERROR 0A000"), "{sql}");
     }
-    world.factory.open_gate(meridian_types::Gate::Migrations4).await.unwrap();
+    world.factory.services().open_gate(meridian_types::Gate::Migrations4).await.unwrap();
     for sql in later {
         run(&mut session, sql).await;
     }

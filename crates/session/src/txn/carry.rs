@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogGuard, Impact, TableId};
+use meridian_catalog::{CatalogGuard, Impact};
 use meridian_exec::DeferredMark;
 use meridian_kv_api::{KvTxn, Savepoint};
 use meridian_plan::{CommandTag, PlannedStatement};
+use meridian_services::activity::WrittenTables;
+use meridian_services::reliances::registry::Reliance;
 use meridian_types::Gate;
-use parking_lot::Mutex;
 
 use super::Txn;
 use crate::cache::CachedPlan;
-use crate::carry::Reliance;
 use crate::step_kind::copies_in;
-
-/// The written tables, each with the catalog version of its first write. The session lists them for other nodes.
-pub(crate) type Written = Mutex<Vec<(TableId, u64)>>;
 
 /// Belongs to one attempt.
 #[derive(Default)]
@@ -33,7 +30,7 @@ pub(crate) struct CarryState {
     /// The next statement can be run again, so it gets a [`StatementMark`].
     pub(crate) wants_mark: bool,
     pub(crate) mark: Option<StatementMark>,
-    pub(crate) written: Option<Arc<Written>>,
+    pub(crate) written: Option<Arc<WrittenTables>>,
     /// The length of `written`.
     pub(crate) listed: usize,
     /// So many of `written` were listed before any trigger or default that they miss took effect.

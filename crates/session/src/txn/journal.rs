@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
+use meridian_services::copied::Copied;
+use meridian_services::sequences::Drawn;
 
 use crate::api::RowDescription;
 use crate::cache::CachedPlan;
 use crate::portal::Unopened;
-use crate::sequences::Drawn;
-use crate::txn::copied::Copied;
 use crate::volatile::Seed;
 
 /// Estimated size of a step without its text and parameters.

@@ -15,11 +15,9 @@
 //! as recent as possible. A failed block keeps the store's transaction only while it has a savepoint.
 
 pub(crate) mod carry;
-pub(crate) mod copied;
 pub(crate) mod digest;
 pub(crate) mod guards;
 pub(crate) mod journal;
-pub(crate) mod modes;
 pub(crate) mod retry;
 mod scaffolds;
 pub(crate) mod store;
@@ -32,18 +30,18 @@ use meridian_catalog::{Draft, Temporary};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{Deferred, DeferredMark};
 use meridian_kv_api::{KvTxn, Reads, Savepoint};
-use meridian_plan::session::TransactionModes;
+use meridian_plan::session::{Isolation, TransactionModes};
 use meridian_schema::{BlockChange, Scaffolds, Unsplit};
+use meridian_services::modes::Modes;
+use meridian_services::settings::SettingsMark;
 use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;
 use crate::catalog_access::Lease;
-use crate::settings::SettingsMark;
 use crate::transaction_timeout::Timer;
 use crate::txn::carry::{CarryState, Origin};
 use crate::txn::guards::Guards;
 use crate::txn::journal::{Journal, Lost};
-use crate::txn::modes::Modes;
 use crate::txn::store::Outlook;
 
 /// A transaction as the client sees it. It spans all attempts; each attempt has its own transaction in the store.
@@ -266,4 +264,49 @@ pub(crate) fn in_failed_transaction() -> SqlError {
         SqlState::IN_FAILED_SQL_TRANSACTION,
         "current transaction is aborted, commands ignored until end of transaction block",
     )
+}
+
+impl Txn {
+    /// Checks that the transaction may still change to these modes.
+    ///
+    /// # Errors
+    /// 25001 after the first query or under a savepoint, as in PostgreSQL.
+    pub(crate) fn check_modes(&self, wanted: &TransactionModes) -> Result<(), SqlError> {
+        let refuse = |message| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        let has_savepoint = !self.savepoints.is_empty();
+        // Clients assume PostgreSQL's default level, so setting that one is not a change.
+        let level = self.modes.requested.unwrap_or(Isolation::ReadCommitted);
+        if wanted.isolation.is_some_and(|wanted| wanted != level) {
+            if self.has_run {
+                return refuse("SET TRANSACTION ISOLATION LEVEL must be called before any query");
+            }
+            if has_savepoint {
+                return refuse("SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction");
+            }
+        }
+        if wanted.read_only == Some(false) && self.modes.read_only {
+            if self.frontier().is_some() {
+                let message = "cannot set transaction read-write mode on a standby";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            if has_savepoint {
+                return refuse("cannot set transaction read-write mode inside a read-only transaction");
+            }
+            if self.has_run {
+                return refuse("transaction read-write mode must be set before any query");
+            }
+        }
+        if wanted.deferrable.is_some() {
+            if has_savepoint {
+                return refuse("SET TRANSACTION [NOT] DEFERRABLE cannot be called within a subtransaction");
+            }
+            if self.has_run {
+                return refuse("SET TRANSACTION [NOT] DEFERRABLE must be called before any query");
+            }
+        }
+        if wanted.as_of.is_some() && self.has_run {
+            return refuse("AS OF SYSTEM TIME must be set before any query");
+        }
+        Ok(())
+    }
 }

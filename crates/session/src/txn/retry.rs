@@ -13,13 +13,15 @@
 //! statements get their recorded time, random seed and sequence values. `clock_timestamp()` is not recorded: a block
 //! that has returned it fails the comparison.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{CancelHandle, is_retry};
 use meridian_kv_api::Reads;
 use meridian_plan::session::Isolation;
+use meridian_services::advisory::SessionLocks;
+use meridian_services::conflicts::{RetryCounters, count};
+use meridian_services::sequences::SessionSequences;
 use meridian_types::TxnId;
 use parking_lot::Mutex;
 use rand::Rng;
@@ -29,11 +31,9 @@ use super::Txn;
 use super::digest::Digesting;
 use super::journal::{Action, Ending, Journal, Lost, Step};
 use super::store::Outlook;
-use crate::advisory::SessionLocks;
 use crate::api::{Flow, ResultSink};
 use crate::cache::CachedPlan;
 use crate::measure::StatementClock;
-use crate::sequences::SessionSequences;
 
 /// A retry keeps its age, so under wound-wait it wins eventually. This limit only ends retries on a store that does not
 /// recover.
@@ -382,36 +382,4 @@ fn backoff(retries: u32, rng: &mut StdRng) -> Duration {
         return Duration::ZERO;
     }
     Duration::from_micros(rng.random_range(0..=100u64 << retries.min(10)))
-}
-
-/// Counts hidden retries. Shared by the sessions of a node.
-#[derive(Debug, Default)]
-pub(crate) struct RetryCounters {
-    statements: AtomicU64,
-    blocks: AtomicU64,
-    blocks_changed: AtomicU64,
-    shown: AtomicU64,
-}
-
-fn count(counter: &AtomicU64) {
-    counter.fetch_add(1, Ordering::Relaxed);
-}
-
-impl RetryCounters {
-    /// A client is told 40001.
-    pub(crate) fn note_shown(&self) {
-        count(&self.shown);
-    }
-
-    /// All of them by name.
-    pub(crate) fn list(&self) -> Vec<(String, u64)> {
-        [
-            ("retried_statements", &self.statements),
-            ("retried_blocks", &self.blocks),
-            ("retried_blocks_changed", &self.blocks_changed),
-            ("serialization_failures", &self.shown),
-        ]
-        .map(|(name, counter)| (name.to_owned(), counter.load(Ordering::Relaxed)))
-        .into()
-    }
 }

@@ -3,9 +3,10 @@
 use meridian_catalog::Draft;
 use meridian_datum::SqlError;
 use meridian_schema::BlockChange;
+use meridian_services::planted;
+use meridian_services::planted::Bug;
 
 use super::Txn;
-use crate::planted::{self, Bug};
 
 impl Txn {
     /// Hides the transaction's own scaffolds from it. Their activations are no change of the tables that it has used,

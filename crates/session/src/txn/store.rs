@@ -6,13 +6,13 @@ use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
 use meridian_plan::PlannedStatement;
+use meridian_services::cluster_settings::ClusterSettings;
+use meridian_services::receipts::Floors;
+use meridian_services::settings::Effective;
+use meridian_services::settings::staleness::Staleness;
 use meridian_types::{Span, Timestamp, TtInterval};
 
 use super::Txn;
-use crate::cluster_settings::ClusterSettings;
-use crate::receipts::Floors;
-use crate::settings::Effective;
-use crate::settings::staleness::Staleness;
 
 /// Below SERIALIZABLE, a transaction takes read locks after this many retries.
 const WEAK_ATTEMPTS_MAX: u32 = 8;

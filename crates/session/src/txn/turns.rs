@@ -5,7 +5,7 @@
 //! after its predecessor has committed. Turns only schedule: the commit still validates every read.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meridian_catalog::CatalogSnapshot;
@@ -13,50 +13,15 @@ use meridian_keys::home::{Home, Kind};
 use meridian_keys::{Direction, SystemKey};
 use meridian_kv_api::{Kv, KvError, Locking, ReadWriteOptions, Reads};
 use meridian_plan::session::Isolation;
+use meridian_services::statistics::contention::{PENALTY, TURNS};
+use meridian_services::statistics::shape_text;
 use meridian_types::Key;
-use parking_lot::Mutex;
 
 use super::Txn;
 use super::journal::Call;
-use crate::statistics::shape_text;
-
-/// So many failures within [`WINDOW_MICROS`] make a statement contended.
-const FAILURES_MIN: u32 = 8;
-const WINDOW_MICROS: i64 = 2_000_000;
-
-/// The turns after which a statement runs freely again, to see whether it is still contended.
-const TURNS: u32 = 2_000;
-
-/// The turns that a failure in spite of a turn uses up. The writers may be other transactions, which take none.
-const PENALTY: u32 = 50;
 
 /// The longest wait for a turn. The holder may be idle, or may even wait for this session's client.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-
-/// The recent failures that a statement has caused.
-#[derive(Debug, Default)]
-pub(crate) struct Contention {
-    /// The start of the window, and the failures in it.
-    window: Mutex<(i64, u32)>,
-    turns_left: AtomicU32,
-}
-
-impl Contention {
-    fn note_failure(&self, now: i64) {
-        let mut window = self.window.lock();
-        let (start, failures) = *window;
-        *window = if now.saturating_sub(start) > WINDOW_MICROS { (now, 1) } else { (start, failures + 1) };
-        if window.1 >= FAILURES_MIN {
-            self.turns_left.store(TURNS, Ordering::Relaxed);
-        }
-    }
-
-    /// Uses up some turns. `false` if none was left.
-    fn spend(&self, turns: u32) -> bool {
-        let less = |left: u32| (left > 0).then(|| left.saturating_sub(turns));
-        self.turns_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
-    }
-}
 
 impl Txn {
     /// Records that the transaction fails because the answer of `call` has changed.
@@ -129,19 +94,4 @@ fn turn_of(store: &dyn Kv, catalog: &CatalogSnapshot, database: &str, call: &Cal
         return key.finish();
     }
     SystemKey::Turn(hash).encode()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_frequent_failures_start_turns_and_turns_run_out() {
-        let contention = Contention::default();
-        (1..100).for_each(|second| contention.note_failure(second * 1_000_000));
-        assert!(!contention.spend(1));
-        (0..FAILURES_MIN).for_each(|_| contention.note_failure(200_000_000));
-        assert!(contention.spend(TURNS - 1) && contention.spend(PENALTY));
-        assert!(!contention.spend(1));
-    }
 }

@@ -18,15 +18,14 @@ use meridian_plan::batched::refused;
 use meridian_plan::needs::Need;
 use meridian_plan::planned::CommandTag;
 use meridian_schema::DdlServices;
+use meridian_services::modes::read_only_violation;
 use meridian_types::Gate;
 
 use crate::api::{ResultSink, Severity};
 use crate::cache::CachedPlan;
 use crate::control::not_in_block;
 use crate::execute::command_tag;
-use crate::factory::SessionFactory;
 use crate::session::Session;
-use crate::transaction::read_only_violation;
 use walker::Walker;
 
 /// Settings that the batches take from the client, besides those of every job.
@@ -51,7 +50,7 @@ pub(crate) fn run<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let job = submit(session, plan, &params).await?;
-        let (id, factory) = (job.id, SessionFactory { shared: session.shared.clone() });
+        let (id, factory) = (job.id, session.factory.clone());
         let task = tokio::spawn(Walker::run(factory, job));
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let services = DdlServices { notices: Some(notices), ..session.ddl_services() };

@@ -17,6 +17,7 @@ use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, Scan
 use meridian_plan::ParsedStatement;
 use meridian_plan::batched::refused;
 use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
+use meridian_services::planted::{Bug, has};
 use meridian_types::{Key, Span, limits};
 use tokio::time::Instant;
 
@@ -25,7 +26,6 @@ use super::{parameter_type, signature};
 use crate::cache::CachedPlan;
 use crate::factory::SessionFactory;
 use crate::jobs::{NoSink, heed_cancellation};
-use crate::planted::{Bug, has};
 use crate::schedules::Rule;
 use crate::session::{Origin, Session};
 
@@ -81,7 +81,7 @@ impl Walker {
     /// Runs a job that this node has claimed, until it ends, is paused, or is lost to another node.
     pub(crate) fn run(factory: SessionFactory, job: Job) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
-            let services = factory.job_services()?;
+            let services = factory.shared.job_services()?;
             let (running, walks) = (Running::new(&services, job.clone()), services.walks());
             let batches = async {
                 let mut walker = Walker::open(&factory, &running, job).await?;

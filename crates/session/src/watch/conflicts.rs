@@ -1,19 +1,14 @@
 //! The conflicts that reach clients as 40001: their hint, and their record in `meridian.aborts`.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use meridian_datum::{Datum, SqlError, to_text};
 use meridian_exec::is_retry;
 use meridian_plan::session::Isolation;
-use parking_lot::Mutex;
+use meridian_services::conflicts::{Entry, Source};
+use meridian_services::statistics::shape_text;
 
 use crate::session::Session;
-use crate::statistics::shape_text;
 use crate::txn::journal::Call;
 
-/// Beyond this number of entries, the one that occurred longest ago is forgotten.
-const ENTRIES_MAX: usize = 256;
 /// The characters that an entry keeps of a statement, and of its parameters.
 const TEXT_CHARS_MAX: usize = 1024;
 
@@ -24,56 +19,6 @@ pub(crate) struct Circumstances {
     pub(crate) has_named_level: bool,
     /// The statement whose answer the last replay could not repeat.
     pub(crate) stale: Option<Call>,
-}
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Source {
-    application: Arc<str>,
-    database: Arc<str>,
-    statement: Option<String>,
-}
-
-struct Entry {
-    failures: i64,
-    last: i64,
-    example: Option<String>,
-    cause: String,
-    advice: Option<String>,
-}
-
-/// The failures of a node's clients, by application and statement.
-#[derive(Default)]
-pub(crate) struct Conflicts(Mutex<BTreeMap<Source, Entry>>);
-
-impl Conflicts {
-    fn note(&self, source: Source, mut entry: Entry) {
-        let mut entries = self.0.lock();
-        entry.failures += entries.get(&source).map_or(0, |earlier| earlier.failures);
-        entries.insert(source, entry);
-        if entries.len() > ENTRIES_MAX
-            && let Some(oldest) = entries.iter().min_by_key(|(_, e)| e.last).map(|(source, _)| source.clone())
-        {
-            entries.remove(&oldest);
-        }
-    }
-
-    /// The rows of `meridian.aborts`.
-    pub(crate) fn rows(&self) -> Vec<Vec<Datum>> {
-        let text = |text: &Option<String>| text.as_deref().map_or(Datum::Null, Datum::from);
-        let row = |(source, entry): (&Source, &Entry)| {
-            vec![
-                Datum::from(&*source.application),
-                Datum::from(&*source.database),
-                Datum::Int(entry.failures),
-                Datum::TimestampTz(entry.last),
-                text(&source.statement),
-                text(&entry.example),
-                Datum::from(&*entry.cause),
-                text(&entry.advice),
-            ]
-        };
-        self.0.lock().iter().map(row).collect()
-    }
 }
 
 impl Session {

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use meridian_datum::{SqlError, SqlState};
 use meridian_kv_api::Waits;
 use meridian_plan::masked;
+use meridian_services::statistics::Took;
 use meridian_trace::{Context, Kind, Span};
 
 use crate::measure::StatementClock;
 use crate::session::Session;
-use crate::statistics::Took;
 
 /// The target of the log's events.
 pub(crate) const SLOW: &str = "slow";

@@ -155,7 +155,7 @@ impl Run<'_> {
 fn counted(globe: &Globe, node: NodeId) -> BTreeMap<String, u64> {
     let face = globe.world.faces.lock().get(&node).expect("the node runs").clone();
     let _entered = face.handle.enter();
-    let report = StatementStore::report(face.sessions.get().expect("the node serves SQL"));
+    let report = StatementStore::report(face.sessions.get().expect("the node serves SQL").services());
     let mut sums = BTreeMap::new();
     for record in StatementReport::from_bytes(&report).expect("it is a report").records {
         for (cause, count) in record.trips {

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use meridian_services::planted::Bug;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{LEVELS, finds, open, run};
-use crate::planted::Bug;
 use crate::session::Session;
 use crate::tests::World;
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use meridian_services::planted::Bug;
+
 use super::{LEVELS, begun, finds, run, value};
-use crate::planted::Bug;
 
 /// Each batch takes so long that changes find the routine in their way.
 const BATCHES: &str = "do $$ begin commit; for i in 1..8 loop

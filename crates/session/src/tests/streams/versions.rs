@@ -105,7 +105,7 @@ async fn each_change_is_sent_once_when_the_log_begins() {
         run(&mut client, sql).await;
     }
     assert_eq!(world.kv.versions_in(&meridian_keys::change_log::span()), 0, "the gate is closed");
-    world.factory.begin_change_log().await.unwrap();
+    world.factory.services().begin_change_log().await.unwrap();
     let sent = changes((world, client, replica), &["COMMIT", "EXECUTE add(3)", emit]).await;
     assert_eq!(sent, ["I t N:1,0", "I t N:2,0", "I t N:3,0", "MESSAGE p x"]);
 }

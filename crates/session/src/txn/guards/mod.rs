@@ -21,13 +21,13 @@ use meridian_kv_api::{
     Kv, KvError, KvTxn, LockWait, Locking, Newer, ReadBound, ReadLock, ReadOnlyOptions, RetryReason,
     ScanRequest,
 };
+use meridian_services::advisory::SessionLocks;
+use meridian_services::planted::{Bug, has};
 use meridian_types::{Key, Span};
 use parking_lot::Mutex;
 
 use super::Txn;
-use crate::advisory::SessionLocks;
 use crate::api::Severity;
-use crate::planted::{Bug, has};
 
 /// An UPDATE or DELETE of a table with fewer rows locks that table instead of the guarded ones.
 const SMALL_ROWS: usize = 1_000;
@@ -94,7 +94,7 @@ struct Guard {
 }
 
 /// The node's and the session's services for a [`Guarded`].
-pub(crate) type Services<'a> = (&'a Arc<dyn Kv>, &'a Arc<SessionLocks>);
+type Outlets<'a> = (&'a Arc<dyn Kv>, &'a Arc<SessionLocks>);
 
 impl Txn {
     /// Guards tables. Those that the transaction has created have no other writers, and are passed over. Returns the
@@ -102,7 +102,7 @@ impl Txn {
     pub(crate) fn guard(
         &mut self,
         tables: impl IntoIterator<Item = TableId>,
-        services: Services<'_>,
+        services: Outlets<'_>,
     ) -> Option<Arc<dyn KvTxn>> {
         let lease = self.lease.as_mut()?;
         let catalog = lease.committed().clone();
@@ -128,14 +128,14 @@ impl Txn {
     }
 
     /// Called when the store's transaction has begun.
-    pub(crate) fn begin_guards(&mut self, services: Services<'_>) {
+    pub(crate) fn begin_guards(&mut self, services: Outlets<'_>) {
         self.guards.current = None;
         if self.guards.earlier.is_some() {
             self.wrap_kv(services);
         }
     }
 
-    fn wrap_kv(&mut self, (store, notices): Services<'_>) -> Option<Arc<Guarded>> {
+    fn wrap_kv(&mut self, (store, notices): Outlets<'_>) -> Option<Arc<Guarded>> {
         let kv = self.kv.clone().filter(|_| !self.kv_read_only && !self.available.is_at_base())?;
         let state = State {
             catalog: self.lease.as_ref()?.committed().clone(),

@@ -1,0 +1,530 @@
+//! The session's side: what it has, and how often.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use meridian_catalog::advisory::{LockOwner, LockRequest};
+use meridian_datum::{SqlError, SqlState};
+use meridian_exec::{CancelHandle, Holding, sql_error};
+use meridian_keys::AdvisoryKey;
+use meridian_kv_api::KvError;
+use meridian_types::Timestamp;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::node::{Incarnation, Left, NodeLocks};
+use crate::notices::Severity;
+use crate::planted;
+use crate::planted::Bug;
+
+/// Locks that a session may have. Each is a row that all who wait for one read once a second.
+const LOCKS_MAX: usize = 4096;
+/// Warnings that a statement keeps until they are sent.
+const WARNINGS_MAX: usize = 1000;
+
+/// The messages that a statement's functions raise are kept until its end, up to this size.
+const TOLD_BYTES_MAX: usize = 32 << 20;
+/// How often a session that waits looks at the lock.
+const LOOK: Duration = Duration::from_millis(50);
+/// How often it looks whether it waits for a dead node, or in a circle.
+const LOOK_CLOSER: Duration = Duration::from_secs(1);
+
+/// A lock and whether it is exclusive.
+type Place = (AdvisoryKey, bool);
+
+/// How often a session has a lock.
+struct Held {
+    request: LockRequest,
+    by_session: u64,
+    by_transaction: u64,
+}
+
+/// For each session-level lock, the times it was taken less the times it was released. Zeros are not stored.
+#[derive(Default)]
+struct LockChanges(BTreeMap<Place, i64>);
+
+impl LockChanges {
+    fn add(&mut self, place: Place, n: i64) {
+        let count = self.0.entry(place).or_default();
+        *count += n;
+        if *count == 0 {
+            self.0.remove(&place);
+        }
+    }
+
+    /// Moves all changes of `other` here.
+    fn absorb(&mut self, other: &mut LockChanges) {
+        while let Some((place, n)) = other.0.pop_first() {
+            self.add(place, n);
+        }
+    }
+
+    /// Takes one of those in the direction of `n` out, if there is one.
+    fn take(&mut self, place: Place, n: i64) -> bool {
+        let found = self.0.get(&place).is_some_and(|count| count.signum() == n.signum());
+        if found {
+            self.add(place, -n);
+        }
+        found
+    }
+}
+
+#[derive(Default)]
+struct State {
+    incarnation: Option<Arc<Incarnation>>,
+    held: BTreeMap<Place, Held>,
+    /// What is asked for at the moment.
+    asked: Option<Left>,
+    /// A commit under the session's locks has an unknown outcome, and may take effect up to this timestamp.
+    doubt: Timestamp,
+    /// Counts requests.
+    number: u64,
+    /// The changes of the running statement.
+    changes: LockChanges,
+    /// The changes of earlier statements of the same request, such as those of a routine.
+    finished: LockChanges,
+    /// The changes of a failed attempt that the current attempt has not repeated yet.
+    earlier: LockChanges,
+    /// What the client of the running statement is to be warned of. Unlocking is limited by nothing, warnings are: the
+    /// rest of them says the same.
+    warnings: Vec<(Severity, SqlError)>,
+    /// Their size.
+    told_bytes: usize,
+}
+
+/// The advisory locks of a session.
+pub struct SessionLocks {
+    node: Arc<NodeLocks>,
+    session: u64,
+    pid: i32,
+    state: Mutex<State>,
+    /// There is something for the transaction's end to do.
+    has_end: AtomicBool,
+    /// There are warnings.
+    has_warnings: AtomicBool,
+    warnings_memory: Holding,
+    pub alarm: crate::notices::NoticeAlarm,
+}
+
+/// What is asked of a lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Wanted {
+    pub key: AdvisoryKey,
+    pub is_exclusive: bool,
+    pub is_of_transaction: bool,
+}
+
+#[cold]
+fn lost() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "the advisory locks of this session were lost, since its node could not extend their lease",
+    )
+    .with_hint("Give them up with pg_advisory_unlock_all() and begin again.")
+}
+
+#[cold]
+fn deadlock() -> SqlError {
+    SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+        .with_detail("The session and others wait for each other's advisory locks.")
+}
+
+#[cold]
+fn timeout() -> SqlError {
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
+}
+
+#[cold]
+fn too_many() -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of shared memory")
+        .with_detail(format!("A session can have {LOCKS_MAX} advisory locks."))
+}
+
+#[cold]
+fn not_owned(is_exclusive: bool) -> SqlError {
+    let mode = if is_exclusive { "ExclusiveLock" } else { "ShareLock" };
+    SqlError::new(SqlState::WARNING, format!("you don't own a lock of type {mode}"))
+}
+
+/// Whether an error is about the store's state of health and may be over in a moment.
+fn is_passing(error: &KvError) -> bool {
+    matches!(error, KvError::Unavailable { .. } | KvError::Retry { .. } | KvError::Ambiguous)
+}
+
+impl SessionLocks {
+    /// The locks that end with the open transaction, in the order of their keys.
+    ///
+    /// # Errors
+    /// 0A000 if the session has one of them for itself too, so that it cannot pass to a prepared transaction.
+    pub fn of_transaction(&self) -> Result<Vec<Left>, SqlError> {
+        let state = self.state.lock();
+        let own = state.held.iter().filter(|(_, held)| held.by_transaction > 0);
+        let own: Vec<Left> = own.map(|((key, _), held)| (*key, held.request)).collect();
+        let is_of_session = |place: Place| state.held.get(&place).is_some_and(|held| held.by_session > 0);
+        if own.iter().any(|(key, _)| is_of_session((*key, true)) || is_of_session((*key, false))) {
+            let message = "cannot PREPARE while holding both session-level and transaction-level locks on the same object";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(own)
+    }
+
+    pub fn new(node: Arc<NodeLocks>, session: u64, pid: i32, warnings_memory: Holding) -> Arc<Self> {
+        let (has_end, has_warnings) = (AtomicBool::new(false), AtomicBool::new(false));
+        Arc::new(SessionLocks {
+            node,
+            session,
+            pid,
+            state: Mutex::default(),
+            has_end,
+            has_warnings,
+            warnings_memory,
+            alarm: Default::default(),
+        })
+    }
+
+    pub fn holds_any(&self) -> bool {
+        !self.state.lock().held.is_empty()
+    }
+
+    /// Until when the session has its locks for certain; `None` where it has none.
+    ///
+    /// # Errors
+    /// 55000 when they are lost.
+    pub fn bound(&self) -> Result<Option<Timestamp>, SqlError> {
+        let state = self.state.lock();
+        let Some(incarnation) = state.incarnation.as_ref().filter(|_| !state.held.is_empty()) else {
+            return Ok(None);
+        };
+        if self.node.is_over(incarnation).map_err(sql_error)? {
+            Err(lost())
+        } else {
+            Ok(Some(incarnation.lease_end()))
+        }
+    }
+
+    /// Takes a lock. False where others are in the way and it does not wait.
+    pub async fn lock(
+        &self,
+        wanted: Wanted,
+        waits: bool,
+        patience: Option<Duration>,
+        cancel: &CancelHandle,
+    ) -> Result<bool, SqlError> {
+        self.bound()?;
+        let place = (wanted.key, wanted.is_exclusive);
+        {
+            let mut state = self.state.lock();
+            if !wanted.is_of_transaction && state.earlier.take(place, 1) {
+                state.changes.add(place, 1);
+                return Ok(true);
+            }
+            if let Some(held) = state.held.get_mut(&place) {
+                self.count(held, wanted);
+                if !wanted.is_of_transaction {
+                    state.changes.add(place, 1);
+                }
+                return Ok(true);
+            }
+            if state.held.len() >= LOCKS_MAX {
+                return Err(too_many());
+            }
+        }
+        let incarnation = self.incarnation().await.map_err(sql_error)?;
+        let request = {
+            let mut state = self.state.lock();
+            state.number += 1;
+            let request = LockRequest {
+                owner: LockOwner { holder: incarnation.holder, session: self.session },
+                is_exclusive: wanted.is_exclusive,
+                is_granted: false,
+                number: state.number,
+                pid: self.pid,
+            };
+            state.asked = Some((wanted.key, request));
+            request
+        };
+        let got = cancel.guard(self.wait(wanted.key, request, &incarnation, waits, patience)).await;
+        let got = got.and_then(|got| got);
+        // A request that was refused may have been written all the same.
+        if got.is_err() || waits && !matches!(got, Ok(true)) {
+            self.give_up(vec![(wanted.key, request)]).await;
+            if self.node.is_far() {
+                // An interrupted command holds no lock on the row, so it can arrive after the withdrawal.
+                self.node.release_later(vec![(wanted.key, request)], incarnation.lease_end());
+            }
+        }
+        let mut state = self.state.lock();
+        state.asked = None;
+        if let Ok(true) = got {
+            let mut held = Held { request, by_session: 0, by_transaction: 0 };
+            self.count(&mut held, wanted);
+            state.held.insert(place, held);
+            if !wanted.is_of_transaction {
+                state.changes.add(place, 1);
+            }
+        } else if state.held.is_empty() {
+            state.incarnation = None;
+        }
+        got
+    }
+
+    /// Notes that a commit has ended without a known outcome. The end of the holder's lease bounds its timestamp.
+    pub fn note_unknown_outcome(&self) {
+        let state = &mut *self.state.lock();
+        if let Some(incarnation) = &state.incarnation
+            && !planted::has(Bug::ReleaseBeforeOutcome)
+        {
+            state.doubt = incarnation.lease_end();
+        }
+    }
+
+    async fn give_up(&self, left: Vec<Left>) {
+        let doubt = self.state.lock().doubt;
+        self.node.give_up(left, doubt).await;
+    }
+
+    fn count(&self, held: &mut Held, wanted: Wanted) {
+        if wanted.is_of_transaction {
+            held.by_transaction += 1;
+            self.has_end.store(true, Ordering::SeqCst);
+        } else {
+            held.by_session += 1;
+        }
+    }
+
+    async fn incarnation(&self) -> Result<Arc<Incarnation>, KvError> {
+        {
+            let mut state = self.state.lock();
+            if state.held.is_empty() {
+                state.incarnation = None;
+            }
+            if let Some(known) = &state.incarnation {
+                return Ok(known.clone());
+            }
+        }
+        let incarnation = self.node.incarnation().await?;
+        self.state.lock().incarnation = Some(incarnation.clone());
+        Ok(incarnation)
+    }
+
+    async fn wait(
+        &self,
+        key: AdvisoryKey,
+        request: LockRequest,
+        incarnation: &Incarnation,
+        waits: bool,
+        patience: Option<Duration>,
+    ) -> Result<bool, SqlError> {
+        let begun = Instant::now();
+        loop {
+            match self.node.request(key, request, waits, incarnation.lease_end()).await {
+                Ok(is_granted) if is_granted || !waits => return Ok(is_granted),
+                Ok(_) => {}
+                Err(error) if waits && is_passing(&error) => {
+                    tracing::debug!(%error, "an advisory lock is asked for again");
+                }
+                Err(error) => return Err(sql_error(error)),
+            }
+            let (looked, mut is_granted) = (Instant::now(), false);
+            while !is_granted && looked.elapsed() < LOOK_CLOSER {
+                let left = patience.map(|patience| patience.saturating_sub(begun.elapsed()));
+                if left.is_some_and(|left| left.is_zero()) {
+                    return Err(timeout());
+                }
+                let given_up = self.node.given_up.notified();
+                // Whoever gives it up on another node wakes nobody here.
+                let _ = tokio::time::timeout(left.map_or(LOOK, |left| left.min(LOOK)), given_up).await;
+                is_granted = matches!(self.node.is_granted(key, &request).await, Ok(true));
+            }
+            if self.node.is_over(incarnation).unwrap_or(false) {
+                return Err(lost());
+            }
+            if is_granted && self.node.is_far() {
+                return Ok(true);
+            }
+            if matches!(self.node.must_give_up(request.owner).await, Ok(true)) {
+                return Err(deadlock());
+            }
+        }
+    }
+
+    /// Gives up a lock of the session, once. False where it has none.
+    pub async fn unlock(&self, key: AdvisoryKey, is_exclusive: bool) -> Result<bool, SqlError> {
+        self.bound()?;
+        let place = (key, is_exclusive);
+        let gone = {
+            let mut state = self.state.lock();
+            if state.earlier.take(place, -1) {
+                state.changes.add(place, -1);
+                return Ok(true);
+            }
+            let Some(held) = state.held.get_mut(&place).filter(|held| held.by_session > 0) else {
+                drop(state);
+                self.warn(not_owned(is_exclusive));
+                return Ok(false);
+            };
+            held.by_session -= 1;
+            state.changes.add(place, -1);
+            take_unused(&mut state)
+        };
+        self.give_up(gone).await;
+        Ok(true)
+    }
+
+    /// Gives up all locks of the session, also those that are lost.
+    pub async fn unlock_all(&self) {
+        let gone = {
+            let mut state = self.state.lock();
+            state.held.values_mut().for_each(|held| held.by_session = 0);
+            (state.changes, state.finished, state.earlier) = Default::default();
+            take_unused(&mut state)
+        };
+        self.give_up(gone).await;
+    }
+
+    /// Warns the client of the running statement.
+    pub fn warn(&self, warning: SqlError) {
+        if self.state.lock().warnings.len() < WARNINGS_MAX {
+            self.tell(Severity::Warning, warning);
+        }
+    }
+
+    /// Tells the client of the running statement something.
+    pub fn tell(&self, severity: Severity, message: SqlError) {
+        let mut state = self.state.lock();
+        if state.warnings.is_empty() {
+            state.told_bytes = 0;
+        }
+        let was_full = state.told_bytes > TOLD_BYTES_MAX;
+        let texts = [
+            Some(&*message.message),
+            message.detail.as_deref(),
+            message.hint.as_deref(),
+            message.context.as_deref(),
+        ];
+        let bytes = size_of_val(&*message) + texts.into_iter().flatten().map(str::len).sum::<usize>();
+        state.told_bytes = state.told_bytes.saturating_add(bytes);
+        self.warnings_memory.set(state.told_bytes.min(TOLD_BYTES_MAX));
+        match (was_full, state.told_bytes > TOLD_BYTES_MAX) {
+            (true, _) => {}
+            (false, true) => state.warnings.push((
+                Severity::Warning,
+                SqlError::new(
+                    SqlState::PROGRAM_LIMIT_EXCEEDED,
+                    "further messages of this statement are not sent",
+                ),
+            )),
+            (false, false) => state.warnings.push((severity, message)),
+        }
+        self.has_warnings.store(true, Ordering::SeqCst);
+        self.alarm.set();
+    }
+
+    /// A copy of the messages that wait.
+    pub fn warnings(&self) -> Vec<(Severity, SqlError)> {
+        self.state.lock().warnings.clone()
+    }
+
+    /// What the client is to be warned of since it was asked last.
+    pub fn take_warnings(&self) -> Vec<(Severity, SqlError)> {
+        if !self.has_warnings.swap(false, Ordering::SeqCst) {
+            return Vec::new();
+        }
+        self.warnings_memory.set(0);
+        std::mem::take(&mut self.state.lock().warnings)
+    }
+
+    pub fn has_warnings(&self) -> bool {
+        self.has_warnings.load(Ordering::SeqCst)
+    }
+
+    /// A new request of the client begins.
+    pub fn begin_statement(&self) {
+        self.alarm.clear();
+        let mut state = self.state.lock();
+        state.warnings.clear();
+        if !state.changes.0.is_empty() || !state.finished.0.is_empty() {
+            (state.changes, state.finished) = Default::default();
+        }
+    }
+
+    /// Prepares a retry of the whole request. Session-level locks survive the rollback, so the retry takes them over.
+    pub fn run_again(&self) {
+        let mut state = self.state.lock();
+        assert!(
+            state.earlier.0.is_empty(),
+            "the transaction's end has dealt with what the attempt before left"
+        );
+        state.earlier = std::mem::take(&mut state.finished);
+        drop(state);
+        self.restart_statement();
+    }
+
+    /// A statement begins that may be restarted alone. Its restart leaves the locks of earlier statements as they are.
+    pub fn begin_restartable(&self) {
+        let state = &mut *self.state.lock();
+        state.finished.absorb(&mut state.changes);
+    }
+
+    /// Prepares a restart of the running statement within its transaction.
+    pub fn restart_statement(&self) {
+        let state = &mut *self.state.lock();
+        state.warnings.clear();
+        state.earlier.absorb(&mut state.changes);
+        if !state.earlier.0.is_empty() {
+            self.has_end.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// The transaction has ended, and its locks with it. So have those that an earlier attempt at its statement took, and
+    /// the last one did not.
+    pub async fn end_transaction(&self) {
+        if !self.has_end.load(Ordering::SeqCst) {
+            return;
+        }
+        let gone = {
+            let mut state = self.state.lock();
+            self.has_end.store(false, Ordering::SeqCst);
+            state.held.values_mut().for_each(|held| held.by_transaction = 0);
+            for (place, n) in std::mem::take(&mut state.earlier).0 {
+                if let Some(held) = state.held.get_mut(&place).filter(|_| n > 0) {
+                    held.by_session = held.by_session.saturating_sub(n.unsigned_abs());
+                }
+            }
+            take_unused(&mut state)
+        };
+        // Apart, so that the future of every other commit stays small.
+        Box::pin(self.give_up(gone)).await;
+    }
+}
+
+/// Takes out what is not held any more, to be given up.
+fn take_unused(state: &mut State) -> Vec<Left> {
+    let mut unused = Vec::new();
+    state.held.retain(|(key, _), held| {
+        let is_used = held.by_session > 0 || held.by_transaction > 0;
+        if !is_used {
+            unused.push((*key, held.request));
+        }
+        is_used
+    });
+    if state.held.is_empty() && state.asked.is_none() {
+        state.incarnation = None;
+    }
+    unused
+}
+
+impl Drop for SessionLocks {
+    /// A session that is gone has no locks, however it went.
+    fn drop(&mut self) {
+        let state = self.state.get_mut();
+        for ((key, _), held) in &state.held {
+            self.node.leave((*key, held.request));
+        }
+        if let Some(asked) = state.asked {
+            self.node.leave(asked);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The messages between the sessions of two nodes. They need version 4 of the cluster.
+
+pub mod message;
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::peers::message::Call;
+use crate::reliances::closure::Request as ClosureRequest;
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum Request {
+    /// A step of a statement that runs in the region of its rows.
+    #[prost(message, boxed, tag = "1")]
+    Call(Box<Call>),
+    /// A schema change closes or opens its tables.
+    #[prost(message, tag = "2")]
+    Closure(ClosureRequest),
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Envelope {
+    #[prost(oneof = "Request", tags = "1, 2")]
+    pub request: Option<Request>,
+}
+
+impl Request {
+    /// The message for [`Cluster::call_session`](meridian_kv_api::Cluster::call_session).
+    pub fn into_bytes(self) -> Bytes {
+        Envelope { request: Some(self) }.encode_to_vec().into()
+    }
+}

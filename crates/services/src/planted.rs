@@ -1,0 +1,60 @@
+//! Bugs that only tests can switch on, to show that the checks of J-1, J-2, M-1 and M-2 find them.
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bug {
+    /// The first schema change of a block commits by itself (M-3).
+    ChangeRunsAlone,
+    /// A rollback leaves the block's scaffolds, and their lease is renewed for ever (M-4).
+    ScaffoldsAreKept,
+    /// A batch is repeated after a commit whose outcome was unknown.
+    CheckpointIsNotCompared,
+    DoneKeysAreNotSkipped,
+    DueKeysAreLeft,
+    InterruptedRunIsRepeated,
+    /// A schedule's statement may commit after the end of its runner's lease.
+    RunIsNotFenced,
+    /// A block reads rows without locking the tables that it guards.
+    GuardsLockNothing,
+    /// Rows that a block's locked reads have missed are carried over it.
+    BlockLeavesNoBarrier,
+    /// A transaction moves to the new catalog, and its rows get no new entries.
+    RowsAreNotCarried,
+    /// A writer breaks W-2.
+    Claim(meridian_exec::table::ClaimBug),
+    /// An advisory lock is released while a commit under it may still take effect.
+    ReleaseBeforeOutcome,
+    /// A node gives values of a batch whose lease has ended.
+    ValueAfterLease,
+    /// A region goes on with the counters that it had before the buckets were dealt anew.
+    CounterStaysWithRegion,
+    /// A listener takes a lane for silent that has only kept it waiting for a moment.
+    LiveLaneIsPassed,
+    /// A statement that has run past an activation is not run again.
+    StatementIsNotUndone,
+    /// Schema changes do not wait for work that cannot run again.
+    RelianceHoldsNothing,
+    /// Such work begins on a table that a committing change has closed.
+    ClosureStopsNobody,
+    /// A sender that has lost a reply reads the answer's key, and does not fill it.
+    SenderOnlyReads,
+    /// A sender trusts an empty key that may have been swept.
+    SweptKeyIsTrusted,
+    /// A visit commits above the bound that its sender has given, when its filled key may have been swept.
+    VisitHasNoBound,
+}
+
+#[cfg(any(test, feature = "planted-bugs"))]
+thread_local! {
+    /// Each test has a runtime of one thread.
+    pub static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+#[cfg(any(test, feature = "planted-bugs"))]
+pub fn has(bug: Bug) -> bool {
+    PLANTED.get() == Some(bug)
+}
+
+#[cfg(not(any(test, feature = "planted-bugs")))]
+pub const fn has(_bug: Bug) -> bool {
+    false
+}

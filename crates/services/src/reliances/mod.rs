@@ -1,0 +1,4 @@
+//! Lets schema changes wait for work that cannot run again (docs/decisions/0165).
+
+pub mod closure;
+pub mod registry;

@@ -1,0 +1,225 @@
+//! A node's list of reliances, and of the tables that schema changes have closed to new ones (docs/decisions/0165).
+//!
+//! Invariant: a reliance is listed under the lock under which a closure looks for it. So either the change learns of the
+//! reliance, or the reliance waits until the change is in force.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use meridian_catalog::{CatalogSnapshot, Impact, ObjectId, TableId};
+use meridian_exec::Deferred;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::closure::{Request, Step};
+use crate::planted::{Bug, has};
+
+/// The longest time for which new reliances wait while a closure waits for old ones.
+pub(super) const DRAIN_MAX: Duration = Duration::from_millis(100);
+/// A closure whose change has gone silent ends after this time. An activation beside a dead node takes less.
+const CLOSURE_LASTS: Duration = Duration::from_secs(5);
+/// The longest time for which a session that was in a change's way lets it go first.
+const YIELD_MAX: Duration = Duration::from_secs(10);
+
+/// The changes that must wait for some work of a transaction.
+pub struct Need {
+    pub pid: i32,
+    pub impact: Impact,
+    pub objects: Mutex<Vec<ObjectId>>,
+    /// Set if the work may come to use more than `objects`.
+    pub code: Option<Code>,
+}
+
+/// Tells which tables running work may use through routines, triggers and foreign keys.
+pub struct Code {
+    pub database: Arc<str>,
+    /// The text of the DO or CALL, if the work is one.
+    pub text: Arc<str>,
+    /// Has the objects that functions have used.
+    pub deferred: Deferred,
+    pub is_in_link: Arc<AtomicBool>,
+}
+
+impl Need {
+    /// The objects that the work has used or names, and whether it also computes statements.
+    pub fn reach(&self, catalog: &CatalogSnapshot) -> (Vec<ObjectId>, bool) {
+        let mut objects = self.objects.lock().clone();
+        let Some(code) = &self.code else { return (objects, false) };
+        code.deferred.footprint(|footprint| objects.extend(footprint.used()));
+        // The change may be the very statement that dblink waits for.
+        if code.is_in_link.load(Ordering::Relaxed) {
+            return (objects, false);
+        }
+        let reach = catalog.reach_of_work(&objects, &code.text);
+        objects.extend(reach.tables().map(ObjectId::from));
+        (objects, reach.is_dynamic())
+    }
+
+    fn holds_off(&self, change: &Request, fears_dynamic_sql: bool, catalog: &CatalogSnapshot) -> bool {
+        let spoiled = change.impacts.iter().filter(|(_, impact)| Impact(**impact).meets(self.impact));
+        let spoiled: Vec<ObjectId> = spoiled.map(|(id, _)| ObjectId(*id)).collect();
+        if spoiled.is_empty() || self.pid == change.pid {
+            return false;
+        }
+        let (objects, is_dynamic) = self.reach(catalog);
+        let database = self.code.as_ref().and_then(|code| catalog.database(&code.database)).map(|own| own.id);
+        let is_near = |id: &ObjectId| {
+            let schema = catalog.table(TableId(id.0)).and_then(|table| catalog.schema_by_id(table.schema));
+            schema.is_some_and(|schema| Some(schema.database) == database)
+        };
+        spoiled.iter().any(|id| objects.contains(id) || (is_dynamic && fears_dynamic_sql && is_near(id)))
+    }
+}
+
+/// A listed [`Need`]. Dropping it lets the changes go on.
+pub struct Reliance {
+    registry: Arc<Registry>,
+    number: u64,
+    pub need: Arc<Need>,
+}
+
+impl Reliance {
+    /// Adds objects that the work has come to use.
+    pub fn extend(&self, uses: &[ObjectId]) {
+        let mut objects = self.need.objects.lock();
+        for id in uses {
+            if !objects.contains(id) {
+                objects.push(*id);
+            }
+        }
+    }
+}
+
+impl Drop for Reliance {
+    fn drop(&mut self) {
+        let mut state = self.registry.state.lock();
+        state.listed.remove(&self.number);
+        if !state.closures.is_empty() {
+            self.registry.changed.notify_waiters();
+        }
+    }
+}
+
+/// One attempt at a schema change, as this node knows it. It stays after its end, so that a late request finds it ended.
+struct Known {
+    /// Its latest request.
+    request: Request,
+    expires: Instant,
+    /// The sessions whose reliances have outlasted a closure.
+    slow: BTreeSet<i32>,
+}
+
+#[derive(Default)]
+struct State {
+    listed: BTreeMap<u64, Arc<Need>>,
+    next_number: u64,
+    closures: Vec<Known>,
+}
+
+impl State {
+    fn in_the_way_of(&self, change: &Request, catalog: &CatalogSnapshot) -> BTreeSet<i32> {
+        let heeded = self.listed.values().filter(|need| !change.ignored.contains(&need.pid));
+        let in_the_way = heeded.filter(|need| need.holds_off(change, change.fears_dynamic_sql, catalog));
+        in_the_way.map(|need| need.pid).collect()
+    }
+
+    fn find(&mut self, change: &Request) -> Option<&mut Known> {
+        self.closures.iter_mut().find(|known| known.request.attempt == change.attempt)
+    }
+
+    fn forget_expired(&mut self) {
+        let now = Instant::now();
+        self.closures.retain(|known| known.expires > now);
+    }
+}
+
+/// Which changes a new reliance lets go first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Courtesy {
+    /// None, because they wait for its session already.
+    None,
+    /// The changes that have closed its tables.
+    Closures,
+    /// Also the changes that have waited for its session's last transaction, which a loop of long ones would starve.
+    Waiting { since: Instant },
+}
+
+#[derive(Default)]
+pub struct Registry {
+    state: Mutex<State>,
+    /// Signals that a reliance has ended, or that tables were opened.
+    pub changed: Notify,
+    /// Counts the closures that this node has begun.
+    pub(super) attempts: AtomicU64,
+}
+
+impl Registry {
+    /// Lists a need, or returns the pid of a change that goes first.
+    pub fn try_list(
+        self: &Arc<Self>,
+        need: &Arc<Need>,
+        courtesy: Courtesy,
+        catalog: &CatalogSnapshot,
+    ) -> Result<Reliance, i32> {
+        let mut state = self.state.lock();
+        state.forget_expired();
+        let yields = matches!(courtesy, Courtesy::Waiting { since } if since.elapsed() < YIELD_MAX);
+        let goes_first = |known: &&Known| {
+            let step = known.request.step();
+            let is_due =
+                step == Step::Close || (step == Step::Reopen && yields && known.slow.contains(&need.pid));
+            is_due && need.holds_off(&known.request, true, catalog)
+        };
+        if courtesy != Courtesy::None
+            && !has(Bug::ClosureStopsNobody)
+            && let Some(known) = state.closures.iter().find(goes_first)
+        {
+            return Err(known.request.pid);
+        }
+        let number = state.next_number;
+        state.next_number += 1;
+        state.listed.insert(number, need.clone());
+        Ok(Reliance { registry: self.clone(), number, need: need.clone() })
+    }
+
+    /// Takes a change's request in. Returns `false` if its attempt has ended.
+    pub(super) fn note(&self, change: &Request) -> bool {
+        let mut state = self.state.lock();
+        state.forget_expired();
+        let (request, expires) = (change.clone(), Instant::now() + CLOSURE_LASTS);
+        match state.find(change) {
+            Some(known) if known.request.step() == Step::End => return false,
+            Some(known) => (known.request, known.expires) = (request, expires),
+            None => state.closures.push(Known { request, expires, slow: BTreeSet::new() }),
+        }
+        self.changed.notify_waiters();
+        change.step() != Step::End
+    }
+
+    /// Answers a change with the pids of the sessions in its way.
+    pub(super) async fn answer(&self, change: &Request, catalog: &CatalogSnapshot) -> Vec<i32> {
+        if !self.note(change) {
+            return Vec::new();
+        }
+        let deadline = Instant::now() + DRAIN_MAX;
+        loop {
+            let changed = self.changed.notified();
+            {
+                let mut state = self.state.lock();
+                let pids = state.in_the_way_of(change, catalog);
+                let Some(known) = state.find(change) else { return Vec::new() };
+                if change.step() == Step::Reopen {
+                    return pids.intersection(&known.slow).copied().collect();
+                }
+                if pids.is_empty() || Instant::now() >= deadline {
+                    known.slow.extend(&pids);
+                    return pids.into_iter().collect();
+                }
+            }
+            let _late = timeout_at(deadline, changed).await;
+        }
+    }
+}

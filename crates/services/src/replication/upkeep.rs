@@ -1,0 +1,100 @@
+//! A node's background work for the change log: it begins the log after an upgrade, and trims it. The same task
+//! sweeps up after prepared transactions, and tells the catalog of later upgrades.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_datum::Result;
+use meridian_exec::{trim_change_log, two_phase};
+use meridian_types::{Gate, Spoken};
+
+use crate::node::Services;
+
+/// How often a node looks whether the log may begin. The look reads only memory.
+const LOOK_FOR_GATE: Duration = Duration::from_millis(500);
+
+/// How often it looks whether a trim is due.
+const LOOK_FOR_TRIM: Duration = Duration::from_secs(60);
+
+impl Services {
+    /// Runs until `shutdown` resolves. The server spawns it once per node.
+    pub async fn keep_change_log(self: Arc<Self>, shutdown: impl Future<Output = ()> + Send) {
+        let shared = &self;
+        let work = async {
+            while !shared.catalog.latest().logs_changes() {
+                tokio::time::sleep(LOOK_FOR_GATE).await;
+                if shared.server.cluster.has(Gate::ChangeLog)
+                    && let Err(error) = self.begin_change_log().await
+                {
+                    tracing::debug!(%error, "the change log could not be begun");
+                }
+            }
+            let mut trimmed = 0;
+            loop {
+                tokio::time::sleep(LOOK_FOR_TRIM).await;
+                // The history of schema changes grows only with the catalog's version.
+                let version = shared.catalog.version();
+                if version != trimmed {
+                    match meridian_schema::trim_history(&*shared.kv).await {
+                        Ok(()) => trimmed = version,
+                        Err(error) => {
+                            tracing::debug!(%error, "the history of schema changes was not trimmed")
+                        }
+                    }
+                }
+                if let Err(error) = trim_change_log(&*shared.kv, shared.server.cluster.gc_ttl()).await {
+                    tracing::debug!(%error, "the change log could not be trimmed");
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = work => {}
+            () = self.sweep_prepared() => {}
+            () = self.follow_upgrade() => {}
+        }
+    }
+
+    /// Opens the catalog's gates from version 4 on, each once the cluster has its version. Never returns.
+    async fn follow_upgrade(self: &Arc<Self>) {
+        let (shared, versions) = (self, Gate::Catalog4.version()..=Spoken::BUILD.newest);
+        let is_closed =
+            |gate: &Gate| versions.contains(&gate.version()) && !shared.catalog.latest().has(*gate);
+        while let Some(gate) = Gate::ALL.into_iter().find(is_closed) {
+            tokio::time::sleep(LOOK_FOR_GATE).await;
+            // Version 4 implies the gates of version 3, so the change log begins first.
+            if shared.server.cluster.has(gate)
+                && shared.catalog.latest().logs_changes()
+                && let Err(error) = self.open_gate(gate).await
+            {
+                tracing::debug!(%error, "the catalog could not be told of the upgrade");
+            }
+        }
+        std::future::pending().await
+    }
+
+    pub async fn open_gate(self: &Arc<Self>, gate: Gate) -> Result<()> {
+        self.job_services()?.open_gate(gate).await
+    }
+
+    pub async fn begin_change_log(self: &Arc<Self>) -> Result<()> {
+        self.job_services()?.begin_change_log().await
+    }
+}
+
+/// How often a node looks for what others have left unfinished.
+const SWEEP_PAUSE: Duration = Duration::from_secs(5);
+
+impl Services {
+    /// Releases the locks that dead nodes have left behind. Never resolves.
+    pub(crate) async fn sweep_prepared(&self) {
+        loop {
+            tokio::time::sleep(SWEEP_PAUSE).await;
+            match two_phase::sweep(&*self.kv).await {
+                Ok(backlog) => self.background.note_prepared(backlog),
+                Err(error) => tracing::debug!(%error, "prepared transactions could not be swept"),
+            }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! Bugs that only tests can switch on, to show that the check of C-1 finds them.
+
+use super::ResultCache;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bug {
+    MissingKeyIsNotNoted,
+    FragmentIsNotNoted,
+    WaiterDoesNotLook,
+    KeyLacksRole,
+    SettingIsNotCompared,
+    HitIgnoresReceipt,
+}
+
+impl ResultCache {
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn has(&self, bug: Bug) -> bool {
+        self.planted.get() == Some(&bug)
+    }
+
+    #[cfg(not(any(test, feature = "planted-bugs")))]
+    #[expect(clippy::unused_self, reason = "the question is the same in tests")]
+    pub(super) const fn has(&self, _bug: Bug) -> bool {
+        false
+    }
+}
