@@ -12,6 +12,7 @@ use meridian_types::{NodeId, TxnId};
 use parking_lot::Mutex;
 
 use crate::modes::Modes;
+use crate::node::Services;
 
 /// What is shown of a session.
 #[derive(Clone, Debug)]
@@ -73,6 +74,40 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
+    /// That of a session which begins now, and has neither a number nor a client.
+    pub fn new(shared: &Services, user: String, database: String, account: Arc<SessionAccount>) -> Self {
+        let now = shared.clock.now();
+        SessionInfo {
+            id: 0,
+            pid: 0,
+            user,
+            database,
+            client: None,
+            application: "".into(),
+            state: "idle",
+            query: "".into(),
+            started: now,
+            query_started: now,
+            state_changed: now,
+            transaction_started: None,
+            txn: None,
+            awaits: Awaited::Nothing,
+            account,
+            written: Default::default(),
+            waits_for: Vec::new(),
+            cancel: CancelHandle::default(),
+            term: shared.catalog.term(),
+            transaction_id: None,
+            tally: crate::usage::Tally::default(),
+            has_id: false,
+            modes: None,
+            prepared: Vec::new(),
+            cursors: Vec::new(),
+            channels: Vec::new(),
+            causes: Default::default(),
+        }
+    }
+
     pub(crate) fn status(&self, node: NodeId) -> SessionStatus {
         let query = meridian_plan::without_passwords(&self.query);
         let written = self.written.upgrade().map(|written| written.lock().clone()).unwrap_or_default();

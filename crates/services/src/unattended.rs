@@ -38,7 +38,7 @@ impl Services {
     /// The services for work without a client, in the context that a job has stored. Its code is restricted.
     pub fn services_for(self: &Arc<Self>, job: &JobSession) -> Result<DdlServices, SqlError> {
         let (shared, catalog) = (self.clone(), self.known_catalog());
-        let (user, database): (Arc<str>, Arc<str>) = (job.user.as_str().into(), job.database.as_str().into());
+        let user: Arc<str> = job.user.as_str().into();
         let setter = Setter::at_login(&catalog, &user, !job.is_listed);
         let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
         settings.limit_rights(shared.server.cluster.default_postgres_version());
@@ -54,43 +54,11 @@ impl Services {
             },
         };
         let info = SessionInfo {
-            id: 0,
-            pid: 0,
-            user: job.user.clone(),
-            database: database.to_string(),
-            client: None,
             application: "jobs".into(),
             state: "active",
-            query: "".into(),
-            started: shared.clock.now(),
-            query_started: shared.clock.now(),
-            state_changed: shared.clock.now(),
-            transaction_started: None,
-            txn: None,
-            awaits: meridian_kv_api::Awaited::Nothing,
-            account,
-            written: Default::default(),
-            waits_for: Vec::new(),
-            cancel: CancelHandle::default(),
-            term: shared.catalog.term(),
-            transaction_id: None,
-            tally: crate::usage::Tally::default(),
-            has_id: false,
-            modes: None,
-            prepared: Vec::new(),
-            channels: Vec::new(),
-            causes: Default::default(),
-            cursors: Vec::new(),
+            ..SessionInfo::new(&shared, job.user.clone(), job.database.clone(), account)
         };
-        let view = View::new(
-            shared.clone(),
-            (user.clone(), !job.is_listed),
-            database,
-            Arc::new(Mutex::new(settings)),
-            Arc::new(Mutex::new(info)),
-            SessionLocks::new(shared.locks.clone(), 0, 0, shared.server.memory.holding()),
-            SessionSequences::new(shared.sequences.clone()),
-        );
+        let view = View::new(shared.clone(), info, !job.is_listed, settings);
         Ok(DdlServices {
             kv: shared.kv.clone(),
             cluster: shared.cluster.clone(),

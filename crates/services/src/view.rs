@@ -29,20 +29,23 @@ use crate::advisory::{SessionLocks, Wanted};
 use crate::audit::AuditTrail;
 use crate::modes::read_only_violation;
 use crate::node::Services;
-use crate::notices::severity;
+use crate::notices::{Notices, severity};
 use crate::sequences::SessionSequences;
 use crate::settings::{Setter, Settings};
 
 /// What functions and virtual tables ask of the session.
 pub struct View {
-    shared: Arc<Services>,
-    user: Arc<str>,
-    is_unlisted: bool,
-    database: Arc<str>,
-    settings: Arc<Mutex<Settings>>,
-    info: Arc<Mutex<SessionInfo>>,
-    locks: Arc<SessionLocks>,
-    sequences: Arc<SessionSequences>,
+    pub shared: Arc<Services>,
+    /// The role that has logged in.
+    pub user: Arc<str>,
+    /// No role of that name existed at login.
+    pub is_unlisted: bool,
+    pub database: Arc<str>,
+    pub settings: Arc<Mutex<Settings>>,
+    pub info: Arc<Mutex<SessionInfo>>,
+    pub locks: Arc<SessionLocks>,
+    pub notices: Arc<Notices>,
+    pub sequences: Arc<SessionSequences>,
     /// How many row ids the session's temporary tables have taken.
     temporary_rows: AtomicU64,
     /// Set if the session runs a request of another node's client. It ends that visit, and returns the error.
@@ -56,16 +59,13 @@ pub struct View {
 }
 
 impl View {
-    pub fn new(
-        shared: Arc<Services>,
-        (user, is_unlisted): (Arc<str>, bool),
-        database: Arc<str>,
-        settings: Arc<Mutex<Settings>>,
-        info: Arc<Mutex<SessionInfo>>,
-        locks: Arc<SessionLocks>,
-        sequences: Arc<SessionSequences>,
-    ) -> Self {
-        let temporary_rows = AtomicU64::new(0);
+    pub fn new(shared: Arc<Services>, info: SessionInfo, is_unlisted: bool, settings: Settings) -> Self {
+        let (user, database): (Arc<str>, Arc<str>) =
+            (info.user.as_str().into(), info.database.as_str().into());
+        let locks = SessionLocks::new(shared.locks.clone(), info.id, info.pid);
+        let (sequences, notices) =
+            (SessionSequences::new(shared.sequences.clone()), Notices::new(shared.server.memory.holding()));
+        let (settings, info) = (Arc::new(Mutex::new(settings)), Arc::new(Mutex::new(info)));
         View {
             trail: AuditTrail::new(
                 shared.clone(),
@@ -81,7 +81,8 @@ impl View {
             info,
             locks,
             sequences,
-            temporary_rows,
+            notices,
+            temporary_rows: AtomicU64::new(0),
             send_home: OnceLock::new(),
             links: Default::default(),
             has_outside_effects: AtomicBool::new(false),
@@ -349,7 +350,9 @@ impl SessionView for View {
                 self.locks.unlock_all().await;
                 return Ok(true);
             }
-            (AdvisoryAction::Unlock, Some(key)) => return self.locks.unlock(key, is_exclusive).await,
+            (AdvisoryAction::Unlock, Some(key)) => {
+                return self.locks.unlock(key, is_exclusive, &self.notices).await;
+            }
             (AdvisoryAction::Lock, Some(key)) => (true, key),
             (AdvisoryAction::TryLock, Some(key)) => (false, key),
         };
@@ -532,12 +535,12 @@ impl SessionView for View {
     }
 
     fn warn(&self, warning: SqlError) {
-        self.locks.warn(warning);
+        self.notices.warn(warning);
     }
 
     fn tell(&self, level: Level, message: SqlError) {
         if let Some(severity) = severity(level) {
-            self.locks.tell(severity, message);
+            self.notices.tell(severity, message);
         }
     }
 

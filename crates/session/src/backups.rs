@@ -62,7 +62,7 @@ impl Session {
         let statement_text = self.info.lock().query.clone();
         let services = DdlServices { statement_text, notices: Some(notices), ..self.ddl_services() };
         let found = {
-            let effective = self.settings.lock().effective().clone();
+            let effective = self.settings.effective().into_owned();
             let database = self.database.clone();
             let names =
                 Names { database: &database, search_path: &effective.search_path, user: &effective.role };

@@ -438,7 +438,7 @@ impl Session {
 
     /// The timestamp that an exact `read_staleness` gives a query in a read-only transaction.
     fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
-        let staleness = self.settings.lock().effective().staleness;
+        let staleness = self.settings.effective().staleness;
         let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
         if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available() {
             return Ok(None);
@@ -507,7 +507,7 @@ impl Session {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let mut services = self.ddl_services();
             services.scaffolding.block.clone_from(&t.scaffolds);
-            let caution = t.caution(self.now(), self.settings.lock().effective().transparent_retries);
+            let caution = t.caution(self.now(), self.settings.effective().transparent_retries);
             return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
         }
         let permit = match permit {

@@ -34,7 +34,7 @@ impl Session {
     /// Starts keeping the data of the COPY that has just begun.
     pub(crate) fn keep_copy(&mut self, call: Call, seed: Seed) {
         let data = Copied::new(self.shared.copied.clone());
-        let limit = self.settings.lock().effective().copy_retry_limit;
+        let limit = self.settings.effective().copy_retry_limit;
         let earlier = self.transaction.as_ref().map_or(0, |t| t.journal.copied_bytes());
         let limit = limit.saturating_sub(earlier);
         self.copy.as_mut().expect("COPY has begun").kept = Some(KeptCopy { call, seed, data, limit });

@@ -41,7 +41,7 @@ impl Session {
         let Some((parsed, types)) = generic.source.as_ref().filter(|_| varies) else {
             return Ok(generic);
         };
-        let choice = self.settings.lock().effective().plan_choice;
+        let choice = self.settings.effective().plan_choice;
         if choice == Choice::Generic || self.is_failed() {
             return Ok(generic);
         }
@@ -54,7 +54,7 @@ impl Session {
         if magnitudes.iter().all(Option::is_none) || generic.magnitudes.as_ref() == Some(&magnitudes) {
             return Ok(generic);
         }
-        let profile = self.settings.lock().effective().profile.clone();
+        let profile = self.settings.effective().profile.clone();
         let mut plans = generic.custom.lock();
         // A custom plan may have read a setting that the generic one has not.
         if generic.is_planned_under(&profile) {

@@ -87,7 +87,7 @@ impl CachedPlan {
 impl Session {
     /// Collects the node's services and the session's settings for a schema change.
     pub(crate) fn ddl_services(&self) -> DdlServices {
-        let effective = self.settings.lock().effective().clone();
+        let effective = self.settings.effective().into_owned();
         let (statement_job, activate_at) = match &self.origin {
             Origin::Job { job, activate_at } => (Some(job.clone()), *activate_at),
             Origin::Client | Origin::Node | Origin::Runner(_) => (None, None),
@@ -127,7 +127,7 @@ impl Session {
         eval: &EvalContext,
     ) -> Result<Option<Defer>, SqlError> {
         let scheduled = parsed.scheduled(eval)?;
-        let mode = self.settings.lock().effective().defers_schema_changes;
+        let mode = self.settings.effective().defers_schema_changes;
         let defer = match (scheduled, &planned.plan) {
             (Some((at, statement)), StatementPlan::Ddl(ddl)) => match **ddl {
                 Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
@@ -310,7 +310,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<DdlOutcome, SqlError> {
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
-        let sends_notices = self.settings.lock().effective().sends_notices;
+        let sends_notices = self.settings.effective().sends_notices;
         let (claimants, mut claiming) = tokio::sync::mpsc::unbounded_channel();
         let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
         let (notices, claimants) = (Some(notices), Some(claimants));
@@ -352,7 +352,7 @@ impl Session {
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =
             if plan.stands_alone() { BTreeSet::new() } else { planned.guarded_tables(&statement.catalog) };
-        if let Some(txn) = t.guard(tables, (&self.shared.kv, &self.locks)) {
+        if let Some(txn) = t.guard(tables, (&self.shared.kv, &self.view.notices)) {
             let observer = statement.eval.observer.clone();
             statement = statement.observed(txn, observer);
         }
@@ -366,7 +366,7 @@ impl Session {
         let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
         let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
-        let sends_notices = self.settings.lock().effective().sends_notices;
+        let sends_notices = self.settings.effective().sends_notices;
         let (statement_text, notices) = (plan.text(), Some(notices));
         let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services) };
         let mut change = services.run_in_transaction(ddl, &statement, &committed);
@@ -476,7 +476,7 @@ impl Session {
         let services = self.ddl_services();
         if let Err(error) = services.state_statistics(stated).await {
             let warning = SqlError::new(SqlState::WARNING, "the restored statistics were not stored");
-            self.locks.warn(warning.with_detail(error.message.to_string()));
+            self.view.notices.warn(warning.with_detail(error.message.to_string()));
         }
     }
 
@@ -506,7 +506,7 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
     let t = session.transaction.as_mut().expect("a transaction is open");
-    t.guard(tables, (&session.shared.kv, &session.locks));
+    t.guard(tables, (&session.shared.kv, &session.view.notices));
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,
         None => Ok(()),

@@ -29,7 +29,7 @@ const DEPTH_MAX: u32 = 32;
 
 /// `true` if a command with this tag calls the trigger in this session.
 fn fires(session: &Session, trigger: &EventTriggerDesc, tag: &str) -> bool {
-    let effective = session.settings.lock().effective().clone();
+    let effective = session.settings.effective().into_owned();
     // REINDEX calls triggers since PostgreSQL 17. Under 15 it calls only those that name it.
     let is_known = tag != "REINDEX" || effective.rights_version.is_18() || !trigger.tags.is_empty();
     effective.fires_event_triggers && is_known && trigger.fires(tag, session.view.is_replica())

@@ -319,7 +319,7 @@ impl Session {
 
     /// Sends the warnings and notices that the statement has raised.
     pub(crate) fn send_warnings(&self, sink: &mut dyn ResultSink) {
-        for (severity, message) in self.locks.take_warnings() {
+        for (severity, message) in self.view.notices.take_warnings() {
             self.notice(sink, severity, &message);
         }
     }
@@ -356,7 +356,7 @@ impl Session {
             }
             self.info.lock().has_id = true;
         }
-        let effective = self.settings.lock().effective().clone();
+        let effective = self.settings.effective().into_owned();
         if effective.receipts.is_monotonic {
             // Each statement of a pipeline may have its own snapshot.
             self.note_reads();
@@ -477,7 +477,7 @@ impl Session {
                 }
             }
         }
-        if let Some(fill) = fill.filter(|_| self.locks.has_warnings()) {
+        if let Some(fill) = fill.filter(|_| self.view.notices.has_warnings()) {
             fill.refuse(Reason::Notice);
         }
         self.complete(sink, command_tag(&plan.planned.tag, sent, statement.affected()));

@@ -116,9 +116,7 @@ impl Session {
     /// `true` if planning waits until Execute. A deferred schema change is planned at once, because Describe must
     /// report its `job_id` column.
     fn is_planned_late(&self, parsed: &ParsedStatement) -> bool {
-        parsed.is_planned_late()
-            && !parsed.is_scheduled()
-            && !self.settings.lock().effective().defers_schema_changes
+        parsed.is_planned_late() && !parsed.is_scheduled() && !self.settings.effective().defers_schema_changes
     }
 
     /// The plan of a prepared statement, replaced if it is outdated.
@@ -254,7 +252,7 @@ impl Session {
         let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
         let now = if is_timeless { self.clock.started } else { self.now() };
         let clock = self.volatile.clock(now, self.transaction.as_ref().map(|t| t.started));
-        let profile = self.settings.lock().effective().profile.clone();
+        let profile = self.settings.effective().profile.clone();
         let eval = meridian_exec::RunContext { profile, clock }.eval(0);
         let mut out = Vec::with_capacity(types.len());
         for (i, (ty, value)) in types.iter().zip(bind.parameters).enumerate() {
@@ -285,7 +283,7 @@ impl Session {
         if !is_name {
             return parse_text(eval, text, ty);
         }
-        let path = self.settings.lock().effective().search_path.clone();
+        let path = self.settings.effective().search_path.clone();
         let snapshot = self.snapshot();
         let oid =
             meridian_introspection::parse_reg(&snapshot, &self.database, &path, &self.role(), text, ty)?;

@@ -71,7 +71,7 @@ impl Session {
     }
 
     async fn wait_for_arrival(&mut self, receipt: &Receipt) -> Result<Timestamp> {
-        let timeout = self.settings.lock().effective().receipts.timeout.unwrap_or(std::time::Duration::MAX);
+        let timeout = self.settings.effective().receipts.timeout.unwrap_or(std::time::Duration::MAX);
         let database = self.shared.catalog.latest().database(&self.database).map(|database| database.id);
         let mut awaited = String::new();
         let arrival = wait::arrival(&self.shared.kv, receipt, database, &mut awaited);
@@ -116,7 +116,7 @@ impl Session {
 
     /// Under `monotonic_reads`, merges the open transaction's snapshot into the receipt.
     pub(crate) fn note_reads(&self) {
-        if self.note_tentative_reads() || !self.settings.lock().effective().receipts.is_monotonic {
+        if self.note_tentative_reads() || !self.settings.effective().receipts.is_monotonic {
             return;
         }
         let Some(t) = &self.transaction else { return };
@@ -136,7 +136,7 @@ impl Session {
 
     /// Under `report_receipt`, sends a receipt that has changed as ParameterStatus.
     pub(crate) fn report_receipt(&self, sink: &mut dyn ResultSink) {
-        if !self.settings.lock().effective().receipts.is_reported {
+        if !self.settings.effective().receipts.is_reported {
             return;
         }
         let text = self.show_causes("receipt").unwrap_or_default();

@@ -33,7 +33,7 @@ impl Session {
 
     /// `true` if the open transaction records its steps.
     fn is_journaled(&mut self) -> bool {
-        let is_enabled = self.settings.lock().effective().transparent_retries;
+        let is_enabled = self.settings.effective().transparent_retries;
         self.transaction.as_mut().is_some_and(|t| t.is_journaled(is_enabled))
     }
 
@@ -44,7 +44,7 @@ impl Session {
     }
 
     pub(crate) fn note_step(&mut self, step: Step) {
-        let limit = self.settings.lock().effective().transparent_retry_limit;
+        let limit = self.settings.effective().transparent_retry_limit;
         // A statement may have ended its transaction.
         let Some(t) = &mut self.transaction else { return };
         // An implicit transaction keeps its journal, because a later write replays its reads.

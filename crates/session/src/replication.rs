@@ -409,7 +409,7 @@ impl Session {
 
     /// The setting `wal_sender_timeout`: for how long a subscriber may be silent.
     pub fn sender_timeout(&self) -> Option<Duration> {
-        self.settings.lock().effective().sender_timeout
+        self.settings.effective().sender_timeout
     }
 
     /// Takes in what a subscriber says of itself.

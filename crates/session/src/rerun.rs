@@ -145,7 +145,7 @@ impl Driver for Rerun<'_> {
             session.lose_journal(crate::txn::journal::Lost::Outside);
         }
         let context = RetryContext {
-            is_enabled: session.settings.lock().effective().transparent_retries
+            is_enabled: session.settings.effective().transparent_retries
                 && !session.view.has_outside_effects(),
             weakest_isolation: session.shared.server.cluster.weakest_isolation(),
             plan: self.work.plan(),

@@ -19,7 +19,7 @@ use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
 use meridian_services::Services;
-use meridian_services::settings::{Setter, Settings};
+use meridian_services::settings::{Setter, Settings, SettingsHandle};
 use parking_lot::Mutex;
 
 use crate::api::SessionParams;
@@ -99,11 +99,11 @@ impl Identity {
     /// Records which of the session's roles were dropped or renamed since its last statement. Sessions know roles by
     /// name, and must not gain the privileges of a new role with an old name.
     #[inline]
-    pub(crate) fn follow_roles(&mut self, now: &Arc<Roles>, settings: &Mutex<Settings>) {
+    pub(crate) fn follow_roles(&mut self, now: &Arc<Roles>, settings: &SettingsHandle) {
         if Arc::ptr_eq(&self.roles, now) {
             return;
         }
-        let effective = settings.lock().effective().clone();
+        let effective = settings.effective().into_owned();
         for name in [&self.user, &effective.session_user, &effective.role] {
             let id = |roles: &Roles| roles.named(name).map(|role| role.id);
             if id(&self.roles).is_some_and(|before| id(now) != Some(before))
@@ -117,17 +117,17 @@ impl Identity {
     }
 
     /// True if none of the session's roles was dropped or renamed, so that their names identify them in `now`.
-    pub(crate) fn has_its_roles(&mut self, now: &Arc<Roles>, settings: &Mutex<Settings>) -> bool {
+    pub(crate) fn has_its_roles(&mut self, now: &Arc<Roles>, settings: &SettingsHandle) -> bool {
         self.follow_roles(now, settings);
         self.lost_roles.is_empty()
     }
 
     /// Refuses a session whose user or role was dropped or renamed.
-    fn check_not_dropped(&mut self, settings: &Mutex<Settings>) -> Result<(), SqlError> {
+    fn check_not_dropped(&mut self, settings: &SettingsHandle) -> Result<(), SqlError> {
         if self.lost_roles.is_empty() {
             return Ok(());
         }
-        let effective = settings.lock().effective().clone();
+        let effective = settings.effective().into_owned();
         self.lost_roles.retain(|name| [&self.user, &effective.session_user, &effective.role].contains(&name));
         let Some(name) = self.lost_roles.first() else { return Ok(()) };
         let message = format!("permission denied: role \"{name}\" was dropped or renamed");
@@ -138,7 +138,7 @@ impl Identity {
 impl Session {
     /// The role whose privileges count.
     pub(crate) fn role(&self) -> Arc<str> {
-        self.settings.lock().effective().role.clone()
+        self.settings.effective().role.clone()
     }
 
     /// Calls `check` with the session's current right to change settings.
@@ -146,7 +146,7 @@ impl Session {
         &self,
         check: impl FnOnce(Setter<'_>) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (catalog, effective) = (self.snapshot(), self.settings.lock().effective().clone());
+        let (catalog, effective) = (self.snapshot(), self.settings.effective().into_owned());
         let at_login = Setter::at_login(&catalog, &self.identity.user, self.identity.is_unlisted);
         let owner = self.settings.lock().owner();
         check(Setter {

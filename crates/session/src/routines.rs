@@ -15,7 +15,7 @@ use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, PlannedStatement, StatementPlan};
-use meridian_services::notices::severity;
+use meridian_services::notices::{Notices, severity};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
@@ -269,12 +269,12 @@ impl Host for TopLevel<'_> {
             // Messages of the functions that it has called come first.
             self.session.send_warnings(self.sink);
             self.session.notice(self.sink, severity, &message);
-            self.session.locks.alarm.set();
+            self.session.view.notices.alarm.set();
         }
     }
 
     async fn drain(&mut self) -> Result<(), SqlError> {
-        if self.session.locks.alarm.is_due() {
+        if self.session.view.notices.alarm.is_due() {
             crate::routines::commands::send_ahead(self.session, self.sink).await;
         }
         if self.sink.is_full() {
@@ -309,16 +309,16 @@ fn refuse(statement: &SessionStatement) -> Result<(), SqlError> {
 
 /// A sink that keeps rows for the routine, and sends notices on.
 pub(crate) struct Answer<'s> {
-    /// `None` within a query, whose notices wait in `locks` until it ends.
+    /// `None` within a query, whose notices wait in `notices` until it ends.
     inner: Option<&'s mut dyn ResultSink>,
-    locks: Option<Arc<meridian_services::advisory::SessionLocks>>,
+    notices: Option<Arc<Notices>>,
     outcome: Outcome,
     pub(crate) tag: Option<CommandTag>,
 }
 
 impl<'s> Answer<'s> {
     pub(crate) fn new(inner: &'s mut dyn ResultSink) -> Self {
-        Answer { inner: Some(inner), locks: None, outcome: Outcome::default(), tag: None }
+        Answer { inner: Some(inner), notices: None, outcome: Outcome::default(), tag: None }
     }
 }
 
@@ -343,7 +343,7 @@ impl ResultSink for Answer<'_> {
     fn notice(&mut self, severity: Severity, notice: &SqlError) {
         match &mut self.inner {
             Some(inner) => inner.notice(severity, notice),
-            None => self.locks.iter().for_each(|locks| locks.tell(severity, notice.clone())),
+            None => self.notices.iter().for_each(|notices| notices.tell(severity, notice.clone())),
         }
     }
 

@@ -17,8 +17,8 @@ use meridian_services::activity::SessionInfo;
 use meridian_services::advisory::SessionLocks;
 use meridian_services::notify::listening::Listening;
 use meridian_services::sequences::SessionSequences;
-use meridian_services::settings::Settings;
 use meridian_services::settings::network::NetworkSettings;
+use meridian_services::settings::{Settings, SettingsHandle};
 use meridian_services::view::View;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub struct Session {
     pub(crate) visit: Option<Arc<crate::sent::Visit>>,
     pub(crate) identity: Identity,
     pub(crate) database: Arc<str>,
-    pub(crate) settings: Arc<Mutex<Settings>>,
+    pub(crate) settings: SettingsHandle,
     /// The executor's access to this session.
     pub(crate) view: Arc<View>,
     /// The state that other sessions see, as in `pg_stat_activity`.
@@ -142,66 +142,34 @@ impl Session {
         let shared = factory.shared.clone();
         let application = settings.show("application_name").map_or_else(|_| "".into(), |(_, v)| v);
         let (now, clock) = (shared.clock.now(), shared.clock.clone());
-        let cancel = CancelHandle::default();
         let account = SessionAccount::new(shared.admission.clone(), shared.role_account(&params.user));
-        let info = Arc::new(Mutex::new(SessionInfo {
+        let info = SessionInfo {
             id,
             pid: params.backend_pid,
-            user: params.user.clone(),
-            database: params.database.clone(),
             client: params.client_address,
             application: application.clone(),
-            state: "idle",
-            query: "".into(),
-            started: now,
-            query_started: now,
-            state_changed: now,
-            transaction_started: None,
-            txn: None,
-            awaits: Awaited::Nothing,
-            account: account.clone(),
-            written: Default::default(),
-            waits_for: Vec::new(),
-            cancel: cancel.clone(),
-            term: shared.catalog.term(),
-            transaction_id: None,
-            tally: meridian_services::usage::Tally::default(),
-            has_id: false,
-            modes: None,
-            prepared: Vec::new(),
-            cursors: Vec::new(),
-            channels: Vec::new(),
-            causes: Default::default(),
-        }));
-        shared.sessions.lock().insert(id, info.clone());
-        let settings = Arc::new(Mutex::new(settings));
-        let user: Arc<str> = params.user.into();
-        let database: Arc<str> = params.database.into();
-        let locks =
-            SessionLocks::new(shared.locks.clone(), id, params.backend_pid, shared.server.memory.holding());
-        let sequences = SessionSequences::new(shared.sequences.clone());
-        let view = Arc::new(View::new(
-            shared.clone(),
-            (user.clone(), is_unlisted),
-            database.clone(),
-            settings.clone(),
-            info.clone(),
-            locks.clone(),
-            sequences.clone(),
-        ));
+            ..SessionInfo::new(&shared, params.user, params.database, account.clone())
+        };
+        let cancel = info.cancel.clone();
+        let view = Arc::new(View::new(shared.clone(), info, is_unlisted, settings));
+        shared.sessions.lock().insert(id, view.info.clone());
         Session {
             factory,
             visit: None,
             origin: Origin::Client,
-            identity: Identity::new(user, is_unlisted, shared.known_catalog().shared_roles().clone()),
+            identity: Identity::new(
+                view.user.clone(),
+                is_unlisted,
+                shared.known_catalog().shared_roles().clone(),
+            ),
             memory: SessionMemory::new(&shared, cancel.clone(), account),
             shared,
-            database,
-            settings,
+            database: view.database.clone(),
+            settings: SettingsHandle::new(view.settings.clone()),
+            info: view.info.clone(),
+            locks: view.locks.clone(),
+            sequences: view.sequences.clone(),
             view,
-            info,
-            locks,
-            sequences,
             clock: StatementClock::new(now, application),
             volatile: VolatileSources::new(seed, Clock::new(move || clock.now())),
             transaction: None,
@@ -375,7 +343,7 @@ impl Session {
         types: &[DataType],
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
         let (catalog, private) = (self.snapshot(), self.private_catalog());
-        self.plans.get(text, types, &catalog, private.as_ref(), &self.settings.lock().effective().profile)
+        self.plans.get(text, types, &catalog, private.as_ref(), &self.settings.effective().profile)
     }
 
     pub(crate) fn cache_plan(
@@ -482,7 +450,7 @@ impl Session {
             return false;
         }
         plan.is_current(&self.snapshot(), self.private_catalog().as_ref())
-            && plan.is_on_path(&self.settings.lock().effective().profile)
+            && plan.is_on_path(&self.settings.effective().profile)
     }
 
     /// Returns the plan if it is current, and otherwise plans the statement again. The result type must stay the same.
@@ -509,7 +477,7 @@ impl Session {
     /// The role, the settings and the clock of the current statement.
     pub(crate) fn context(&self) -> RunContext {
         let transaction = self.transaction.as_ref().map(|t| t.started);
-        let profile = self.settings.lock().effective().profile.clone();
+        let profile = self.settings.effective().profile.clone();
         RunContext { profile, clock: self.volatile.clock(self.clock.started, transaction) }
     }
 
@@ -525,8 +493,7 @@ impl Session {
 
     /// How long the client may stay idle from now on, and the error that then ends the connection.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
-        let settings = self.settings.lock();
-        let effective = settings.effective();
+        let effective = self.settings.effective();
         if self.transaction.is_some() {
             let message = "terminating connection due to idle-in-transaction timeout";
             let error = || SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, message);
@@ -539,16 +506,17 @@ impl Session {
 
     /// The settings that apply to the client's socket.
     pub fn network(&self) -> NetworkSettings {
-        self.settings.lock().effective().network
+        self.settings.effective().network
     }
 
     /// Starts `statement_timeout`. All attempts of a statement share that time.
     pub(crate) fn start_timeout(&self) {
-        self.cancel.set_timeout(self.settings.lock().effective().statement_timeout);
+        self.cancel.set_timeout(self.settings.effective().statement_timeout);
     }
 
     /// Resets the per-statement state and shows the session as active.
     pub(crate) fn begin_statement(&mut self, text: Arc<str>) {
+        self.settings.catch_up();
         self.cancel.reset();
         self.start_timeout();
         self.clock.started = self.now();
@@ -556,6 +524,8 @@ impl Session {
         self.last_tag = None;
         crate::trips::begin_request(self);
         self.locks.begin_statement();
+        self.view.notices.clear();
+        self.view.notices.alarm.clear();
         self.sequences.begin(Vec::new());
         let mut info = self.info.lock();
         info.enter("active", self.clock.started);
@@ -623,7 +593,7 @@ impl Session {
 
     /// Sends a notice, unless `client_min_messages` suppresses it.
     pub(crate) fn notice(&self, sink: &mut dyn ResultSink, severity: Severity, notice: &SqlError) {
-        let wanted = self.settings.lock().effective().sends(severity);
+        let wanted = self.settings.effective().sends(severity);
         if wanted {
             sink.notice(severity, notice);
         }

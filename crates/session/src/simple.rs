@@ -56,7 +56,7 @@ impl Session {
             return Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }));
         }
         // A job stores the text of its statement, and a template has that of an earlier one.
-        let template = Template::of(sql).filter(|_| !self.settings.lock().effective().partitions_dml);
+        let template = Template::of(sql).filter(|_| !self.settings.effective().partitions_dml);
         if let Some(template) = &template
             && let Some(found) = self.by_template(template, &text)
         {
@@ -99,8 +99,8 @@ impl Session {
             return None;
         }
         let key: Arc<str> = template.text.as_str().into();
-        let is_forced = self.settings.lock().effective().plan_choice
-            == meridian_services::settings::profile::Choice::Generic;
+        let is_forced =
+            self.settings.effective().plan_choice == meridian_services::settings::profile::Choice::Generic;
         match self.plans.note_template(&key) {
             cache::Template::Known => {}
             cache::Template::New if is_forced => {}

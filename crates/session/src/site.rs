@@ -123,7 +123,7 @@ impl Session {
     /// # Errors
     /// 57P03 if the standby stays too far behind.
     pub(crate) async fn bound_lag(&mut self) -> Result<()> {
-        let staleness = self.settings.lock().effective().staleness;
+        let staleness = self.settings.effective().staleness;
         let ReadBound::AtLeast(least) = staleness.bound(self.shared.kv.now().map_err(sql_error)?) else {
             return Ok(());
         };

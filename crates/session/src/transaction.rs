@@ -80,7 +80,7 @@ impl Session {
             Some(temporary) => temporary.beside(kv),
             None => kv,
         });
-        t.begin_guards((&self.shared.kv, &self.locks));
+        t.begin_guards((&self.shared.kv, &self.view.notices));
         self.note_tentative_reads();
         Ok(())
     }

@@ -20,7 +20,7 @@ impl Session {
     /// a running timer ignores a new value other than 0.
     pub fn time_transaction(&mut self) {
         let Some(t) = &mut self.transaction else { return };
-        let Some(timeout) = self.settings.lock().effective().transaction_timeout else {
+        let Some(timeout) = self.settings.effective().transaction_timeout else {
             t.timer = None;
             return;
         };

@@ -23,7 +23,7 @@ fn spans_regions(session: &Session) -> bool {
 }
 
 fn is_enforced(session: &Session) -> bool {
-    session.settings.lock().effective().enforces_home_region
+    session.settings.effective().enforces_home_region
 }
 
 #[cold]

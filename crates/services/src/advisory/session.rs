@@ -15,17 +15,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::node::{Incarnation, Left, NodeLocks};
-use crate::notices::Severity;
+use crate::notices::{Notices, Severity};
 use crate::planted;
 use crate::planted::Bug;
 
 /// Locks that a session may have. Each is a row that all who wait for one read once a second.
 const LOCKS_MAX: usize = 4096;
-/// Warnings that a statement keeps until they are sent.
-const WARNINGS_MAX: usize = 1000;
 
-/// The messages that a statement's functions raise are kept until its end, up to this size.
-const TOLD_BYTES_MAX: usize = 32 << 20;
 /// How often a session that waits looks at the lock.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often it looks whether it waits for a dead node, or in a circle.
@@ -87,11 +83,6 @@ struct State {
     finished: LockChanges,
     /// The changes of a failed attempt that the current attempt has not repeated yet.
     earlier: LockChanges,
-    /// What the client of the running statement is to be warned of. Unlocking is limited by nothing, warnings are: the
-    /// rest of them says the same.
-    warnings: Vec<(Severity, SqlError)>,
-    /// Their size.
-    told_bytes: usize,
 }
 
 /// The advisory locks of a session.
@@ -102,10 +93,6 @@ pub struct SessionLocks {
     state: Mutex<State>,
     /// There is something for the transaction's end to do.
     has_end: AtomicBool,
-    /// There are warnings.
-    has_warnings: AtomicBool,
-    warnings_memory: Holding,
-    pub alarm: crate::notices::NoticeAlarm,
 }
 
 /// What is asked of a lock.
@@ -170,17 +157,13 @@ impl SessionLocks {
         Ok(own)
     }
 
-    pub fn new(node: Arc<NodeLocks>, session: u64, pid: i32, warnings_memory: Holding) -> Arc<Self> {
-        let (has_end, has_warnings) = (AtomicBool::new(false), AtomicBool::new(false));
+    pub fn new(node: Arc<NodeLocks>, session: u64, pid: i32) -> Arc<Self> {
         Arc::new(SessionLocks {
             node,
             session,
             pid,
             state: Mutex::default(),
-            has_end,
-            has_warnings,
-            warnings_memory,
-            alarm: Default::default(),
+            has_end: AtomicBool::new(false),
         })
     }
 
@@ -351,7 +334,12 @@ impl SessionLocks {
     }
 
     /// Gives up a lock of the session, once. False where it has none.
-    pub async fn unlock(&self, key: AdvisoryKey, is_exclusive: bool) -> Result<bool, SqlError> {
+    pub async fn unlock(
+        &self,
+        key: AdvisoryKey,
+        is_exclusive: bool,
+        notices: &Notices,
+    ) -> Result<bool, SqlError> {
         self.bound()?;
         let place = (key, is_exclusive);
         let gone = {
@@ -362,7 +350,7 @@ impl SessionLocks {
             }
             let Some(held) = state.held.get_mut(&place).filter(|held| held.by_session > 0) else {
                 drop(state);
-                self.warn(not_owned(is_exclusive));
+                notices.warn(not_owned(is_exclusive));
                 return Ok(false);
             };
             held.by_session -= 1;
@@ -384,67 +372,9 @@ impl SessionLocks {
         self.give_up(gone).await;
     }
 
-    /// Warns the client of the running statement.
-    pub fn warn(&self, warning: SqlError) {
-        if self.state.lock().warnings.len() < WARNINGS_MAX {
-            self.tell(Severity::Warning, warning);
-        }
-    }
-
-    /// Tells the client of the running statement something.
-    pub fn tell(&self, severity: Severity, message: SqlError) {
-        let mut state = self.state.lock();
-        if state.warnings.is_empty() {
-            state.told_bytes = 0;
-        }
-        let was_full = state.told_bytes > TOLD_BYTES_MAX;
-        let texts = [
-            Some(&*message.message),
-            message.detail.as_deref(),
-            message.hint.as_deref(),
-            message.context.as_deref(),
-        ];
-        let bytes = size_of_val(&*message) + texts.into_iter().flatten().map(str::len).sum::<usize>();
-        state.told_bytes = state.told_bytes.saturating_add(bytes);
-        self.warnings_memory.set(state.told_bytes.min(TOLD_BYTES_MAX));
-        match (was_full, state.told_bytes > TOLD_BYTES_MAX) {
-            (true, _) => {}
-            (false, true) => state.warnings.push((
-                Severity::Warning,
-                SqlError::new(
-                    SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "further messages of this statement are not sent",
-                ),
-            )),
-            (false, false) => state.warnings.push((severity, message)),
-        }
-        self.has_warnings.store(true, Ordering::SeqCst);
-        self.alarm.set();
-    }
-
-    /// A copy of the messages that wait.
-    pub fn warnings(&self) -> Vec<(Severity, SqlError)> {
-        self.state.lock().warnings.clone()
-    }
-
-    /// What the client is to be warned of since it was asked last.
-    pub fn take_warnings(&self) -> Vec<(Severity, SqlError)> {
-        if !self.has_warnings.swap(false, Ordering::SeqCst) {
-            return Vec::new();
-        }
-        self.warnings_memory.set(0);
-        std::mem::take(&mut self.state.lock().warnings)
-    }
-
-    pub fn has_warnings(&self) -> bool {
-        self.has_warnings.load(Ordering::SeqCst)
-    }
-
     /// A new request of the client begins.
     pub fn begin_statement(&self) {
-        self.alarm.clear();
         let mut state = self.state.lock();
-        state.warnings.clear();
         if !state.changes.0.is_empty() || !state.finished.0.is_empty() {
             (state.changes, state.finished) = Default::default();
         }
@@ -471,7 +401,6 @@ impl SessionLocks {
     /// Prepares a restart of the running statement within its transaction.
     pub fn restart_statement(&self) {
         let state = &mut *self.state.lock();
-        state.warnings.clear();
         state.earlier.absorb(&mut state.changes);
         if !state.earlier.0.is_empty() {
             self.has_end.store(true, Ordering::SeqCst);

@@ -8,6 +8,7 @@
 //! The few settings that statements consult are kept decoded in [`Effective`], recomputed when a layer changes.
 
 pub mod available;
+mod handle;
 mod layers;
 pub mod list;
 mod listing;
@@ -27,19 +28,20 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_datum::{PostgresVersion, SqlError, SqlState, absent, zone_release};
 use meridian_exec::{Owner, RunProfile};
 
+pub use handle::SettingsHandle;
+use network::NetworkSettings;
 pub use rights::Setter;
+use staleness::Staleness;
 use table::{Access, Setting};
 use value::Unit;
 pub use value::parse_bool;
 pub use version::check_version_is_open;
 use version::{version_at_login, version_in};
-
-use network::NetworkSettings;
-use staleness::Staleness;
 
 type Layer = BTreeMap<String, Arc<str>>;
 
@@ -76,6 +78,8 @@ pub struct SettingsMark {
 /// The settings that statements consult, decoded.
 #[derive(Clone, Debug)]
 pub struct Effective {
+    /// Set once the settings have other values.
+    is_outdated: Arc<AtomicBool>,
     /// The roles, and the settings that plans and values depend on. Its fields can be read as fields of this type.
     pub profile: Arc<RunProfile>,
     /// `session_replication_role` is `replica`.
@@ -376,7 +380,9 @@ impl Settings {
         self.generation += 1;
         if is_path {
             let path = list::split(&self.value("search_path")).unwrap_or_default();
-            Arc::make_mut(&mut Arc::make_mut(&mut self.effective).profile).search_path = path.into();
+            let effective = Arc::make_mut(&mut self.effective);
+            std::mem::take(&mut effective.is_outdated).store(true, Ordering::Release);
+            Arc::make_mut(&mut effective.profile).search_path = path.into();
         }
         Ok(())
     }
@@ -505,7 +511,9 @@ impl Settings {
             usize::try_from(kilobytes).unwrap_or(0).saturating_mul(1024)
         };
         let level = self.value("client_min_messages");
+        self.effective.is_outdated.store(true, Ordering::Release);
         self.effective = Arc::new(Effective {
+            is_outdated: Arc::default(),
             profile: Arc::new(self.profile()),
             is_replica: &*self.value("session_replication_role") == "replica",
             fires_event_triggers: &*self.value("event_triggers") == "on",
@@ -562,6 +570,7 @@ impl std::ops::Deref for Effective {
 impl Effective {
     fn initial() -> Self {
         Effective {
+            is_outdated: Arc::default(),
             profile: Arc::default(),
             is_replica: false,
             fires_event_triggers: true,

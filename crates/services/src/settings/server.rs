@@ -23,7 +23,7 @@ pub(super) const fn int(min: i64, max: i64, unit: Unit) -> Kind {
     Kind::Int { min, max, unit }
 }
 
-pub static SETTINGS: &[Setting] = &[
+pub(super) static SETTINGS: &[Setting] = &[
     setting(Reloaded, "archive_cleanup_command", "", Text),
     setting(Reloaded, "archive_command", "", Text),
     setting(Reloaded, "archive_library", "", Text),

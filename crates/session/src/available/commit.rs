@@ -96,7 +96,7 @@ impl Session {
         write: &Arc<Write>,
         of_tables: WriteQuorum,
     ) -> Result<()> {
-        let (settings, shared) = (self.settings.lock().effective().available, self.shared.clone());
+        let (settings, shared) = (self.settings.effective().available, self.shared.clone());
         let quorum = settings.write_quorum.unwrap_or(of_tables);
         if quorum == WriteQuorum::Nodes(1) {
             return Ok(());

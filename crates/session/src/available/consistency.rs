@@ -98,7 +98,7 @@ fn too_late(message: &'static str, hint: &'static str) -> SqlError {
 
 impl Session {
     fn wants_available(&self) -> bool {
-        self.settings.lock().effective().available.is_wanted
+        self.settings.effective().available.is_wanted
             && self.replication.is_none()
             && !self.transaction.as_ref().is_some_and(Txn::stays_strict)
     }
@@ -282,7 +282,7 @@ impl Session {
 
     /// Limits a wait for a context by `receipt_timeout`.
     async fn patiently<T>(&mut self, wait: impl Future<Output = T>, message: &'static str) -> Result<T> {
-        let patience = self.settings.lock().effective().available.timeout;
+        let patience = self.settings.effective().available.timeout;
         self.cancel.guard(timeout(patience, wait)).await?.map_err(|_| {
             SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).with_hint(
                 "Try again, or raise receipt_timeout. DISCARD ALL gives up the session's guarantees.",

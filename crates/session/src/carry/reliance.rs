@@ -70,7 +70,7 @@ pub(super) async fn rely(
                 Ok(reliance) => return Ok(Arc::new(reliance)),
                 Err(change) => note_wait(vec![change], Awaited::SchemaChange),
             }
-            if settings.lock().effective().lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
+            if settings.effective().lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
                 return Err(sql_error(KvError::LockTimeout));
             }
             let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;
@@ -246,7 +246,7 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
 async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Result<()> {
     let Some(newest) = newest_catalog(session).await else { return Ok(()) };
     let has_outside_effects = session.view.has_outside_effects();
-    let may_retry = session.settings.lock().effective().transparent_retries;
+    let may_retry = session.settings.effective().transparent_retries;
     let t = open(session);
     let snapshot = t.snapshot_timestamp();
     let Some(lease) = &mut t.lease else { return Ok(()) };

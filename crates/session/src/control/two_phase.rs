@@ -72,7 +72,7 @@ impl Session {
         let own = t.kv.clone().filter(|_| !t.kv_read_only);
         let txn: Arc<dyn KvTxn> =
             own.unwrap_or_else(|| self.shared.kv.begin(ReadWriteOptions::default()).into());
-        txn.set_lock_timeout(self.settings.lock().effective().lock_timeout);
+        txn.set_lock_timeout(self.settings.effective().lock_timeout);
         let used = crate::carry::lock_descriptors(self, &*txn).await?;
         let t = self.transaction.as_ref().expect("the transaction is open");
         let (store, log, catalog) = (&*self.shared.kv, t.deferred.log(), self.snapshot());

@@ -75,12 +75,13 @@ impl Session {
             }
         };
         let known = self.describe_entry(plan, &statement).await?;
-        let (inputs, txn, locks) = (Arc::new(Inputs::default()), statement.txn.clone(), self.locks.clone());
+        let (inputs, txn, notices) =
+            (Arc::new(Inputs::default()), statement.txn.clone(), self.view.notices.clone());
         let (statement, begun) = (statement.observed(txn, Some(inputs.clone())), Instant::now());
         let verdict = move || {
             Some(known.unwrap_or_else(|| match inputs.unfit.get() {
                 Some(reason) => not_cached(*reason),
-                None if locks.has_warnings() => not_cached(Reason::Notice),
+                None if notices.has_warnings() => not_cached(Reason::Notice),
                 None if mode == Mode::Auto && begun.elapsed() < COSTLY => not_cached(Reason::Cheap),
                 None => "would miss, no result is kept yet".to_owned(),
             }))

@@ -39,7 +39,7 @@ impl Session {
         let refuse = |applies: bool, reason: Reason| if applies { Err(reason) } else { Ok(()) };
         refuse(!planned.is_read_only || planned.has_effects, Reason::Locks)?;
         refuse(!t.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
-        let effective = self.settings.lock().effective().clone();
+        let effective = self.settings.effective().into_owned();
         refuse(
             effective.result_cache == Mode::Off || self.shared.server.cluster.results_percent() == 0,
             Reason::Off,
@@ -120,7 +120,7 @@ impl Session {
         let now = self.shared.kv.now().map_err(sql_error)?;
         let mut freshness = Freshness { least: now.latest(), age: Duration::ZERO, arrival: now.earliest() };
         if self.reads_stale() {
-            let staleness = self.settings.lock().effective().staleness;
+            let staleness = self.settings.effective().staleness;
             let floors = if self.shared.results.has(Bug::HitIgnoresReceipt) {
                 Default::default()
             } else {

@@ -81,7 +81,7 @@ impl Session {
         let _served = deferred.commands().set_served(true);
         let (has_client, mut timer) = (sink.is_some(), None);
         loop {
-            let alarm = &self.locks.alarm;
+            let alarm = &self.view.notices.alarm;
             let next = std::future::poll_fn(|cx| match work.as_mut().poll(cx) {
                 Poll::Ready(done) => Poll::Ready(ControlFlow::Break(done)),
                 Poll::Pending => match deferred.commands().take(cx) {
@@ -212,7 +212,7 @@ impl Session {
         }
         let (catalog, private) = (self.snapshot(), self.private_catalog());
         let plan = Arc::new(CachedPlan::new(planned.clone(), None, None, &catalog, private.as_ref()));
-        let mut answer = Answer { inner: sink, locks: Some(self.locks.clone()), outcome, tag: None };
+        let mut answer = Answer { inner: sink, notices: Some(self.view.notices.clone()), outcome, tag: None };
         let calls = &mut self.transaction.as_mut().expect("a routine runs in a transaction").calls;
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
         calls.is_in_utility |= is_atomic || !is_routine(planned);
@@ -239,9 +239,9 @@ fn refuse_in_query(statement: &SessionStatement) -> Result<(), SqlError> {
 
 /// Sends all notices that the answer has so far, or will have.
 pub(crate) async fn send_ahead(session: &mut Session, sink: &mut dyn ResultSink) {
-    session.locks.alarm.clear();
-    let effective = session.settings.lock().effective().clone();
-    let mut pending = session.locks.warnings();
+    session.view.notices.alarm.clear();
+    let effective = session.settings.effective().into_owned();
+    let mut pending = session.view.notices.warnings();
     pending.retain(|(severity, _)| effective.sends(*severity));
     sink.send_notices_ahead(&pending).await;
 }

@@ -358,7 +358,7 @@ pub(crate) fn of_portal(
     let plan = session.current_plan(&portal.prepared).ok()?;
     let (_, declared) = plan.source.as_ref()?;
     // A prepared statement keeps its literals as they were first read, and the visit would read them anew.
-    let profile = session.settings.lock().effective().profile.clone();
+    let profile = session.settings.effective().profile.clone();
     let is_fresh = plan.is_planned_under(&profile) && !plan.has_read_clock;
     if !is_fresh {
         return None;

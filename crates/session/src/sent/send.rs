@@ -207,7 +207,7 @@ impl Request {
             let mut line =
                 Line { shared, locks, node: self.node, key, sent, max_ts: Timestamp::ZERO, passed: 0 };
             // The visit enforces the timeout of each statement. This one ends a wait for a visit that is silent.
-            let timeout = session.settings.lock().effective().statement_timeout;
+            let timeout = session.settings.effective().statement_timeout;
             session.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
             let (begun, start, errand) = (session.clock.begin_run(), sink.position(), self.errand(session));
             let followed = line.follow(session, errand, sink).await;
@@ -271,7 +271,7 @@ impl Request {
         let last = &mut session.last_timestamps;
         last.read = ending.read_ts.map(Timestamp::from_nanos).or(last.read);
         last.commit = ending.commit_ts.map(Timestamp::from_nanos).or(last.commit);
-        let is_monotonic = session.settings.lock().effective().receipts.is_monotonic;
+        let is_monotonic = session.settings.effective().receipts.is_monotonic;
         match ending.commit_ts {
             Some(at) => {
                 session.info.lock().causes.note(session.shared.kv.site().view, Timestamp::from_nanos(at))

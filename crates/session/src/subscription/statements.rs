@@ -280,7 +280,7 @@ impl Session {
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
         let (who, catalog) = (self.subscriber(), self.snapshot());
-        let version = self.settings.lock().effective().postgres_version;
+        let version = self.settings.effective().postgres_version;
         if !who.is(&known.owner) {
             let message = format!("must be owner of subscription {name}");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
@@ -409,7 +409,7 @@ impl Session {
             self.refuse_in_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
         }
         let (who, catalog) = (self.subscriber(), self.snapshot());
-        let version = self.settings.lock().effective().postgres_version;
+        let version = self.settings.effective().postgres_version;
         check_may_subscribe(&who, &catalog, version)?;
         check_may_create(&who, &catalog, &self.database)?;
         check_waiver(&who, options.needs_password == Some(false))?;

@@ -128,7 +128,7 @@ async fn a_statement_that_is_run_again_has_its_locks_once() {
     assert!(does(&mut a, "pg_advisory_unlock(6)").await);
     // Given up is given up, also for the attempt that comes after it.
     a.locks.run_again();
-    assert!(a.locks.unlock(key, true).await.unwrap());
+    assert!(a.locks.unlock(key, true, &a.view.notices).await.unwrap());
     a.locks.end_transaction().await;
     assert!(does(&mut b, "pg_try_advisory_lock(6)").await, "it was locked once");
     // What the last attempt did not ask for any more is given up.

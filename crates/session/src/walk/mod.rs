@@ -36,7 +36,7 @@ const OF_BATCHES: [&str; 4] =
 /// writers to make room for.
 pub(crate) fn applies(session: &Session, plan: &CachedPlan) -> bool {
     matches!(plan.planned.tag, CommandTag::Update | CommandTag::Delete)
-        && session.settings.lock().effective().partitions_dml
+        && session.settings.effective().partitions_dml
         && session.transaction.as_ref().is_some_and(|t| !t.calls.is_nested())
         && !plan.planned.changed_table().is_some_and(|table| table.id.is_temporary())
 }
@@ -105,7 +105,7 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
     }
     let (write, _) = planned.batched_write().ok_or_else(|| refused("this statement"))?;
     let tables = catalog.written_tables(&write.table, write.routing.is_some());
-    let lock_timeout = session.settings.lock().effective().lock_timeout.unwrap_or_default();
+    let lock_timeout = session.settings.effective().lock_timeout.unwrap_or_default();
     let walk = WalkPlan {
         parameters: types
             .iter()

@@ -193,7 +193,7 @@ impl Session {
         if self.clock.watch.get_mut().is_some() {
             self.end_watch();
         }
-        let own = self.settings.lock().effective().slow_after;
+        let own = self.settings.effective().slow_after;
         let slow_after = own.into_iter().chain(self.shared.server.cluster.slow_after()).min();
         if (slow_after.is_none() && parent.is_none()) || self.origin.is_node() {
             return;

@@ -21,7 +21,7 @@ use meridian_kv_api::{
     Kv, KvError, KvTxn, LockWait, Locking, Newer, ReadBound, ReadLock, ReadOnlyOptions, RetryReason,
     ScanRequest,
 };
-use meridian_services::advisory::SessionLocks;
+use meridian_services::notices::Notices;
 use meridian_services::planted::{Bug, has};
 use meridian_types::{Key, Span};
 use parking_lot::Mutex;
@@ -58,7 +58,7 @@ pub(crate) struct Guarded {
     kv: Arc<dyn KvTxn>,
     /// Counts the rows of a table outside the transaction.
     store: Arc<dyn Kv>,
-    notices: Arc<SessionLocks>,
+    notices: Arc<Notices>,
     state: Mutex<State>,
     /// Held while locks are taken, so that concurrent operators of a statement wait for them.
     turn: tokio::sync::Mutex<()>,
@@ -94,7 +94,7 @@ struct Guard {
 }
 
 /// The node's and the session's services for a [`Guarded`].
-type Outlets<'a> = (&'a Arc<dyn Kv>, &'a Arc<SessionLocks>);
+type Outlets<'a> = (&'a Arc<dyn Kv>, &'a Arc<Notices>);
 
 impl Txn {
     /// Guards tables. Those that the transaction has created have no other writers, and are passed over. Returns the
