@@ -108,7 +108,7 @@ pub use ops::sessions::{check_may_signal, sessions_behind};
 pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use point::CompiledPoint;
-pub use run::Execution;
+pub use run::{Execution, Source};
 pub use run_context::{NO_LOGIN, Owner, PlanInputs, RunClock, RunContext, RunProfile};
 pub use session_view::{Rows, SequenceCall, SessionView, SlotRead};
 pub use slots::{Slots, lsn_text};

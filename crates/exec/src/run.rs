@@ -294,3 +294,39 @@ fn contains_write(plan: &Plan) -> bool {
         _ => false,
     }
 }
+
+/// The rows of a statement that has started.
+#[derive(Debug)]
+pub enum Source {
+    /// Operators compute them as they are asked for.
+    Tree(Execution),
+    /// A point statement has run to its end.
+    Point { rows: Option<Batch>, affected: u64 },
+}
+
+impl Source {
+    /// Starts a statement, which has its `point` if it needs no operators. The caller takes at most `enough` rows.
+    ///
+    /// # Errors
+    /// Those of a point statement.
+    pub async fn start(
+        statement: &Arc<Statement>,
+        point: Option<&crate::CompiledPoint>,
+        enough: usize,
+    ) -> Result<Source> {
+        match point {
+            Some(point) => {
+                point.run(statement).await.map(|(rows, affected)| Source::Point { rows, affected })
+            }
+            None => Ok(Source::Tree(Execution::start_for(statement.clone(), enough))),
+        }
+    }
+
+    /// The number of rows that it has written so far.
+    pub fn affected(&self) -> u64 {
+        match self {
+            Source::Tree(execution) => execution.affected(),
+            Source::Point { affected, .. } => *affected,
+        }
+    }
+}

@@ -455,7 +455,7 @@ where
                 Err(error) => Err(error),
             },
             Message::CopyDone => self.session.copy_done(&mut self.sink).await,
-            Message::CopyFail(reason) => self.session.copy_fail(reason, &mut self.sink).await,
+            Message::CopyFail(reason) => self.session.copy_fail(reason).await,
             // The protocol has the server ignore these while it copies.
             Message::Flush | Message::Sync => return Next::Continue,
             _ => {

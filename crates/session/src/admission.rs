@@ -31,7 +31,7 @@ pub(crate) fn enter(
     let (login, catalog) = (&session.identity, session.shared.known_catalog());
     let is_superuser = Authority::of(&catalog, &login.user, "", login.is_unlisted).is_superuser();
     let entry = Entry {
-        has_begun: session.transaction.as_ref().is_some_and(|t| t.has_run) || holds_locks(session),
+        has_begun: session.txn.attempt.has_run || holds_locks(session),
         is_superuser,
         administers: is_superuser && administers(planned, text),
         is_sent,
@@ -56,7 +56,7 @@ pub(crate) fn leave(session: &Session) {
 }
 
 fn holds_locks(session: &Session) -> bool {
-    let transaction = session.transaction.as_ref();
+    let transaction = session.txn.open();
     transaction.is_some_and(|t| t.has_draft() || t.reads_under_locks() || session.info.lock().has_id)
         || session.locks.holds_any()
 }

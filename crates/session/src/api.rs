@@ -21,7 +21,7 @@
 //! Sync             session.sync(&mut sink).await                  -> Result<()>, then ReadyForQuery(status)
 //! CopyData         session.copy_data(&bytes, &mut sink).await     -> Result<()>
 //! CopyDone         session.copy_done(&mut sink).await             -> Result<Flow>
-//! CopyFail         session.copy_fail(&message, &mut sink).await   -> Result<Flow> (always an error: 57014)
+//! CopyFail         session.copy_fail(&message).await              -> Result<Flow> (always an error: 57014)
 //! Terminate, EOF   session.terminate().await
 //! ```
 //!

@@ -26,7 +26,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
         let tag = statement.tag();
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &self.txn;
         let makes = matches!(statement.action, BackupAction::Restore { .. } | BackupAction::Undrop { .. });
         let is_job = matches!(
             statement.action,
@@ -36,7 +36,7 @@ impl Session {
                 | BackupAction::Alter { .. }
         );
         if makes || is_job {
-            if t.is_block() || t.has_run {
+            if t.is_block() || t.attempt.has_run {
                 return Err(not_in_block(tag));
             }
             if makes && t.modes.read_only {

@@ -20,6 +20,7 @@ mod rewrites;
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
@@ -41,7 +42,8 @@ use crate::routines::is_routine;
 use crate::session::Session;
 use crate::step_kind::copies_in;
 use crate::txn::Txn;
-use crate::txn::carry::{Origin, Reading, StatementMark};
+use crate::txn::carry::{Origin, Reading};
+use crate::txn::checkpoint::Undo;
 use crate::txn::journal::{Call, is_transient};
 pub(crate) use locks::{keep_in_place, may_need_securing, secure};
 pub(crate) use prepare::lock_descriptors;
@@ -61,53 +63,19 @@ const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
 /// How long the end of a statement waits for the outcome of an activation.
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// A statement that can be run again.
-pub(crate) struct Redo {
-    call: Call,
-    /// The sequence values that earlier statements have drawn.
-    drawn: usize,
-}
-
-impl Redo {
-    /// Prepares a client's statement for being undone. Most commands and all schema changes have effects beside their
-    /// writes.
-    pub(crate) fn prepare(
-        session: &mut Session,
-        plan: &Arc<CachedPlan>,
-        (params, rows): (&[Datum], &Option<Arc<RowDescription>>),
-        describes: bool,
-    ) -> Option<Redo> {
-        let t = session.transaction.as_mut().filter(|t| t.may_be_carried() && !t.kv_read_only)?;
-        let can_be_undone = match &plan.planned.plan {
-            StatementPlan::Ddl(_) => false,
-            StatementPlan::Session(command) if matches!(**command, SessionStatement::Copy(_)) => {
-                !copies_in(&plan.planned)
-            }
-            StatementPlan::Session(_) => is_routine(&plan.planned),
-            _ => true,
-        };
-        if plan.source.is_none() || !can_be_undone {
-            return None;
-        }
-        t.carry.wants_mark = true;
-        let call = Call { plan: plan.clone(), params: params.to_vec(), rows: rows.clone(), describes };
-        Some(Redo { call, drawn: session.begin_restartable() })
-    }
-}
-
-/// Ends a statement. Returns `false` if an activation may have overtaken it, which [`after_activation`] finds out.
+/// Ends a statement. Returns `false` if an activation may have overtaken it, which [`overtaken`] finds out.
 pub(crate) fn end_statement(session: &mut Session) -> bool {
-    let Some(t) = &mut session.transaction else { return true };
-    t.carry.wants_mark = false;
+    let Some(t) = session.txn.open_mut() else { return true };
+    t.attempt.carry.wants_mark = false;
     // A command such as ROLLBACK TO has read nothing, however old its catalog is.
-    if !t.carry.is_running || t.kv.is_none() {
-        t.carry.mark = None;
+    if !t.attempt.carry.is_running || t.attempt.kv.is_none() {
+        t.attempt.carry.mark = None;
         return true;
     }
-    let Some(lease) = &t.lease else { return true };
+    let Some(lease) = &t.attempt.lease else { return true };
     // The tables are listed before the clock is read. A change that takes effect later therefore finds them.
-    let (version, carry) = (lease.committed().version(), &mut t.carry);
-    let tables = t.deferred.footprint(|footprint| footprint.written()[carry.listed..].to_vec());
+    let (version, carry) = (lease.committed().version(), &mut t.attempt.carry);
+    let tables = t.attempt.deferred.footprint(|footprint| footprint.written()[carry.listed..].to_vec());
     if !tables.is_empty() {
         let written = carry.written.get_or_insert_default();
         written.lock().extend(tables.iter().map(|table| (*table, version)));
@@ -124,17 +92,17 @@ pub(crate) fn end_statement(session: &mut Session) -> bool {
 /// [`end_statement`] for work that cannot be undone.
 pub(crate) async fn end_work(session: &mut Session) {
     if !end_statement(session) {
-        let late_before = session.transaction.as_ref().and_then(|t| t.carry.late_on);
+        let late_before = session.txn.attempt.carry.late_on;
         Box::pin(find_lateness(session)).await;
-        excuse_lateness(session, late_before);
+        excuse_lateness(&mut session.txn, late_before);
     }
     release(session);
 }
 
 /// Takes back what [`find_lateness`] has noted, if the statement has seen no row from after the activation.
-fn excuse_lateness(session: &mut Session, late_before: Option<u64>) {
-    if let Some(t) = session.transaction.as_mut().filter(|t| has_read_in_time(t)) {
-        t.carry.late_on = late_before;
+fn excuse_lateness(t: &mut Txn, late_before: Option<u64>) {
+    if has_read_in_time(t) {
+        t.attempt.carry.late_on = late_before;
     }
 }
 
@@ -147,20 +115,21 @@ async fn newest_catalog(session: &mut Session) -> Option<CatalogGuard> {
 /// Finds out whether the last statement has used objects that had changed. If so, returns the catalog in force.
 async fn find_lateness(session: &mut Session) -> Option<CatalogGuard> {
     let newest = newest_catalog(session).await;
-    let t = session.transaction.as_mut()?;
+    let t = session.txn.open_mut()?;
     let snapshot = t.snapshot_timestamp();
     t.gather_used();
-    let lease = t.lease.as_ref()?;
+    let lease = t.attempt.lease.as_ref()?;
     let old = lease.committed();
     let is_same = |new: &CatalogGuard| is_unchanged(old, new.snapshot(), lease.used_objects());
     // The old descriptors are right for an old snapshot.
     let is_late =
         snapshot.is_none_or(|at| at > lease.guard().limit()) && !newest.as_ref().is_some_and(is_same);
-    let unawaited = t.deferred.footprint(|footprint| footprint.written()[t.carry.awaited..].to_vec());
+    let unawaited =
+        t.attempt.deferred.footprint(|footprint| footprint.written()[t.attempt.carry.awaited..].to_vec());
     if newest.as_ref().is_some_and(|new| unawaited.iter().all(|id| !old.adds_actions(new.snapshot(), *id))) {
-        t.carry.awaited = t.carry.listed;
+        t.attempt.carry.awaited = t.attempt.carry.listed;
     }
-    (t.carry.is_running, t.carry.late_on) = (false, is_late.then(|| old.version()));
+    (t.attempt.carry.is_running, t.attempt.carry.late_on) = (false, is_late.then(|| old.version()));
     newest.filter(|_| is_late)
 }
 
@@ -168,83 +137,84 @@ fn is_unchanged(old: &CatalogSnapshot, new: &CatalogSnapshot, used: &[ObjectId])
     used.iter().all(|id| old.means_the_same(new, *id))
 }
 
-/// Undoes a statement that has run past an activation, carries the transaction, and runs the statement again. Returns
-/// `None` if its first outcome stands. `start` is the position of its answer.
-pub(crate) fn after_activation<'a>(
-    session: &'a mut Session,
-    redo: Option<Redo>,
-    (error, start): (Option<&'a SqlError>, u64),
-    sink: &'a mut dyn ResultSink,
-) -> BoxFuture<'a, Option<Result<Flow, SqlError>>> {
-    Box::pin(async move {
-        let t = session.transaction.as_mut()?;
-        let (mark, late_before) = (t.carry.mark.take().filter(|mark| mark.can_undo), t.carry.late_on);
-        if !std::mem::take(&mut t.carry.is_overtaken) && error.is_some_and(is_transient) {
-            // Only a rollback or a retry can follow, which undoes the statement.
-            t.carry.is_running = false;
-            return None;
-        }
-        let newest = find_lateness(session).await?;
-        let Some((mark, Redo { mut call, drawn })) = mark.zip(redo) else {
-            excuse_lateness(session, late_before);
-            return None;
-        };
-        let t = session.transaction.as_mut()?;
-        let was_late = late_before.is_some() && late_before == t.carry.late_on;
-        let is_worth_it = t.carry.refused != newest.snapshot().version() && can_carry(t, &newest, was_late);
-        let is_worth_it =
-            is_worth_it && !has(Bug::StatementIsNotUndone) && !session.view.has_outside_effects();
-        if !is_worth_it || t.calls.has_effects || mark.kv.is_large() || !sink.rewind(start) {
-            excuse_lateness(session, late_before);
-            return None;
-        }
-        t.carry.late_on = late_before;
-        Some(match undo(session, mark, drawn).await {
-            Ok(()) => match session.lease().await.and_then(|()| call.refresh(session)) {
-                Ok(()) => session.run_once(&call.plan, call.params, call.rows, call.describes, sink).await,
-                Err(error) => Err(error),
-            },
-            Err(error) => Err(error),
-        })
-    })
+/// A statement that has run past an activation, and whose lateness is taken back because it can be undone.
+pub(crate) struct Overtaken {
+    late_on: Option<u64>,
+}
+
+impl Overtaken {
+    /// The statement does not run again after all.
+    pub(crate) fn stands(self, t: &mut Txn) {
+        let late_before = std::mem::replace(&mut t.attempt.carry.late_on, self.late_on);
+        t.attempt.carry.mark = None;
+        excuse_lateness(t, late_before);
+    }
+}
+
+/// `Some` if the last statement is worth [undoing](undo). `error` is the one that it has ended with.
+#[boxed]
+pub(crate) async fn overtaken(session: &mut Session, error: Option<&SqlError>) -> Option<Overtaken> {
+    let t = &mut session.txn;
+    let (mark, late_before) = (t.attempt.carry.mark.take(), t.attempt.carry.late_on);
+    if !std::mem::take(&mut t.attempt.carry.is_overtaken) && error.is_some_and(is_transient) {
+        // Only a rollback or a retry can follow, which undoes the statement.
+        t.attempt.carry.is_running = false;
+        return None;
+    }
+    let newest = find_lateness(session).await?;
+    let t = &mut session.txn;
+    let was_late = late_before.is_some() && late_before == t.attempt.carry.late_on;
+    let is_worth_it =
+        mark.as_ref().and_then(|mark| mark.released_in.as_ref()).is_some_and(|kv| !kv.is_large())
+            && t.attempt.carry.refused != newest.snapshot().version()
+            && can_carry(t, &newest, was_late)
+            && !has(Bug::StatementIsNotUndone);
+    if !is_worth_it {
+        excuse_lateness(t, late_before);
+        return None;
+    }
+    t.attempt.carry.mark = mark;
+    Some(Overtaken { late_on: std::mem::replace(&mut t.attempt.carry.late_on, late_before) })
 }
 
 /// `true` if the last statement has read rows only on a snapshot from before the activation.
 fn has_read_in_time(t: &Txn) -> bool {
-    let (Some(lease), Some(kv)) = (&t.lease, &t.kv) else { return false };
+    let (Some(lease), Some(kv)) = (&t.attempt.lease, &t.attempt.kv) else { return false };
     let is_in_time = statement_snapshot(&**kv).map(|at| at <= lease.guard().limit());
-    !t.deferred.footprint(|footprint| footprint.has_later_snapshots)
-        && match t.carry.reading {
+    !t.attempt.deferred.footprint(|footprint| footprint.has_later_snapshots)
+        && match t.attempt.carry.reading {
             Reading::Newest => false,
             Reading::Snapshot => is_in_time == Some(true),
             Reading::Keys => is_in_time != Some(false),
         }
 }
 
-async fn undo(session: &mut Session, mark: StatementMark, drawn: usize) -> Result<(), SqlError> {
-    mark.kv.rollback_to(mark.savepoint).await.map_err(sql_error)?;
-    let t = session.transaction.as_mut().expect("the transaction is open");
-    t.savepoints.truncate(mark.savepoints);
-    t.forget_undone_statement(&mark.deferred, drawn, &session.locks, &session.sequences);
-    // Without this, a carry that is refused from now on would be tried after each run.
-    t.carry.refused = session.shared.catalog.version();
+/// Undoes a statement that was [`overtaken`], and carries the transaction.
+pub(crate) async fn undo(session: &mut Session) -> Result<(), SqlError> {
+    let mark = session.txn.attempt.carry.mark.take().expect("an overtaken statement has a checkpoint");
+    if let (Some(kv), Some(savepoint)) = (&mark.released_in, mark.kv) {
+        kv.rollback_to(savepoint).await.map_err(sql_error)?;
+    }
+    session.restore(&mark, Undo::Statement);
     drop(mark);
+    // Without this, a carry that is refused from now on would be tried after each run.
+    session.txn.attempt.carry.refused = session.shared.catalog.version();
     if let Ok(Some(newest)) = session.shared.catalog.try_acquire() {
         follow(session, newest).await;
     }
-    Ok(())
+    session.lease().await
 }
 
 /// Before a statement, carries the transaction if an object that it has used has changed.
 pub(crate) async fn before_statement(session: &mut Session) {
-    let Some(t) = session.transaction.as_ref().filter(|t| t.carry.is_on && !t.calls.is_nested()) else {
+    let Some(t) = session.txn.open().filter(|t| t.attempt.carry.is_on && !t.calls.is_nested()) else {
         return;
     };
-    let Some(lease) = &t.lease else { return };
+    let Some(lease) = &t.attempt.lease else { return };
     // Every change that concerns plans limits the older versions.
     if session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
         && let Ok(Some(newest)) = session.shared.catalog.try_acquire()
-        && newest.snapshot().version() != t.carry.refused
+        && newest.snapshot().version() != t.attempt.carry.refused
     {
         Box::pin(follow(session, newest)).await;
     }
@@ -252,13 +222,13 @@ pub(crate) async fn before_statement(session: &mut Session) {
 
 /// Carries the transaction if its snapshot can follow. After a failure it goes on with its catalog.
 async fn follow(session: &mut Session, newest: CatalogGuard) {
-    let Some(t) = &mut session.transaction else { return };
+    let Some(t) = session.txn.open_mut() else { return };
     t.gather_used();
-    let (Some(lease), Some(kv)) = (&t.lease, t.kv.clone()) else { return };
+    let (Some(lease), Some(kv)) = (&t.attempt.lease, t.attempt.kv.clone()) else { return };
     if is_unchanged(lease.committed(), newest.snapshot(), lease.used_objects()) {
         return;
     }
-    t.carry.refused = newest.snapshot().version();
+    t.attempt.carry.refused = newest.snapshot().version();
     let fits = t.snapshot_timestamp().is_none_or(|at| newest.valid_from() <= at);
     let may_move = fits || kv.reads() != Reads::Snapshot;
     if !may_move || !can_carry(t, &newest, is_late(t)) || finish_cursors(session).await.is_err() {
@@ -276,33 +246,34 @@ async fn finish_cursors(session: &mut Session) -> Result<(), SqlError> {
     if !session.portals.any(Portal::has_pending_reads) {
         return Ok(());
     }
-    let t = session.transaction.as_ref().expect("the transaction is open");
-    let (was_running, held) = (t.carry.is_running, t.deferred.footprint(|footprint| footprint.held().len()));
-    t.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
+    let t = &session.txn;
+    let (was_running, held) =
+        (t.attempt.carry.is_running, t.attempt.deferred.footprint(|footprint| footprint.held().len()));
+    t.attempt.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
     session.materialize_cursors().await?;
-    let t = session.transaction.as_mut().expect("the transaction is open");
-    t.carry.is_running = was_running;
-    let (Some(kv), Some(lease)) = (&t.kv, &t.lease) else { return Ok(()) };
+    let t = &mut session.txn;
+    t.attempt.carry.is_running = was_running;
+    let (Some(kv), Some(lease)) = (&t.attempt.kv, &t.attempt.lease) else { return Ok(()) };
     // At READ COMMITTED a cursor with rows to read has made the last statement's snapshot.
     let at = statement_snapshot(&**kv);
-    let has_read_newer = t.deferred.footprint(|footprint| {
+    let has_read_newer = t.attempt.deferred.footprint(|footprint| {
         footprint.held().len() > held || footprint.has_unlisted_locks || footprint.has_later_snapshots
     });
     if has_read_newer || at.is_none_or(|at| at > lease.guard().limit()) {
-        t.carry.late_on = Some(lease.committed().version());
+        t.attempt.carry.late_on = Some(lease.committed().version());
     }
     Ok(())
 }
 
 /// `true` if the transaction may have read newer rows with its old descriptors.
 fn is_late(t: &Txn) -> bool {
-    let version = t.lease.as_ref().map(|lease| lease.committed().version());
-    t.carry.is_running || t.carry.late_on == version
+    let version = t.attempt.lease.as_ref().map(|lease| lease.committed().version());
+    t.attempt.carry.is_running || t.attempt.carry.late_on == version
 }
 
 /// `false` if the transaction must be retried, whatever rows it has written.
 fn can_carry(t: &Txn, newest: &CatalogGuard, is_late: bool) -> bool {
-    let (Some(lease), Some(kv)) = (&t.lease, &t.kv) else { return false };
+    let (Some(lease), Some(kv)) = (&t.attempt.lease, &t.attempt.kv) else { return false };
     let (old, new) = (lease.committed(), newest.snapshot());
     let fits_table = |id: &ObjectId| {
         let tables = old.table(TableId(id.0)).zip(new.table(TableId(id.0)));
@@ -326,7 +297,7 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
     };
     let has_moved = old.storage != new.storage;
     let is_locked = || {
-        t.deferred.footprint(|footprint| {
+        t.attempt.deferred.footprint(|footprint| {
             footprint.has_unlisted_locks && footprint.locked().contains(&old.id.into())
         })
     };
@@ -338,27 +309,33 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
 /// Moves the transaction to `newest` with its rows. After an error it is as it was, but for more locks.
 async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlError> {
     let keyed = locks::tables_of_cursors(session);
-    let t = session.transaction.as_mut().expect("the transaction is open");
-    let (Some(lease), Some(kv)) = (&t.lease, t.kv.clone()) else { return Err(outdated_plan()) };
+    let t = &mut session.txn;
+    let (Some(lease), Some(kv)) = (&t.attempt.lease, t.attempt.kv.clone()) else {
+        return Err(outdated_plan());
+    };
     if !can_carry(t, &newest, is_late(t)) {
         return Err(outdated_plan());
     }
-    let (origin, used) =
-        (Origin { guard: lease.guard().clone(), late_on: t.carry.late_on }, lease.used_objects().to_vec());
+    let (origin, used) = (
+        Origin { guard: lease.guard().clone(), late_on: t.attempt.carry.late_on },
+        lease.used_objects().to_vec(),
+    );
     // The transaction's own schema changes are a part of both catalogs.
     let old = t.draft().map_or_else(|| lease.committed().clone(), |draft| draft.catalog().clone());
-    let awaited = t.deferred.footprint(|footprint| footprint.written()[..t.carry.awaited].to_vec());
+    let awaited =
+        t.attempt.deferred.footprint(|footprint| footprint.written()[..t.attempt.carry.awaited].to_vec());
     // Only rows and locks have to follow a table to another storage.
     let mut touched = used.clone();
-    t.deferred.footprint(|footprint| {
+    t.attempt.deferred.footprint(|footprint| {
         touched.retain(|id| footprint.locked().contains(id) || footprint.written().contains(&TableId(id.0)));
     });
     let old_at = origin.guard.limit();
     let history = rewrites::History { cache: &session.shared.catalog, old: &old, old_at, newest: &newest };
-    session.cancel.guard(history.keep_keys(&keyed, &t.deferred)).await??;
+    session.cancel.guard(history.keep_keys(&keyed, &t.attempt.deferred)).await??;
     let rewrites = session.cancel.guard(history.rewrites(&touched)).await??;
 
-    let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
+    let (savepoint, deferred, was_running) =
+        (kv.savepoint(), t.attempt.deferred.mark(), t.attempt.carry.is_running);
     t.move_to(newest);
     let carried = match own_statement(session) {
         Ok(statement) => {
@@ -372,20 +349,20 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
     if has(Bug::RowsAreNotCarried) {
         kv.rollback_to(savepoint).await.map_err(sql_error)?;
     }
-    let t = session.transaction.as_mut().expect("the transaction is open");
+    let t = &mut session.txn;
     let undone = match &carried {
         Ok(has_missed) => {
-            for mark in &mut t.savepoints {
+            for (_, mark) in &mut t.attempt.savepoints {
                 mark.origin.get_or_insert_with(|| origin.clone());
             }
-            (t.carry.is_running, t.carry.late_on) = (false, None);
-            t.carry.has_missed |= *has_missed;
+            (t.attempt.carry.is_running, t.attempt.carry.late_on) = (false, None);
+            t.attempt.carry.has_missed |= *has_missed;
             Ok(())
         }
         Err(_) => {
             t.move_to(origin.guard);
-            t.deferred.restore(&deferred);
-            t.carry.is_running = was_running;
+            t.attempt.deferred.restore(&deferred);
+            t.attempt.carry.is_running = was_running;
             kv.rollback_to(savepoint).await
         }
     };
@@ -402,16 +379,16 @@ fn own_statement(session: &mut Session) -> Result<Statement, SqlError> {
     let planned = Arc::new(PlannedStatement { is_read_only: true, ..write_placeholder() });
     let statement = session.statement(&planned, Vec::new())?;
     statement.txn.set_batching(Batching::default());
-    session.transaction.iter_mut().for_each(|t| t.carry.reading = Reading::Newest);
+    session.txn.attempt.carry.reading = Reading::Newest;
     Ok(statement)
 }
 
 impl Txn {
     /// Plans later statements on another version of the catalog.
     fn move_to(&mut self, guard: CatalogGuard) {
-        let Some(lease) = &mut self.lease else { return };
+        let Some(lease) = &mut self.attempt.lease else { return };
         lease.move_to(guard);
-        self.changed_catalog.iter().for_each(|draft| draft.lock().rebase(lease.base()));
+        self.attempt.changed_catalog.iter().for_each(|draft| draft.lock().rebase(lease.base()));
     }
 }
 
@@ -420,14 +397,13 @@ impl Txn {
 /// # Errors
 /// A conflict if it cannot be carried, or the violation of a deferred constraint.
 pub(crate) async fn to_present(session: &mut Session) -> Result<(), SqlError> {
-    let t = session.transaction.as_ref().expect("the transaction is open");
-    if t.carry.is_running {
+    let t = &session.txn;
+    if t.attempt.carry.is_running {
         end_work(session).await;
     }
-    let (t, catalog) =
-        (session.transaction.as_mut().expect("the transaction is open"), &session.shared.catalog);
+    let (t, catalog) = (&mut session.txn, &session.shared.catalog);
     t.gather_used();
-    let Some(lease) = &t.lease else { return Ok(()) };
+    let Some(lease) = &t.attempt.lease else { return Ok(()) };
     if session.shared.kv.now().map_err(sql_error)?.latest() <= lease.guard().limit() {
         return Ok(());
     }
@@ -461,9 +437,8 @@ pub(crate) async fn before_commit(
 ) -> Result<Option<CommitPermit>, SqlError> {
     for passed in 1..=ACTIVATIONS_MAX {
         to_present(session).await?;
-        let (t, catalog) =
-            (session.transaction.as_ref().expect("the transaction is open"), &session.shared.catalog);
-        let (Some(lease), bytes) = (&t.lease, kv.written_bytes()) else { break };
+        let (t, catalog) = (&session.txn, &session.shared.catalog);
+        let (Some(lease), bytes) = (&t.attempt.lease, kv.written_bytes()) else { break };
         if t.has_draft() || bytes > PERMIT_BYTES_MAX || kv.is_large() {
             break;
         }
@@ -492,10 +467,10 @@ pub(crate) async fn before_commit(
 /// `true` if a commit that holds up an activation is unlikely to wait for that change's locks, and its retry might give
 /// 40001. Only validated reads and rows without a key are locked as late as the commit.
 pub(crate) fn commit_is_only_slow(t: &Txn, kv: &dyn KvTxn) -> bool {
-    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.is_on) else { return false };
+    let Some(lease) = t.attempt.lease.as_ref().filter(|_| t.attempt.carry.is_on) else { return false };
     let has_key = |id: &TableId| lease.committed().table(*id).is_some_and(|table| !table.hides_key());
     matches!(kv.reads(), Reads::Statement | Reads::Snapshot)
-        && t.deferred.footprint(|footprint| footprint.written().iter().all(has_key))
+        && t.attempt.deferred.footprint(|footprint| footprint.written().iter().all(has_key))
 }
 
 /// Adds barriers to the draft of a transaction that has read under table locks.
@@ -510,7 +485,7 @@ pub(crate) fn add_barriers(t: &Txn, draft: &mut Draft, committed: &CatalogSnapsh
 
 /// The tables to which the transaction adds a trigger or a default.
 pub(crate) fn tables_with_new_actions(t: &Txn) -> Vec<TableId> {
-    match (t.draft(), &t.lease) {
+    match (t.draft(), &t.attempt.lease) {
         (Some(draft), Some(lease)) => lease.committed().tables_with_new_actions(draft.catalog()),
         _ => Vec::new(),
     }

@@ -14,11 +14,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::Outdated;
-use meridian_catalog::{CatalogGuard, CatalogSnapshot, Draft, ObjectId};
+use meridian_catalog::{CatalogGuard, CatalogSnapshot, Draft, ObjectId, Outdated};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::outdated_plan;
-use meridian_exec::{is_ambiguous, sql_error};
+use meridian_exec::{is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::ParsedStatement;
 use meridian_plan::moment::Moment;
@@ -30,8 +28,9 @@ use crate::cache::CachedPlan;
 use crate::control::timestamp_text;
 use crate::routines::is_routine;
 use crate::session::Session;
-use crate::txn::Txn;
-use crate::txn::journal::{Action, Step};
+use crate::txn::journal::{Request, Step};
+use crate::txn::redo::Effect;
+use crate::txn::{Attempt, Txn};
 
 /// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
@@ -194,23 +193,26 @@ impl Txn {
     /// How much it would cost if the commit of the draft missed its activation: 0 for a retry that nobody notices, and
     /// more up to a 40001.
     fn caution(&self, now: i64, may_retry: bool) -> u32 {
-        if !may_retry || self.follows_commit || (self.is_explicit && self.journal.lost().is_some()) {
+        if !may_retry
+            || self.effects.has(Effect::Commit)
+            || (self.is_explicit() && self.journal.lost().is_some())
+        {
             return self.retries() + 5;
         }
-        let only_reads = |step: &Step| matches!(&step.action, Action::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
-        let has_rows = |step: &Step| !matches!(&step.action, Action::Run(call) if matches!(call.plan.planned.tag, CommandTag::Plain(_)) && call.plan.planned.columns.is_none());
-        let shows_oids = |step: &Step| match &step.action {
-            Action::Run(call) => {
+        let only_reads = |step: &Step| matches!(&step.request, Request::Run(call) if call.plan.planned.is_read_only && !is_routine(&call.plan.planned));
+        let has_rows = |step: &Step| !matches!(&step.request, Request::Run(call) if matches!(call.plan.planned.tag, CommandTag::Plain(_)) && call.plan.planned.columns.is_none());
+        let shows_oids = |step: &Step| match &step.request {
+            Request::Run(call) => {
                 call.plan.planned.columns.as_ref().is_some_and(|all| all.iter().any(|c| c.ty.is_oid_like()))
             }
             _ => true,
         };
         let steps = self.journal.steps();
         // A retry must repeat its answers. Rows may have changed by then, and new objects certainly get other oids.
-        let would_fail =
-            self.has_lasting_effects || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
+        let would_fail = self.effects.has(Effect::Session)
+            || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
         // Writers that wait for a guarded table would get in before the retry, and change its answers.
-        if self.is_explicit && self.guards.stop_writers() && steps.iter().any(has_rows) {
+        if self.is_explicit() && self.guards.stop_writers() && steps.iter().any(has_rows) {
             return self.retries() + 4;
         }
         let of_answers = if would_fail { 2 } else { u32::from(steps.iter().any(has_rows)) };
@@ -223,10 +225,10 @@ impl Txn {
 
     /// Completes the lease's list of used objects, before it is compared with another version of the catalog.
     pub(crate) fn gather_used(&mut self) {
-        if let Some(lease) = &mut self.lease {
-            let used = self.deferred.take_used();
+        if let Some(lease) = &mut self.attempt.lease {
+            let used = self.attempt.deferred.take_used();
             lease.note_used(&used);
-            self.carry.running.iter().for_each(|reliance| reliance.extend(&used));
+            self.attempt.carry.running.iter().for_each(|reliance| reliance.extend(&used));
         }
         self.hide_scaffolds();
     }
@@ -234,23 +236,23 @@ impl Txn {
     /// The objects on which the transaction's plans depend.
     pub(crate) fn used(&mut self) -> Vec<ObjectId> {
         self.gather_used();
-        self.lease.as_ref().map(|lease| lease.used.to_vec()).unwrap_or_default()
+        self.attempt.lease.as_ref().map(|lease| lease.used.to_vec()).unwrap_or_default()
     }
 
     /// `true` if the transaction has changed stored descriptors.
     pub(crate) fn has_draft(&self) -> bool {
-        self.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())
+        self.attempt.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())
     }
 
     /// The transaction's schema changes so far, if it has any.
     pub(crate) fn draft(&self) -> Option<Draft> {
-        let draft = self.changed_catalog.as_ref()?.lock();
+        let draft = self.attempt.changed_catalog.as_ref()?.lock();
         (!draft.is_empty()).then(|| draft.clone())
     }
 
     /// Returns to the schema changes of a savepoint. The lease may have advanced since.
     pub(crate) fn restore_draft(&self, earlier: Option<Draft>) {
-        if let (Some(draft), Some(lease)) = (&self.changed_catalog, &self.lease) {
+        if let (Some(draft), Some(lease)) = (&self.attempt.changed_catalog, &self.attempt.lease) {
             let mut earlier = earlier.unwrap_or_else(|| Draft::new(lease.base().clone()));
             earlier.rebase(lease.base());
             draft.lock().scaffold_job().into_iter().for_each(|job| earlier.own_scaffolds(job));
@@ -267,7 +269,8 @@ impl Session {
         if self.shared.copies.is_used() && Box::pin(self.lease_at_base()).await? {
             return Ok(());
         }
-        if let Some(lease) = self.transaction.as_mut().filter(|t| !t.is_failed).and_then(|t| t.lease.as_mut())
+        if let Some(lease) =
+            self.txn.open_mut().filter(|t| !t.is_failed()).and_then(|t| t.attempt.lease.as_mut())
         {
             let catalog = &self.shared.catalog;
             match catalog.regional_guard(Some(&self.database)) {
@@ -286,25 +289,26 @@ impl Session {
 
     /// [`Session::lease`] for a transaction that needs the schema lease.
     pub(crate) async fn lease_strictly(&mut self) -> Result<(), SqlError> {
-        let Some(t) = &mut self.transaction else { return Ok(()) };
-        if t.is_failed {
+        let Some(t) = self.txn.open_mut() else { return Ok(()) };
+        if t.is_failed() {
             return Ok(());
         }
         if t.follows_frontier() {
-            t.lease = None;
+            t.attempt.lease = None;
         }
         let catalog = &self.shared.catalog;
         let snapshot = t.snapshot_timestamp();
         t.gather_used();
-        if let Some(lease) = &mut t.lease {
+        if let Some(lease) = &mut t.attempt.lease {
             if catalog.version() != lease.guard.snapshot().version()
                 && let Some(newer) = catalog.advance(&lease.guard, &lease.used)
-                && t.changed_catalog
+                && t.attempt
+                    .changed_catalog
                     .as_ref()
                     .is_none_or(|draft| draft.lock().check(lease.committed(), newer.snapshot()).is_ok())
             {
                 let fits = snapshot.is_none_or(|at| newer.valid_from() <= at);
-                let mover = t.kv.as_ref().filter(|_| !fits && !t.kv_read_only);
+                let mover = t.attempt.kv.as_ref().filter(|_| !fits && !t.attempt.kv_read_only);
                 // If the rows read so far are unchanged, the snapshot can move to the present.
                 if fits || matches!(mover, Some(kv) if kv.refresh().await.unwrap_or(false)) {
                     lease.guard = newer;
@@ -323,7 +327,7 @@ impl Session {
                 lease.guarded = None;
                 self.identity.follow_roles(lease.guard.snapshot().shared_roles(), &self.settings);
             }
-            if let Some(draft) = &t.changed_catalog {
+            if let Some(draft) = &t.attempt.changed_catalog {
                 draft.lock().rebase(lease.base());
             }
             return Ok(());
@@ -333,8 +337,8 @@ impl Session {
             _ => Box::pin(self.await_catalog()).await?,
         };
         self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
-        let t = self.transaction.as_mut().expect("the transaction is open");
-        t.lease = Some(Lease::new(guard));
+        let t = &mut self.txn;
+        t.attempt.lease = Some(Lease::new(guard));
         t.hide_scaffolds();
         if self.shared.catalog.was_paired() {
             self.heed_role()?;
@@ -354,14 +358,14 @@ impl Session {
         if parsed.has_past_queries() {
             Box::pin(self.load_moments(parsed)).await?;
         }
-        if self.transaction.as_ref().is_some_and(|t| t.modes.may_begin_writing || t.modes.pinned.is_some()) {
+        if self.txn.open().is_some_and(|t| t.modes.may_begin_writing || t.modes.pinned.is_some()) {
             Box::pin(crate::imported::before_statement(self, parsed)).await?;
         }
-        let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
+        let begun = self.txn.open().filter(|t| t.attempt.kv.is_some() && !t.attempt.kv_is_spent);
         if let (Some(t), Some(past)) = (begun, &self.past.current) {
             // The first statement has fixed the timestamp of the whole transaction.
-            if t.kv_read_only
-                && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
+            if t.attempt.kv_read_only
+                && t.attempt.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
                 self.past.enter(past.at, past.catalog.clone(), self.shared.catalog.latest());
                 return Ok(());
@@ -371,13 +375,13 @@ impl Session {
         if parsed.is_about_backups() {
             return Ok(());
         }
-        let of_block = self.transaction.as_ref().and_then(|t| t.modes.as_of);
+        let of_block = self.txn.open().and_then(|t| t.modes.as_of);
         let requested = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
         let moment = match requested.or(of_block) {
             Some(time) => self.timestamp_of(time)?,
             None => match self.stale_timestamp(parsed)? {
                 Some(at) => at,
-                None if self.transaction.as_ref().is_some_and(Txn::follows_frontier) && parsed.is_query() => {
+                None if self.txn.follows_frontier() && parsed.is_query() => {
                     return Box::pin(self.bound_lag()).await;
                 }
                 None => return Ok(()),
@@ -427,7 +431,7 @@ impl Session {
 
     /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
     pub(crate) fn is_guarded(&self) -> bool {
-        let of_lease = || self.transaction.as_ref()?.lease.as_ref()?.guarded.as_ref();
+        let of_lease = || self.txn.open()?.attempt.lease.as_ref()?.guarded.as_ref();
         self.past
             .current
             .as_ref()
@@ -439,7 +443,7 @@ impl Session {
     /// The timestamp that an exact `read_staleness` gives a query in a read-only transaction.
     fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.effective().staleness;
-        let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
+        let may_write = self.txn.open().is_some_and(|t| t.may_write() && !t.modes.read_only);
         if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available() {
             return Ok(None);
         }
@@ -455,13 +459,13 @@ impl Session {
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
         if let Some(past) = &self.past.current {
             // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
-            let writes = self.transaction.as_ref().is_some_and(|t| t.kv.is_some() && !t.kv_read_only);
+            let writes = self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only);
             return if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen }
                 .clone();
         }
-        self.with_temporary(match &self.transaction {
-            Some(Txn { changed_catalog: Some(draft), .. }) => draft.lock().catalog().clone(),
-            Some(Txn { lease: Some(lease), .. }) => lease.base().clone(),
+        self.with_temporary(match &self.txn.attempt {
+            Attempt { changed_catalog: Some(draft), .. } => draft.lock().catalog().clone(),
+            Attempt { lease: Some(lease), .. } => lease.base().clone(),
             _ => self.unleased_catalog(),
         })
     }
@@ -469,11 +473,13 @@ impl Session {
     /// Returns a conflict if the read timestamp lies beyond the validity of the plan's catalog. Called before any row
     /// is sent.
     pub(crate) fn check_read(&self) -> Result<(), SqlError> {
-        let Some(t) = self.transaction.as_ref().filter(|t| t.kv_read_only && self.past.current.is_none())
+        let Some(t) = self.txn.open().filter(|t| t.attempt.kv_read_only && self.past.current.is_none())
         else {
             return Ok(());
         };
-        let (Some(lease), Some(at)) = (&t.lease, t.kv.as_ref().and_then(|kv| kv.read_timestamp())) else {
+        let (Some(lease), Some(at)) =
+            (&t.attempt.lease, t.attempt.kv.as_ref().and_then(|kv| kv.read_timestamp()))
+        else {
             return Ok(());
         };
         if at <= lease.guard.limit() || self.shared.catalog.advance(&lease.guard, &lease.used).is_some() {
@@ -484,27 +490,27 @@ impl Session {
 
     /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
     pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
-        if self.transaction.as_ref().is_some_and(|t| t.available.has_begun()) {
+        if self.txn.available.has_begun() {
             return Box::pin(self.commit_tentative(kv)).await.map(|()| None);
         }
         // The commit must precede the expiry of the session's advisory locks.
         if let Some(until) = self.locks.bound()? {
             kv.limit_commit_timestamp(until);
         }
-        let t = self.transaction.as_mut().expect("the transaction is open");
+        let t = &mut self.txn;
         t.gather_used();
-        let t = self.transaction.as_ref().expect("the transaction is open");
-        if let Some(log) = t.deferred.log() {
+        let t = &self.txn;
+        if let Some(log) = t.attempt.deferred.log() {
             let seal = log.seal(&*self.shared.kv, kv, self.shared.server.cluster.gc_ttl());
             Box::pin(self.cancel.guard(seal)).await??;
         }
         let permit =
-            if t.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
-        let t = self.transaction.as_ref().expect("the transaction is open");
-        let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
+            if t.attempt.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
+        let t = &self.txn;
+        let Some(lease) = &t.attempt.lease else { return self.cancel.commit(kv).await };
         if let Some(mut draft) = t.draft() {
             crate::carry::add_barriers(t, &mut draft, lease.committed())?;
-            t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
+            t.attempt.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let mut services = self.ddl_services();
             services.scaffolding.block.clone_from(&t.scaffolds);
             let caution = t.caution(self.now(), self.settings.effective().transparent_retries);
@@ -515,7 +521,7 @@ impl Session {
             None => {
                 // Large writes are sent first, because the permit expires with the schema lease.
                 self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
-                if t.is_explicit && t.journal.lost().is_some() {
+                if t.is_explicit() && t.journal.lost().is_some() {
                     // The block cannot be retried, so it does not race with a change that may not concern it.
                     let passed = Box::pin(
                         self.cancel.guard(self.shared.catalog.pass_fence(Duration::from_millis(100))),

@@ -18,9 +18,9 @@ impl Session {
         is_deferred: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &self.txn;
         if t.is_block() {
-            t.deferred.set(constraints, is_deferred);
+            t.attempt.deferred.set(constraints, is_deferred);
             if !is_deferred {
                 self.check_deferred(false).await?;
             }
@@ -36,8 +36,8 @@ impl Session {
     /// A violation, such as 23503 for a row without a parent.
     #[boxed]
     pub(crate) async fn check_deferred(&mut self, is_end: bool) -> Result<(), SqlError> {
-        let t = self.transaction.as_ref().expect("a transaction of the session is open");
-        if t.deferred.is_empty() {
+        let t = &self.txn;
+        if t.attempt.deferred.is_empty() {
             return Ok(());
         }
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;

@@ -15,6 +15,7 @@ use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
 use crate::session::Session;
+use crate::txn::journal::Call;
 
 fn no_transaction() -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress")
@@ -51,11 +52,11 @@ impl Session {
     /// Runs a session command and sends its tag.
     pub(crate) async fn run_control(
         &mut self,
-        (statement, params): (&SessionStatement, Vec<Datum>),
-        describes: bool,
-        rows: Option<&Arc<RowDescription>>,
+        statement: &SessionStatement,
+        call: &Call,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
+        let (describes, rows) = (call.describes, call.rows.as_ref());
         self.adopt_read_only();
         self.check_command_on_standby(statement)?;
         let tag = match statement {
@@ -65,19 +66,18 @@ impl Session {
             }
             SessionStatement::Show(name) => {
                 let value = self.show(name)?;
-                self.send_texts(&[vec![value]], describes, rows, sink)?;
+                call.send([vec![value.as_str().into()]], &self.eval_context(), sink)?;
                 "SHOW"
             }
             SessionStatement::ShowCluster(name) => {
                 let value = self.shared.server.cluster.show(name)?;
-                self.send_texts(&[vec![value]], describes, rows, sink)?;
+                call.send([vec![value.as_str().into()]], &self.eval_context(), sink)?;
                 "SHOW"
             }
             SessionStatement::ShowAll => {
                 let all = self.settings.lock().all();
-                let lines: Vec<Vec<String>> =
-                    all.into_iter().map(|(n, v)| vec![n, v, String::new()]).collect();
-                self.send_texts(&lines, describes, rows, sink)?;
+                let lines = all.iter().map(|(name, value)| [name, value, ""].map(Datum::from).into());
+                call.send(lines, &self.eval_context(), sink)?;
                 "SHOW"
             }
             SessionStatement::Execute { name, args, types, calls, explain } => {
@@ -101,21 +101,13 @@ impl Session {
                 "DO"
             }
             SessionStatement::Call { routine, args, .. } => {
-                let row = Box::pin(self.run_procedure(routine, args, params, sink)).await?;
+                let row = Box::pin(self.run_procedure(routine, args, call.params.clone(), sink)).await?;
                 self.send_warnings(sink);
-                if let Some(rows) = rows {
-                    if describes {
-                        sink.describe(rows);
-                    }
-                    let types: Vec<DataType> = rows.fields.iter().map(|f| f.data_type.clone()).collect();
-                    let mut batch = Batch::with_capacity(&types, 1);
-                    batch.push_row(&row);
-                    sink.batch(rows, &batch, &self.eval_context())?;
-                }
+                call.send([row], &self.eval_context(), sink)?;
                 "CALL"
             }
             SessionStatement::Fetch { name, direction, is_move } => {
-                self.fetch_from((name, *direction, *is_move), describes, rows, sink).await?;
+                Box::pin(self.fetch_from((name, *direction, *is_move), describes, rows, sink)).await?;
                 return Ok(Flow::Done);
             }
             SessionStatement::Close(name) => self.close_cursor(name.as_deref())?,
@@ -182,7 +174,7 @@ impl Session {
                 "NOTIFY"
             }
             SessionStatement::SetCluster { name, value } => {
-                if self.transaction.as_ref().is_some_and(|t| t.is_explicit) {
+                if self.txn.is_explicit() {
                     return Err(not_in_block("SET CLUSTER SETTING"));
                 }
                 crate::audit::set_cluster_setting(self, name, value.as_deref()).await?;
@@ -193,7 +185,15 @@ impl Session {
                 Box::pin(self.run_backup(statement, describes, rows, sink)).await?
             }
             SessionStatement::Copy(_) => panic!("COPY is run by the executor"),
-            SessionStatement::Declare { .. } => panic!("a cursor is declared with its parameters"),
+            SessionStatement::Declare { name, options, query } => {
+                let text = call
+                    .plan
+                    .source
+                    .as_ref()
+                    .map_or_else(|| call.plan.text(), |(parsed, _)| parsed.query_string());
+                Box::pin(self.declare(name, *options, text, query, call.params.clone())).await?;
+                "DECLARE CURSOR"
+            }
         };
         sink.complete(CommandTag::Plain(tag));
         Ok(Flow::Done)
@@ -201,33 +201,12 @@ impl Session {
 
     /// The work that the open transaction has deferred to its commit.
     fn deferred(&self) -> &Deferred {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
-        &t.deferred
-    }
-
-    fn send_texts(
-        &self,
-        lines: &[Vec<String>],
-        describes: bool,
-        rows: Option<&Arc<RowDescription>>,
-        sink: &mut dyn ResultSink,
-    ) -> Result<(), SqlError> {
-        let Some(rows) = rows else { return Ok(()) };
-        if describes {
-            sink.describe(rows);
-        }
-        let types = vec![DataType::Text; rows.fields.len()];
-        let mut batch = Batch::with_capacity(&types, lines.len());
-        for line in lines {
-            let mut values: Vec<Datum> = line.iter().map(|s| Datum::from(s.as_str())).collect();
-            values.resize(types.len(), Datum::Null);
-            batch.push_row(&values);
-        }
-        sink.batch(rows, &batch, &self.eval_context())
+        let t = &self.txn;
+        &t.attempt.deferred
     }
 
     fn show(&self, name: &str) -> Result<String, SqlError> {
-        let shown = self.show_cut_off(name).or_else(|| self.transaction.as_ref()?.modes.show(name));
+        let shown = self.show_cut_off(name).or_else(|| self.txn.open()?.modes.show(name));
         if let Some(value) = shown.or_else(|| self.show_causes(name)) {
             return Ok(value);
         }
@@ -237,11 +216,10 @@ impl Session {
                 self.last_timestamps.commit.map_or_else(String::new, timestamp_text)
             }
             "read_timestamp" | "spanner.read_timestamp" => {
-                let open =
-                    self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.read_timestamp());
+                let open = self.txn.attempt.kv.as_ref().and_then(|kv| kv.read_timestamp());
                 open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
             }
-            "guarded_tables" => self.transaction.as_ref().map(|t| t.guards.names()).unwrap_or_default(),
+            "guarded_tables" => self.txn.open().map(|t| t.guards.names()).unwrap_or_default(),
             _ => self.settings.lock().show(name)?.1.to_string(),
         })
     }
@@ -251,8 +229,8 @@ impl Session {
         modes: &TransactionModes,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        if t.is_explicit {
+        let t = &mut self.txn;
+        if t.is_explicit() {
             let e =
                 SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
             // A nested BEGIN still applies its modes to the open block.
@@ -264,12 +242,12 @@ impl Session {
         }
         t.check_modes(modes)?;
         // A block cannot continue on a snapshot that was taken for one statement.
-        if t.kv_read_only && t.kv_is_spent {
-            t.kv = None;
+        if t.attempt.kv_read_only && t.attempt.kv_is_spent {
+            t.attempt.kv = None;
         }
-        t.kv_is_spent = false;
-        t.begin_block(modes, self.settings.lock().mark());
-        self.note_modes();
+        t.attempt.kv_is_spent = false;
+        t.modes.apply(modes);
+        self.open_block();
         Ok(modes.tag())
     }
 
@@ -278,8 +256,8 @@ impl Session {
         chain: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
-        let (explicit, failed, modes) = (t.is_explicit, t.is_failed, t.modes.clone());
+        let t = &self.txn;
+        let (explicit, failed, modes) = (t.is_explicit(), t.is_failed(), t.modes.clone());
         if !explicit {
             if chain {
                 return Err(only_in_block("COMMIT AND CHAIN"));
@@ -310,8 +288,8 @@ impl Session {
         chain: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
-        let (explicit, modes) = (t.is_explicit, t.modes.clone());
+        let t = &self.txn;
+        let (explicit, modes) = (t.is_explicit(), t.modes.clone());
         if !explicit {
             if chain {
                 return Err(only_in_block("ROLLBACK AND CHAIN"));
@@ -328,11 +306,9 @@ impl Session {
     /// AND CHAIN: begins a block with the modes of the previous one.
     fn chain(&mut self, mut modes: Modes) {
         modes.pinned = None;
-        self.begin(true);
-        let t = self.transaction.as_mut().expect("just begun");
-        t.beginning.modes = modes.clone();
-        t.modes = modes;
-        self.note_modes();
+        self.open_txn();
+        self.txn.modes = modes;
+        self.open_block();
     }
 
     fn set_transaction(
@@ -340,7 +316,7 @@ impl Session {
         modes: &TransactionModes,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let t = &mut self.txn;
         if !t.is_block() {
             self.notice(sink, Severity::Warning, &only_in_block("SET TRANSACTION"));
             return Ok("SET");
@@ -349,7 +325,7 @@ impl Session {
     }
 
     fn change_modes(&mut self, modes: &TransactionModes) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let t = &mut self.txn;
         t.check_modes(modes)?;
         t.modes.apply(modes);
         self.note_modes();
@@ -407,7 +383,7 @@ impl Session {
             }
             _ => {}
         }
-        let is_block = self.transaction.as_ref().is_some_and(|t| t.is_block());
+        let is_block = self.txn.is_block();
         if local && !is_block {
             self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
         }
@@ -451,7 +427,7 @@ impl Session {
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
-                let in_block = self.transaction.as_ref().is_some_and(|t| t.is_block());
+                let in_block = self.txn.is_block();
                 match self.temporary.as_mut().filter(|_| in_block) {
                     // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),
@@ -468,7 +444,7 @@ impl Session {
         exclusive: bool,
         nowait: bool,
     ) -> Result<&'static str, SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &self.txn;
         if !t.is_block() {
             return Err(only_in_block("LOCK TABLE"));
         }
@@ -485,7 +461,7 @@ impl Session {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
         crate::carry::keep_in_place(self, tables.iter().map(|table| table.id.into()).collect()).await?;
-        self.transaction.iter_mut().for_each(|t| t.guards.note_lock_table(tables));
+        self.txn.guards.note_lock_table(tables);
         Ok("LOCK TABLE")
     }
 }

@@ -12,17 +12,18 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{Batch, Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
-use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::activity::CursorInfo;
 
 use crate::api::{CommandTag, Format, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
 use crate::control::only_in_block;
-use crate::execute::drain;
 use crate::extended::{cannot_be_run, duplicate_portal};
 use crate::portal::{Hold, Portal, PortalState};
+use crate::run::answer::drain;
+use crate::run::rows::{Feed, Form};
 use crate::running::Running;
 use crate::session::Session;
 use crate::statements::Prepared;
@@ -74,25 +75,15 @@ impl Session {
         query: &Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<(), SqlError> {
-        if !hold && !self.transaction.as_ref().is_some_and(|t| t.is_block()) {
+        if !hold && !self.txn.is_block() {
             return Err(only_in_block("DECLARE CURSOR"));
         }
         if self.portals.get(name).is_some() {
             return Err(duplicate_portal(name));
         }
-        self.preserve_cursors(query).await?;
-        let statement = Arc::new(self.statement(query, params)?);
-        let plan = plan_of_cursor(query);
+        let (begun, plan) = (self.begin(query, params).await?, plan_of_cursor(query));
         let locks = !query.is_read_only && !query.writes_by_calls;
-        let reliance = crate::carry::begin_portal(self, query);
-        let mut running = self
-            .serve(std::pin::pin!(Running::start(statement, if locks { Some(false) } else { scroll })))
-            .await?;
-        if hold {
-            self.serve(std::pin::pin!(running.finish())).await?;
-        }
-        running.reliance = reliance.filter(|_| running.is_reading());
-        self.check_read()?;
+        let running = self.start_taped(begun, if locks { Some(false) } else { scroll }, hold).await?;
         let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };
         let mut portal = Portal::running(prepared, plan, running, hold);
@@ -124,7 +115,7 @@ impl Session {
         let (what, tables) = tables_to_itself(ddl);
         let is_used = |table: &&TableRef| {
             self.portals.any(|portal| portal.uses(table.id))
-                || self.transaction.as_ref().is_some_and(|t| t.calls.uses(table, &self.snapshot()))
+                || self.txn.open().is_some_and(|t| t.calls.uses(table, &self.snapshot()))
         };
         let Some(used) = tables.into_iter().find(is_used) else {
             return Ok(());
@@ -150,8 +141,8 @@ impl Session {
                 place: Some(portal.place()),
             })
             .collect();
-        if let Some(t) = self.transaction.as_ref().filter(|t| t.deferred.has_cursors()) {
-            let of_functions = t.deferred.cursors(|cursors| cursors.open.clone());
+        if let Some(t) = self.txn.open().filter(|t| t.attempt.deferred.has_cursors()) {
+            let of_functions = t.attempt.deferred.cursors(|cursors| cursors.open.clone());
             cursors.extend(of_functions.into_iter().map(|(name, cursor)| CursorInfo {
                 name,
                 statement: cursor.query().0.clone(),
@@ -183,7 +174,7 @@ impl Session {
             Some(portal) => portal.plan.rows.clone(),
             None => {
                 let cursor =
-                    self.transaction.as_ref()?.deferred.cursors(|cursors| cursors.open.get(name).cloned())?;
+                    self.txn.open()?.attempt.deferred.cursors(|cursors| cursors.open.get(name).cloned())?;
                 plan_of_cursor(&cursor.query().1).rows.clone()
             }
         }
@@ -206,8 +197,9 @@ impl Session {
 
     /// Makes a portal of the cursor that a function has opened under this name. Functions then ask the session for it.
     fn take_over(&mut self, name: &str) -> Result<(), SqlError> {
-        let transaction = self.transaction.as_ref().filter(|_| self.portals.get(name).is_none());
-        let Some(cursor) = transaction.and_then(|t| t.deferred.cursors(|cursors| cursors.open.remove(name)))
+        let transaction = self.txn.open().filter(|_| self.portals.get(name).is_none());
+        let Some(cursor) =
+            transaction.and_then(|t| t.attempt.deferred.cursors(|cursors| cursors.open.remove(name)))
         else {
             return Ok(());
         };
@@ -250,12 +242,8 @@ impl Session {
         if describes && !is_move {
             sink.describe(&rows);
         }
-        // One that Bind has made may not have begun.
-        let fetched = match self.open_portal(&mut portal).await {
-            Ok(()) => self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await,
-            Err(e) => Err(e),
-        };
-        self.put_back(name, portal, &fetched);
+        let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await;
+        self.portals.put_back(name, portal, &fetched);
         self.note_cursors();
         let count = fetched?;
         self.send_warnings(sink);
@@ -271,6 +259,16 @@ impl Session {
         rows: Option<&RowDescription>,
         sink: &mut dyn ResultSink,
     ) -> Result<u64, SqlError> {
+        // One that Bind has made may not have begun.
+        if let (PortalState::New, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) =
+            (&portal.state, &portal.plan.planned.plan)
+        {
+            crate::carry::before_portal(self, &portal.plan.planned).await?;
+            portal.plan = self.refresh(&portal.plan)?;
+            self.note_commits_apart(&portal.plan.planned);
+            let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;
+            portal.state = PortalState::Running(Box::new(self.start_taped(begun, Some(false), false).await?));
+        }
         let Some(running) = portal.as_running() else { return Ok(0) };
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
             return Ok(running.is_on_row().into());
@@ -281,37 +279,21 @@ impl Session {
         }
         let reads = running.is_reading();
         let (is_forward, wanted) = self.serve(std::pin::pin!(running.aim(direction))).await?;
-        let mut taken = 0;
-        while taken < wanted {
-            let batch = self.serve(std::pin::pin!(running.next(is_forward, wanted - taken))).await?;
-            let Some(batch) = batch else { break };
-            self.cancel.check()?;
-            if reads {
-                self.check_read()?;
-            }
-            taken += batch.len() as u64;
-            if let Some(rows) = rows {
-                sink.batch(rows, &batch, running.statement.present_eval())?;
-                drain(sink).await?;
-            }
+        if reads {
+            self.check_read()?;
         }
-        Ok(taken)
-    }
-
-    /// A portal comes back from what was done with it. After an error it is not to be used any more, unless the
-    /// transaction is run again.
-    pub(crate) fn put_back<T>(&mut self, name: &str, mut portal: Portal, outcome: &Result<T, SqlError>) {
-        if outcome.as_ref().is_err_and(|e| !is_retry(e)) {
-            portal.fail();
-        }
-        self.portals.insert(name, portal);
+        let (statement, form) = (
+            running.statement.clone(),
+            rows.map_or(Form::Dropped, |rows| Form::Data { rows, describes: false, fill: None }),
+        );
+        self.advance(&statement, Feed::Portal { running, is_forward }, wanted, form, sink).await
     }
 
     /// CLOSE.
     pub(crate) fn close_cursor(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
-        match (name, &self.transaction) {
+        match (name, self.txn.open()) {
             (Some(name), _) => self.take_over(name)?,
-            (None, Some(transaction)) => transaction.deferred.cursors(|cursors| cursors.open.clear()),
+            (None, Some(transaction)) => transaction.attempt.deferred.cursors(|cursors| cursors.open.clear()),
             (None, None) => {}
         }
         match name {

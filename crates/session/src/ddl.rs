@@ -20,6 +20,8 @@ use crate::cache::{CachedPlan, Defer};
 use crate::control::not_in_block;
 use crate::session::{Origin, Session};
 use crate::txn::Txn;
+use crate::txn::journal::Call;
+use crate::txn::redo::Effect;
 
 impl Txn {
     /// `true` if the schema change runs inside this transaction. Otherwise it runs online, in store transactions of its
@@ -28,36 +30,37 @@ impl Txn {
         match ddl {
             // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
-            _ if planted::has(Bug::ChangeRunsAlone) && !self.has_run => false,
+            _ if planted::has(Bug::ChangeRunsAlone) && !self.attempt.has_run => false,
             // Scaffolds build all of its parts online, and the commit publishes them together.
             _ if ddl.is_made_on_scaffolds()
                 && self
+                    .attempt
                     .lease
                     .as_ref()
                     .is_some_and(|lease| lease.committed().has(meridian_types::Gate::Migrations4)) =>
             {
                 true
             }
-            _ => is_never_alone(ddl) || self.is_explicit || self.has_run || self.has_more,
+            _ => is_never_alone(ddl) || self.is_explicit() || self.attempt.has_run || self.has_more,
         }
     }
 
     /// Gives a schema change the transaction's draft and scaffolds.
     fn share_with(&mut self, services: DdlServices) -> DdlServices {
-        let lease = self.lease.as_ref().expect("the catalog is leased");
+        let lease = self.attempt.lease.as_ref().expect("the catalog is leased");
         let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
         let scaffolding = Scaffolding {
             block: Some(self.scaffolds.get_or_insert_default().clone()),
             locked: self.guards.locked_tables(),
             ..services.scaffolding
         };
-        let block = Some(self.changed_catalog.get_or_insert_with(begin).clone());
+        let block = Some(self.attempt.changed_catalog.get_or_insert_with(begin).clone());
         DdlServices { planned_on: Some(lease.committed().version()), block, scaffolding, ..services }
     }
 
     /// Refuses a statement that can't be a part of a larger transaction.
     pub(crate) fn check_alone(&self, statement: &ParsedStatement) -> Result<(), SqlError> {
-        let alone = if self.is_block() || self.has_run { statement.stands_alone() } else { None };
+        let alone = if self.is_block() || self.attempt.has_run { statement.stands_alone() } else { None };
         alone.map_or(Ok(()), |what| Err(not_in_block(what)))
     }
 }
@@ -142,7 +145,7 @@ impl Session {
             (None, StatementPlan::Ddl(ddl)) if mode => {
                 let is_long =
                     matches!(**ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::DropIndex { .. });
-                let is_in_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
+                let is_in_block = self.txn.is_explicit();
                 (is_long && !is_in_block).then(|| Defer { statement: parsed.text.clone(), at: None })
             }
             (None, _) => None,
@@ -158,19 +161,18 @@ impl Session {
     pub(crate) async fn defer_ddl(
         &mut self,
         defer: &Defer,
-        plan: &CachedPlan,
-        rows: Option<&Arc<RowDescription>>,
-        describes: bool,
+        call: &Call,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let plan = &call.plan;
+        let t = &self.txn;
         let Tag::Plain(name) = plan.planned.tag else {
             return Err(SqlError::internal("schema changes have plain tags"));
         };
         if t.modes.read_only {
             return Err(read_only_violation(name));
         }
-        if t.is_explicit {
+        if t.is_explicit() {
             return Err(not_in_block("a schema change that becomes a job"));
         }
         let table = match &plan.planned.plan {
@@ -183,14 +185,7 @@ impl Session {
         let statement_text = defer.statement.clone();
         let services = DdlServices { statement_text, ..self.ddl_services() };
         let id = services.defer(table, defer.at).await?;
-        if let Some(rows) = rows {
-            if describes {
-                sink.describe(rows);
-            }
-            let mut batch = Batch::with_capacity(&[DataType::Int8], 1);
-            batch.push_row(&[Datum::Int(id.get() as i64)]);
-            sink.batch(rows, &batch, &self.eval_context())?;
-        }
+        call.send([vec![Datum::Int(id.get() as i64)]], &self.eval_context(), sink)?;
         self.complete(sink, CommandTag::Plain(name));
         Ok(())
     }
@@ -203,7 +198,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let planned = &plan.planned;
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &self.txn;
         let name = match &planned.tag {
             Tag::Plain(s) => s,
             _ => "CREATE TABLE AS",
@@ -211,7 +206,8 @@ impl Session {
         if t.modes.read_only {
             return Err(read_only_violation(name));
         }
-        if matches!(ddl, Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. }) && (t.is_block() || t.has_run)
+        if matches!(ddl, Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. })
+            && (t.is_block() || t.attempt.has_run)
         {
             return Err(not_in_block(name));
         }
@@ -264,13 +260,13 @@ impl Session {
     /// Releases the schema lease and the store's transaction, and keeps the settings. An online change waits for all
     /// transactions on the old catalog, so it would wait for its own.
     pub(crate) async fn release_lease(&mut self) {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        assert!(!t.has_run, "a transaction that has done something has the change as its part");
-        t.lease = None;
+        let t = &mut self.txn;
+        assert!(!t.attempt.has_run, "a transaction that has done something has the change as its part");
+        t.attempt.lease = None;
         // An earlier attempt may have run the statement as a part of the transaction.
         t.undo_scaffolds().await;
-        t.changed_catalog = None;
-        if let Some(kv) = t.kv.take() {
+        t.attempt.changed_catalog = None;
+        if let Some(kv) = t.attempt.kv.take() {
             kv.rollback().await;
         }
     }
@@ -334,18 +330,18 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<DdlOutcome, SqlError> {
         let planned = &plan.planned;
-        let t = self.transaction.as_ref().expect("a transaction is open");
-        if !t.is_explicit && !t.has_run {
+        let t = &self.txn;
+        if !t.is_explicit() && !t.attempt.has_run {
             // This transaction holds no locks yet, so waiting cannot deadlock.
             self.ddl_services().wait_for(ddl).await?;
         }
         if ddl.is_temporary() {
             self.begin_temporary();
         }
-        let params = self.transaction.as_mut().map(|t| std::mem::take(&mut t.calls.params));
+        let params = self.txn.open_mut().map(|t| std::mem::take(&mut t.calls.params));
         let mut statement = self.statement(planned, params.unwrap_or_default())?;
         let services = self.ddl_services();
-        let t = self.transaction.as_mut().expect("a transaction is open");
+        let t = &mut self.txn;
         if !ddl.is_temporary() {
             statement.txn.take_precedence();
         }
@@ -357,14 +353,16 @@ impl Session {
             statement = statement.observed(txn, observer);
         }
         let guarded = t.guards.current();
-        if let (true, Some(lease)) = (ddl.is_temporary(), &mut t.lease) {
+        if let (true, Some(lease)) = (ddl.is_temporary(), &mut t.attempt.lease) {
             // PREPARE TRANSACTION refuses a transaction that has used a temporary object.
             lease.note_used(&[meridian_catalog::SchemaId::TEMPORARY.into()]);
         }
-        t.calls.has_effects |= !matches!(ddl, Ddl::Truncate { .. });
+        if !matches!(ddl, Ddl::Truncate { .. }) {
+            t.effects.add(Effect::Command);
+        }
         t.guards.refuse_locks(services.scaffolding.refuses_locking);
-        let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
-        let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
+        let committed = t.attempt.lease.as_ref().expect("the catalog is leased").committed().clone();
+        let is_last = !t.is_explicit() && !t.has_more && !t.calls.is_nested();
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let sends_notices = self.settings.effective().sends_notices;
         let (statement_text, notices) = (plan.text(), Some(notices));
@@ -399,12 +397,12 @@ impl Session {
         if let (true, Some(temporary)) = (ddl.is_temporary(), &mut self.temporary) {
             temporary.note_change();
         }
-        let t = self.transaction.as_mut().expect("a transaction is open");
+        let t = &mut self.txn;
         // A table created in an explicit block starts with one shard.
-        if !t.is_explicit {
-            t.new_tables.extend(outcome.made.clone().map(Unsplit::Table));
+        if !t.is_explicit() {
+            t.attempt.new_tables.extend(outcome.made.clone().map(Unsplit::Table));
         }
-        t.new_tables.extend(outcome.split_points.iter().cloned().map(Unsplit::At));
+        t.attempt.new_tables.extend(outcome.split_points.iter().cloned().map(Unsplit::At));
         Ok(outcome)
     }
 
@@ -416,11 +414,11 @@ impl Session {
         statement: &Statement,
     ) -> Result<Vec<String>, SqlError> {
         let services = self.ddl_services();
-        let t = self.transaction.as_mut().expect("a transaction is open");
+        let t = &mut self.txn;
         if t.modes.read_only || ddl.is_temporary() || !(t.is_block() || is_never_alone(ddl)) {
             return Ok(explain.lines.clone());
         }
-        let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
+        let committed = t.attempt.lease.as_ref().expect("the catalog is leased").committed().clone();
         let services = t.share_with(services);
         let reasons =
             self.serve(std::pin::pin!(services.locking_reasons(ddl, statement, &committed))).await?;
@@ -500,12 +498,12 @@ async fn send_progress(text: String, is_wanted: bool, sink: &mut dyn ResultSink)
 
 /// Guards tables of an open block that a statement's plan does not name as those of a schema change.
 pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId>) -> Result<(), SqlError> {
-    if session.transaction.as_ref().is_none_or(|t| !t.is_block() || t.modes.read_only) {
+    if session.txn.open().is_none_or(|t| !t.is_block() || t.modes.read_only) {
         return Ok(());
     }
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
-    let t = session.transaction.as_mut().expect("a transaction is open");
+    let t = &mut session.txn;
     t.guard(tables, (&session.shared.kv, &session.view.notices));
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,

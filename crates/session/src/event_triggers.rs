@@ -19,10 +19,11 @@ use meridian_plan::session::LargeObjectChange;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
-use crate::rerun::Work;
 use crate::routines::Answer;
 use crate::session::{Origin, Session};
 use crate::txn::Txn;
+use crate::txn::journal::Request;
+use crate::txn::redo::Effect;
 
 /// How deep triggers may lie in each other, each with a schema change of its own.
 const DEPTH_MAX: u32 = 32;
@@ -53,13 +54,9 @@ pub fn fire_login_triggers<'a>(
         }
         // Notices may overtake the buffer, but must follow AuthenticationOk.
         sink.flush().await.map_err(|e| SqlError::new(SqlState::CONNECTION_FAILURE, e.to_string()))?;
-        let start = sink.position();
         session.begin_statement("".into());
-        session.begin(false);
-        let done = match try_login(session, &mut *sink).await {
-            Err(e) if is_retry(&e) => session.retry(e, Work::Login, Some(start), &mut *sink).await.map(drop),
-            done => done,
-        };
+        session.open_txn();
+        let done = session.submit(Request::Login, sink).await.map(drop);
         if let Err(error) = &done {
             crate::audit::fail(session, error);
             session.fail().await;
@@ -119,7 +116,7 @@ pub(crate) async fn around_large_objects(
     let is_called = catalog
         .event_triggers(&session.database)
         .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(session, t, tag));
-    if !is_called || session.open_txn().modes.read_only {
+    if !is_called || session.txn.modes.read_only {
         return session.alter_large_objects(oids, change, tag).await;
     }
     session.lease().await?;
@@ -146,19 +143,15 @@ impl Session {
             (_, Tag::Plain(tag)) => *tag,
             _ => "",
         };
-        if self.open_txn().modes.read_only || !self.has_event_triggers(ddl, tag) {
+        if self.txn.modes.read_only || !self.has_event_triggers(ddl, tag) {
             return Box::pin(self.run_ddl(ddl, plan, sink)).await;
         }
-        let has_more = self.open_txn().has_more;
+        let has_more = self.txn.has_more;
         let done = grown(Box::pin(self.run_between_triggers(tag, plan, sink))).await;
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.txn.open_mut() {
             t.has_more = has_more;
         }
         done
-    }
-
-    fn open_txn(&mut self) -> &mut Txn {
-        self.transaction.as_mut().expect("every statement runs in a transaction of the session")
     }
 
     /// `true` if the change may call a trigger.
@@ -183,20 +176,20 @@ impl Session {
         let is_online = matches!(self.origin, Origin::Job { .. })
             // Dropping an index reads no row, so it can wait in the transaction for the triggers' consent.
             || (plan.stands_alone() && !matches!(change_of(plan)?, Ddl::DropIndex { .. }));
-        let is_online = is_online && !self.open_txn().has_run;
-        self.open_txn().has_more = !is_online;
+        let is_online = is_online && !self.txn.attempt.has_run;
+        self.txn.has_more = !is_online;
         let depth = self.next_event_depth()?;
         let firing = |event| Firing::new(event, tag, depth);
         // Schema changes of the triggers have parameters of their own.
-        let params = std::mem::take(&mut self.open_txn().calls.params);
+        let params = std::mem::take(&mut self.txn.calls.params);
         self.fire(firing(DdlEvent::Start), sink).await?;
         for rewrite in change_of(plan)?.rewritten() {
             self.fire(Firing { rewrite: Some(rewrite), ..firing(DdlEvent::Rewrite) }, sink).await?;
         }
-        if is_online && self.open_txn().has_run {
+        if is_online && self.txn.attempt.has_run {
             self.commit_and_go_on().await?;
         }
-        self.open_txn().calls.params = params;
+        self.txn.calls.params = params;
         // The triggers may have changed what the statement names.
         let plan = self.refresh(plan)?;
         let (ddl, before) = (change_of(&plan)?, self.snapshot());
@@ -221,7 +214,7 @@ impl Session {
     }
 
     fn next_event_depth(&mut self) -> Result<u32, SqlError> {
-        let depth = self.open_txn().deferred.firing().map_or(0, |outer| outer.depth + 1);
+        let depth = self.txn.attempt.deferred.firing().map_or(0, |outer| outer.depth + 1);
         if depth > DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
                 .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
@@ -232,8 +225,8 @@ impl Session {
     /// Continues the statement in a new transaction. From here on it is not retried.
     async fn commit_and_go_on(&mut self) -> Result<(), SqlError> {
         Box::pin(self.commit()).await?;
-        self.begin(false);
-        self.open_txn().follows_commit = true;
+        self.open_txn();
+        self.txn.effects.add(Effect::Commit);
         self.lease().await
     }
 
@@ -243,7 +236,7 @@ impl Session {
         let mut triggers: Vec<_> = catalog.event_triggers(&self.database).collect();
         triggers.retain(|t| t.event == firing.event && fires(self, t, firing.tag));
         triggers.sort_by(|a, b| a.head.name.cmp(&b.head.name));
-        let (deferred, firing) = (self.open_txn().deferred.clone(), Arc::new(firing));
+        let (deferred, firing) = (self.txn.attempt.deferred.clone(), Arc::new(firing));
         let outer = deferred.firing();
         for trigger in triggers {
             let Some(Object::Routine(function)) = catalog.object(trigger.function) else {

@@ -12,13 +12,13 @@ use meridian_plan::{ParsedStatement, StatementPlan};
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
-use crate::execute::command_tag;
 use crate::portal::{Portal, PortalState};
+use crate::run::answer::command_tag;
 use crate::running::Running;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement};
 use crate::txn::in_failed_transaction;
-use crate::txn::journal::{Call, LoneRequest};
+use crate::txn::journal::{Call, Request};
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -171,7 +171,7 @@ impl Session {
     /// The existing plan, if Bind can use it without a schema lease. Outside a transaction, Execute takes the lease and
     /// checks the plan again. Parameters such as `regclass` need the catalog at Bind.
     fn plan_without_lease(&mut self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
-        if self.transaction.is_some() {
+        if !self.txn.is_idle() {
             return None;
         }
         self.past.current = None;
@@ -198,9 +198,7 @@ impl Session {
         } else if !Session::runs_in_failed_block(&prepared.plan.lock().planned) {
             self.check_held()?;
         }
-        if self.transaction.as_ref().is_some_and(|t| t.is_failed)
-            && !Session::runs_in_failed_block(&prepared.plan.lock().planned)
-        {
+        if self.txn.is_failed() && !Session::runs_in_failed_block(&prepared.plan.lock().planned) {
             return Err(in_failed_transaction());
         }
         if let Some(parsed) = &prepared.parsed {
@@ -251,7 +249,7 @@ impl Session {
         // Numbers and strings can't name the time, so they spare a reading of the clock.
         let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
         let now = if is_timeless { self.clock.started } else { self.now() };
-        let clock = self.volatile.clock(now, self.transaction.as_ref().map(|t| t.started));
+        let clock = self.volatile.clock(now, self.txn.open().map(|t| t.started));
         let profile = self.settings.effective().profile.clone();
         let eval = meridian_exec::RunContext { profile, clock }.eval(0);
         let mut out = Vec::with_capacity(types.len());
@@ -356,202 +354,41 @@ impl Session {
         {
             admitted.await?;
         }
-        if let PortalState::New = portal.state {
-            if crate::sent::may_send(self)
-                && let Some(request) = crate::sent::of_portal(self, &portal, max_rows, sink)
-                && request.send(self, sink).await?
-            {
-                return Ok(Flow::Done);
-            }
-            if self.transaction.is_none() {
-                self.begin(false);
-            } else {
-                self.begin_pipeline(sink);
-                self.keep_leading_commands();
-            }
-            self.lease().await?;
-            let has_more = !self.sync_follows;
-            let t = self.transaction.as_mut().expect("the transaction is open");
-            t.has_more = has_more;
-            if let Some(parsed) = &portal.prepared.parsed {
-                if !t.is_failed {
-                    t.check_alone(parsed)?;
-                }
-                self.load_past_catalog(parsed).await?;
-            }
-            portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
-            // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
-            let is_limited = max_rows > 0 && portal.rows.is_some();
-            let can_suspend = is_limited && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
-            if !can_suspend || crate::walk::applies(self, &portal.plan) {
-                return self.execute_whole(name, portal, sink).await;
-            }
-            self.check_failed(&portal.plan.planned)?;
-        } else {
-            self.begin_pipeline(sink);
+        if !matches!(portal.state, PortalState::New) {
+            self.portals.insert(name, portal);
+            return Box::pin(self.submit(Request::Fetch { portal: name.to_owned(), max_rows }, sink)).await;
         }
-        let lone = portal.unopened().filter(|_| self.is_lone(&portal.plan.planned)).map(|opens| {
-            self.begin_lone(LoneRequest::Fetch { portal: name.to_owned(), max_rows, opens }, sink)
-        });
-        let result = self.execute_part(name, portal, max_rows, sink).await;
-        self.end_lone(lone, result, sink).await
-    }
-
-    /// Sends up to `max_rows` rows of a portal, with statistics, audit log and journal.
-    #[boxed]
-    pub(crate) async fn execute_part(
-        &mut self,
-        name: &str,
-        portal: Portal,
-        max_rows: u32,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
-        let audited = begins.then(|| crate::audit::begin(self, &plan.planned, || plan.text())).transpose()?;
-        let begun = self.clock.begin_run();
-        let start = sink.position();
-        crate::trips::begin_fetch(self);
-        let result = self.fetch_journaled(name, portal, max_rows, sink).await;
-        let result = crate::trips::check_statement(self, &plan, result, start, sink);
-        if let Some(shape) = &plan.shape {
-            let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
-            let shape = other.as_ref().unwrap_or(shape);
-            let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
-            shape.note(&result, begins, self.clock.row_count, took);
-            shape.note_under(plan.counts.as_deref(), &result, begins, took, self.clock.started);
-            shape.results.set_reason(Some(meridian_services::results::Reason::Portal));
+        if crate::sent::may_send(self)
+            && let Some(request) = crate::sent::of_portal(self, &portal, max_rows, sink)
+            && request.send(self, sink).await?
+        {
+            return Ok(Flow::Done);
         }
-        if let Some(audited) = audited {
-            crate::audit::end(self, audited, result.as_ref().err(), false);
+        if self.txn.is_idle() {
+            self.open_txn();
         }
-        result.map(|()| Flow::Done)
-    }
-
-    /// Runs a portal to completion.
-    async fn execute_whole(
-        &mut self,
-        name: &str,
-        mut portal: Portal,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        let params = std::mem::take(&mut portal.params);
-        let lone = self.is_lone(&portal.plan.planned).then(|| {
-            let (plan, rows) = (portal.plan.clone(), portal.rows.clone());
-            self.begin_lone(
-                LoneRequest::Run(Call { plan, params: params.clone(), rows, describes: false }),
-                sink,
-            )
-        });
-        let result = self.run_plan(&portal.plan, params, portal.rows.clone(), false, sink).await;
-        let flow = self.end_lone(lone, result, sink).await?;
-        // Control statements may have ended the transaction and all portals with it.
-        let tag = command_tag(&portal.plan.planned.tag, 0, 0);
-        portal.state = PortalState::Done(tag);
-        if flow == Flow::Done && self.transaction.is_some() {
+        self.lease().await?;
+        self.txn.has_more = !self.sync_follows;
+        if let Some(parsed) = &portal.prepared.parsed {
+            if !self.is_failed() {
+                self.txn.check_alone(parsed)?;
+            }
+            self.load_past_catalog(parsed).await?;
+        }
+        portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
+        let call = portal.call(name, max_rows);
+        let suspends = call.suspends.is_some();
+        let result = self.submit(Request::Run(call), sink).await;
+        portal.state = match &result {
+            Ok(Flow::Done) => PortalState::Done(command_tag(&portal.plan.planned.tag, 0, 0)),
+            Err(_) if suspends => PortalState::Failed,
+            _ => return result,
+        };
+        // A command may have ended the transaction, and all portals with it.
+        if !self.txn.is_idle() && self.portals.get(name).is_none() {
             self.portals.insert(name, portal);
         }
-        Ok(flow)
-    }
-
-    /// Starts the query of a new portal.
-    pub(crate) async fn open_portal(&mut self, portal: &mut Portal) -> Result<(), SqlError> {
-        let is_query =
-            matches!(portal.plan.planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_));
-        if !matches!(portal.state, PortalState::New) || !is_query {
-            return Ok(());
-        }
-        crate::carry::before_portal(self, &portal.plan.planned).await?;
-        portal.plan = self.refresh(&portal.plan)?;
-        let planned = portal.plan.planned.clone();
-        self.check_room(&planned)?;
-        self.note_commits_apart(&planned);
-        self.preserve_cursors(&planned).await?;
-        let statement = Arc::new(self.statement(&planned, portal.params.clone())?);
-        let reliance = crate::carry::begin_portal(self, &planned);
-        let mut running = self.serve(std::pin::pin!(Running::start(statement, Some(false)))).await?;
-        // As in PostgreSQL, a write is complete before its first row is sent. Drivers may never fetch the others.
-        if planned.tag != Tag::Select {
-            self.serve(std::pin::pin!(running.finish())).await?;
-        }
-        running.reliance = reliance;
-        portal.state = PortalState::Running(Box::new(running));
-        Ok(())
-    }
-
-    /// Sends up to `max_rows` rows of a portal. A new one is started first, and restarted alone if the store allows that.
-    pub(crate) async fn fetch(
-        &mut self,
-        name: &str,
-        portal: &mut Portal,
-        max_rows: u32,
-        sink: &mut dyn ResultSink,
-    ) -> Result<(), SqlError> {
-        let start = sink.position();
-        loop {
-            let drawn = matches!(portal.state, PortalState::New).then(|| self.begin_restartable());
-            match (self.send_rows(name, portal, max_rows, sink).await, drawn) {
-                (Err(e), Some(drawn)) if self.restart_statement(&e, drawn) && sink.rewind(start) => {
-                    portal.state = PortalState::New;
-                }
-                (outcome, _) => return outcome,
-            }
-        }
-    }
-
-    async fn send_rows(
-        &mut self,
-        name: &str,
-        portal: &mut Portal,
-        max_rows: u32,
-        sink: &mut dyn ResultSink,
-    ) -> Result<(), SqlError> {
-        let is_first = !portal.is_suspended();
-        self.open_portal(portal).await?;
-        let running = match &mut portal.state {
-            PortalState::Running(r) => r,
-            PortalState::Failed => return Err(cannot_be_run(name)),
-            PortalState::Done(tag) => {
-                sink.complete(*tag);
-                return Ok(());
-            }
-            PortalState::New => unreachable!("the portal was just started"),
-        };
-        let rows = portal.rows.clone().unwrap_or_default();
-        let mut left = if max_rows == 0 { usize::MAX } else { max_rows as usize };
-        let mut sent = 0u64;
-        loop {
-            let batch =
-                self.serve_to(std::pin::pin!(running.next(true, left as u64)), Some(&mut *sink)).await?;
-            if sent == 0 {
-                self.check_read()?;
-            }
-            let Some(batch) = batch else { break };
-            left -= batch.len();
-            sent += batch.len() as u64;
-            sink.batch(&rows, &batch, running.statement.present_eval())?;
-            self.drain(sink).await?;
-            if left == 0 {
-                if is_first && running.reliance.is_some() {
-                    self.serve(std::pin::pin!(running.end_reliance_if_done())).await?;
-                }
-                self.clock.row_count = sent;
-                // PostgreSQL does not look ahead: the portal is suspended even when no row is left.
-                self.send_warnings(sink);
-                sink.suspended();
-                return Ok(());
-            }
-        }
-        let tag = command_tag(&portal.plan.planned.tag, sent, running.statement.affected());
-        self.complete(sink, tag);
-        let done = match &portal.plan.planned.tag {
-            Tag::Select => CommandTag::Select(0),
-            other => command_tag(other, 0, 0),
-        };
-        // A cursor may still go back.
-        if !portal.is_scrollable() {
-            portal.state = PortalState::Done(done);
-        }
-        Ok(())
+        result
     }
 
     /// Handles Sync: commits the implicit transaction.
@@ -561,13 +398,9 @@ impl Session {
     #[boxed]
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.clock.resume_watch();
-        let end = sink.position();
         // The wait for the client's Sync does not count against the commit.
         self.start_timeout();
-        let result = match self.end_implicit(sink).await {
-            Err(e) if is_retry(&e) => Box::pin(self.retry_at_sync(e, end, sink)).await.map(drop),
-            result => result,
-        };
+        let result = self.end_implicit(sink).await;
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;

@@ -32,9 +32,9 @@ impl SessionMemory {
 impl Session {
     /// Counts pending writes, the journal, temporary tables, prepared statements and portals. Returns their size.
     pub(crate) fn note_held(&self) -> usize {
-        let transaction = self.transaction.as_ref();
+        let transaction = self.txn.open();
         // The count of an open transaction includes the temporary tables.
-        let writes = match transaction.and_then(|t| t.kv.as_ref()) {
+        let writes = match transaction.and_then(|t| t.attempt.kv.as_ref()) {
             Some(kv) => kv.held_bytes(),
             None => self.temporary.as_ref().map_or(0, Temporaries::bytes),
         };

@@ -16,18 +16,21 @@ use crate::txn::journal::Lost;
 
 /// Lets the transaction write if this statement may, and checks that it can still read its snapshot.
 pub(crate) async fn before_statement(session: &mut Session, parsed: &ParsedStatement) -> Result<()> {
-    let Some(t) = session.transaction.as_ref().filter(|t| !t.is_failed && !parsed.ends_transaction()) else {
+    let Some(t) = session.txn.open().filter(|t| !t.is_failed() && !parsed.ends_transaction()) else {
         return Ok(());
     };
     let at = match (t.modes.pinned, t.modes.as_of) {
         (Some(at), _) => at,
-        (None, Some(AsOf::At(at))) if t.is_explicit && t.frontier().is_none() && parsed.may_write() => at,
+        (None, Some(AsOf::At(at))) if t.is_explicit() && t.frontier().is_none() && parsed.may_write() => at,
         _ => return Ok(()),
     };
     let begins = t.modes.pinned.is_none();
     let reads = t.modes.reads(session.shared.server.cluster.weakest_isolation());
-    let present =
-        t.lease.as_ref().map_or_else(|| session.shared.catalog.latest(), |lease| lease.base().clone());
+    let present = t
+        .attempt
+        .lease
+        .as_ref()
+        .map_or_else(|| session.shared.catalog.latest(), |lease| lease.base().clone());
     if begins {
         let refused = |hint: &'static str| {
             let message = "cannot write in this transaction, which has imported a snapshot";
@@ -45,11 +48,11 @@ pub(crate) async fn before_statement(session: &mut Session, parsed: &ParsedState
     }
     let past = session.catalog_at(at).await?;
     check_tables(&past, &present, &session.database)?;
-    if let Some(t) = session.transaction.as_mut().filter(|_| begins) {
+    if let Some(t) = session.txn.open_mut().filter(|_| begins) {
         (t.modes.pinned, t.modes.as_of, t.modes.may_begin_writing, t.modes.read_only) =
             (Some(at), None, false, false);
-        t.savepoints.iter_mut().for_each(|mark| mark.read_only = false);
-        (t.kv, t.kv_read_only, t.kv_is_spent) = (None, false, false);
+        t.attempt.savepoints.iter_mut().for_each(|(_, mark)| mark.modes.read_only = false);
+        (t.attempt.kv, t.attempt.kv_read_only, t.attempt.kv_is_spent) = (None, false, false);
         // A retry would read the same snapshot, and meet the same conflict.
         t.journal.lose(Lost::Imported);
         session.note_modes();

@@ -23,7 +23,7 @@ impl Session {
         tag: &'static str,
     ) -> Result<(), SqlError> {
         self.adopt_read_only();
-        if self.transaction.as_ref().is_some_and(|t| t.modes.read_only) {
+        if self.txn.open().is_some_and(|t| t.modes.read_only) {
             return Err(read_only_violation(tag));
         }
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;

@@ -11,10 +11,11 @@ use meridian_services::settings::Effective;
 use crate::api::{Flow, ResultSink};
 use crate::session::Session;
 use crate::txn::Txn;
-use crate::txn::journal::{Action, Lost, Step, is_transient};
+use crate::txn::journal::{Lost, Request, Step, is_transient};
+use crate::txn::redo::Effect;
 
 fn repeats_its_answer(step: &Step) -> bool {
-    let Action::Run(call) = &step.action else { return false };
+    let Request::Run(call) = &step.request else { return false };
     matches!(call.plan.planned.tag, CommandTag::Plain("BEGIN" | "SET" | "SAVEPOINT"))
 }
 
@@ -31,11 +32,14 @@ fn is_plain_insert(planned: &PlannedStatement) -> bool {
 impl Txn {
     /// A late lock turns a wait into a retry. So only a first attempt has them, and only if a second can follow.
     pub(crate) fn batching(&self, planned: &PlannedStatement, effective: &Effective) -> Batching {
+        // Clients at the weaker levels expect no 40001, so the replay must be certain to succeed.
+        let is_certain =
+            || self.attempt.reads == Reads::Proved || self.journal.steps().iter().all(repeats_its_answer);
         let can_retry = effective.transparent_retries
             && matches!(self.journal.lost(), None | Some(Lost::NoBlock))
-            && !self.has_lasting_effects && !self.calls.has_sent_output
-// Clients at the weaker levels expect no 40001, so the replay must be certain to succeed.
-&& (self.reads == Reads::Proved || self.journal.steps().iter().all(repeats_its_answer));
+            && !self.effects.has(Effect::Session)
+            && !self.effects.has(Effect::Output)
+            && is_certain();
         let locks = self.calls.takes_late_locks
             && can_retry
             && self.retries() == 0
@@ -56,7 +60,7 @@ impl Txn {
             && !effective.enforces_home_region
             && !planned.locks_for_session
             && (self.commits_next() || planned.columns.is_none() || planned.writes_by_calls);
-        let far = match &self.lease {
+        let far = match &self.attempt.lease {
             Some(lease) if guesses => FarWrites::Guess { from: lease.guard().valid_from() },
             _ => FarWrites::Wait,
         };
@@ -65,39 +69,39 @@ impl Txn {
 
     /// Makes the statement's guesses of distant rows late locks.
     fn confirm_far_guesses(&mut self) {
-        if let (Some(batching), Some(kv)) = (self.calls.far_batching.take(), &self.kv) {
+        if let (Some(batching), Some(kv)) = (self.calls.far_batching.take(), &self.attempt.kv) {
             kv.set_batching(Batching { far: FarWrites::Confirm, ..batching });
         }
     }
 
     /// True if the commit follows the current statement, before the client gets its answer.
     fn commits_next(&self) -> bool {
-        !self.is_explicit && !self.has_more
+        !self.is_explicit() && !self.has_more
     }
 }
 
 impl Session {
     /// Allows late locks. Returns `false` within another statement, which then takes them.
     pub(crate) fn begin_late_locks(&mut self) -> bool {
-        let Some(t) = &mut self.transaction else { return false };
-        t.calls.is_first = !t.has_run;
+        let Some(t) = self.txn.open_mut() else { return false };
+        t.calls.is_first = !t.attempt.has_run;
         !std::mem::replace(&mut t.calls.takes_late_locks, true)
     }
 
     /// Takes the locks that are late so far. Output that rests on them should follow, since a retry must withdraw it.
     pub(crate) async fn take_late_locks(&mut self) -> Result<(), SqlError> {
-        let kv = self.transaction.as_ref().and_then(|t| t.kv.as_ref());
+        let kv = self.txn.attempt.kv.as_ref();
         let Some(kv) = kv.filter(|kv| kv.has_late_locks()).cloned() else { return Ok(()) };
         self.cancel.guard(kv.take_late_locks()).await?.map_err(sql_error)
     }
 
     /// Takes the late locks and allows the statement no more, because it is about to send output.
     pub(crate) async fn stop_late_locks(&mut self) -> Result<(), SqlError> {
-        self.transaction.iter_mut().for_each(Txn::confirm_far_guesses);
+        self.txn.confirm_far_guesses();
         self.take_late_locks().await?;
-        if let Some(t) = self.transaction.as_mut().filter(|t| t.calls.takes_late_locks) {
-            t.calls.has_sent_output = true;
-            t.kv.iter().for_each(|kv| kv.end_statement());
+        if let Some(t) = self.txn.open_mut().filter(|t| t.calls.takes_late_locks) {
+            t.effects.add(Effect::Output);
+            t.attempt.kv.iter().for_each(|kv| kv.end_statement());
         }
         Ok(())
     }
@@ -109,8 +113,9 @@ impl Session {
         start: u64,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let Some(t) = &mut self.transaction else { return outcome };
-        (t.calls.takes_late_locks, t.calls.has_sent_output) = (false, false);
+        let Some(t) = self.txn.open_mut() else { return outcome };
+        t.calls.takes_late_locks = false;
+        t.effects.forget(Effect::Output);
         // A replay hides a wrong guess only if the answer stays the same, as a count of one does.
         let is_count = self.clock.row_count > 0 && self.last_tag.is_some_and(|(tag, _)| tag == start);
         if outcome.is_ok() && (is_count || t.commits_next()) {
@@ -125,7 +130,7 @@ impl Session {
             }
             outcome = Err(error);
         }
-        if let Some(kv) = self.transaction.as_ref().and_then(|t| t.kv.as_ref()) {
+        if let Some(kv) = self.txn.attempt.kv.as_ref() {
             kv.end_statement();
         }
         outcome

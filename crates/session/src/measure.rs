@@ -73,7 +73,7 @@ impl StatementClock {
 
     /// Stops timing an execution. An implicit commit that follows is counted under the same `shape`.
     pub(crate) fn end_run(&mut self, begun: Instant, shape: &Arc<Shape>, txn: Option<&Txn>) -> Took {
-        let waits = txn.and_then(|t| t.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
+        let waits = txn.and_then(|t| t.attempt.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
         self.last_shape = Some(shape.clone());
         shape.note_trips(&meridian_kv_api::trips::take());
         let took = Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending };
@@ -93,7 +93,7 @@ impl StatementClock {
 impl Session {
     /// Commits the store's transaction, and adds the time to the statistics of COMMIT or of the last statement.
     pub(crate) async fn commit_measured(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
-        let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
+        let is_block = self.txn.is_explicit();
         let begun = Instant::now();
         if let Some(running) = self.origin.runner() {
             Box::pin(crate::jobs::commit_within_lease(running, kv)).await?;
@@ -130,7 +130,7 @@ impl Session {
         self.stop_late_locks().await?;
         let begun = Instant::now();
         self.info.lock().awaits = Awaited::Client;
-        let sent = crate::execute::drain(sink).await;
+        let sent = crate::run::answer::drain(sink).await;
         self.info.lock().awaits = Awaited::Nothing;
         self.clock.sending += begun.elapsed();
         sent

@@ -58,8 +58,8 @@ impl Session {
         let (mut nodes, mut lane) = (Some(Vec::new()), None);
         let sent = pending.notifications();
         if !sent.is_empty() {
-            let t = self.transaction.as_mut().expect("a transaction of the session is open");
-            let writer = t.kv.clone().filter(|_| !t.kv_read_only);
+            let t = &mut self.txn;
+            let writer = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only);
             if has_lanes {
                 let used = t.used();
                 lane = Lane::choose(
@@ -135,13 +135,13 @@ impl Session {
 
     /// Whether its client may have to be told something: it listens, and no transaction is open.
     pub fn listens(&self) -> bool {
-        self.listening.is_some() && self.transaction.is_none()
+        self.listening.is_some() && self.txn.is_idle()
     }
 
     /// Returns when there may be notifications for the client.
     pub async fn notified(&mut self) {
         let listening = match &mut self.listening {
-            Some(listening) if self.transaction.is_none() => listening,
+            Some(listening) if self.txn.is_idle() => listening,
             _ => return std::future::pending().await,
         };
         if listening.has_failed {
@@ -163,7 +163,7 @@ impl Session {
     #[boxed]
     pub async fn notifications(&mut self) -> Vec<Arc<Notification>> {
         let shared = self.shared.clone();
-        let Some(listening) = self.listening.as_mut().filter(|_| self.transaction.is_none()) else {
+        let Some(listening) = self.listening.as_mut().filter(|_| self.txn.is_idle()) else {
             return Vec::new();
         };
         loop {

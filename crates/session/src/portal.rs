@@ -5,12 +5,14 @@ use std::sync::Arc;
 use meridian_catalog::TableId;
 use meridian_datum::Datum;
 use meridian_exec::CursorPlace;
+use meridian_plan::StatementPlan;
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::running::Running;
 use crate::statements::Prepared;
 use crate::step_kind::Kind;
+use crate::txn::journal::Call;
 
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
@@ -65,6 +67,17 @@ impl Portal {
         let rows = plan.rows.clone();
         let state = PortalState::Running(Box::new(running));
         Portal { prepared, plan, params: Vec::new(), rows, state, hold, serial: 0 }
+    }
+
+    /// Gives its parameters to the call that starts it. A `max_rows` of 0 means no limit.
+    pub(crate) fn call(&mut self, name: &str, max_rows: u32) -> Call {
+        let mut call = Call::new(self.plan.clone(), std::mem::take(&mut self.params), self.rows.clone());
+        // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
+        if max_rows > 0 && self.rows.is_some() && matches!(self.plan.planned.plan, StatementPlan::Query(_)) {
+            let (prepared, serial) = (self.prepared.clone(), self.serial);
+            call.suspends = Some(Box::new(Suspension { name: name.to_owned(), max_rows, prepared, serial }));
+        }
+        call
     }
 
     /// `true` for a cursor WITH HOLD.
@@ -171,38 +184,14 @@ impl Portal {
     pub(crate) fn is_suspended(&self) -> bool {
         !self.is_held_over() && matches!(self.state, PortalState::Running(_))
     }
-
-    /// A copy from which a retry can create the portal again; `None` once it has started.
-    pub(crate) fn unopened(&self) -> Option<Unopened> {
-        matches!(self.state, PortalState::New).then(|| Unopened {
-            prepared: self.prepared.clone(),
-            plan: self.plan.clone(),
-            params: self.params.clone(),
-            rows: self.rows.clone(),
-        })
-    }
 }
 
-/// The inputs of a portal that has not started.
+/// The portal that a statement leaves, once it has sent its first `max_rows` rows.
 #[derive(Clone)]
-pub(crate) struct Unopened {
-    prepared: Arc<Prepared>,
-    plan: Arc<CachedPlan>,
-    params: Vec<Datum>,
-    rows: Option<Arc<RowDescription>>,
-}
-
-impl Unopened {
-    pub(crate) fn plan(&self) -> &Arc<CachedPlan> {
-        &self.plan
-    }
-
-    pub(crate) fn params(&self) -> &[Datum] {
-        &self.params
-    }
-
-    pub(crate) fn open(&self) -> Portal {
-        let Unopened { prepared, plan, params, rows } = self.clone();
-        Portal::new(prepared, plan, params, rows)
-    }
+pub(crate) struct Suspension {
+    pub(crate) name: String,
+    pub(crate) max_rows: u32,
+    pub(crate) prepared: Arc<Prepared>,
+    /// The number that Bind has given it.
+    pub(crate) serial: u64,
 }

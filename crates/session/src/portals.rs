@@ -2,6 +2,9 @@
 
 use std::collections::HashMap;
 
+use meridian_datum::SqlError;
+use meridian_exec::is_retry;
+
 use crate::portal::Portal;
 
 /// Most drivers use only the unnamed portal, so it is kept outside the map.
@@ -43,6 +46,15 @@ impl Portals {
         } else {
             self.named.insert(name.to_owned(), portal);
         }
+    }
+
+    /// A portal comes back from what was done with it. After an error it is not to be used any more, unless the
+    /// transaction is run again.
+    pub(crate) fn put_back<T>(&mut self, name: &str, mut portal: Portal, outcome: &Result<T, SqlError>) {
+        if outcome.as_ref().is_err_and(|e| !is_retry(e)) {
+            portal.fail();
+        }
+        self.insert(name, portal);
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Portal> {

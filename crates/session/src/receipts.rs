@@ -51,7 +51,7 @@ impl Session {
             at = self.await_given(database, &context).await?.unwrap_or(at);
         }
         let has_cursors = self.portals.any(crate::portal::Portal::has_pending_reads);
-        if let Some(t) = self.transaction.as_mut().filter(|t| !t.available.has_begun()) {
+        if let Some(t) = self.txn.open_mut().filter(|t| !t.available.has_begun()) {
             t.raise_snapshot(at, has_cursors)?;
         }
         let site = self.shared.kv.site();
@@ -97,7 +97,7 @@ impl Session {
 
     /// Remembers a statement whose commit the session's transaction will not report.
     pub(crate) fn note_commits_apart(&self, planned: &PlannedStatement) {
-        if commits_apart(planned) && !self.transaction.as_ref().is_some_and(|t| t.available.is_at_base()) {
+        if commits_apart(planned) && !self.txn.open().is_some_and(|t| t.available.is_at_base()) {
             let site = self.shared.kv.site();
             self.info.lock().causes.unstamped = site.role.writes().then_some(site.view);
         }
@@ -119,10 +119,14 @@ impl Session {
         if self.note_tentative_reads() || !self.settings.effective().receipts.is_monotonic {
             return;
         }
-        let Some(t) = &self.transaction else { return };
+        let Some(t) = self.txn.open() else { return };
         // Locking reads see the newest rows.
         let present = || self.shared.kv.now().ok().map(|now| now.latest());
-        let at = t.kv.as_ref().and_then(|kv| if t.kv_read_only { kv.read_timestamp() } else { present() });
+        let at = t
+            .attempt
+            .kv
+            .as_ref()
+            .and_then(|kv| if t.attempt.kv_read_only { kv.read_timestamp() } else { present() });
         if let Some(at) = at {
             self.info.lock().causes.note(self.shared.kv.site().view, at);
         }
@@ -151,16 +155,20 @@ impl Session {
 impl Txn {
     /// Makes later reads see the commits up to `at`, which has passed. Returns 25001 if the snapshot is fixed below it.
     fn raise_snapshot(&mut self, at: Timestamp, has_cursors: bool) -> Result<()> {
-        let Some(kv) = self.kv.as_ref().filter(|_| !self.kv_is_spent) else { return Ok(()) };
+        let Some(kv) = self.attempt.kv.as_ref().filter(|_| !self.attempt.kv_is_spent) else { return Ok(()) };
         let snapshot = kv.read_timestamp();
-        if self.kv_read_only && snapshot.is_none() && self.savepoints.is_empty() && !has_cursors {
+        if self.attempt.kv_read_only
+            && snapshot.is_none()
+            && self.attempt.savepoints.is_empty()
+            && !has_cursors
+        {
             // Nothing was read, as after `SELECT set_config(...)`. The next statement begins with the new bound.
-            self.kv = None;
+            self.attempt.kv = None;
             return Ok(());
         }
-        let will_read_present = !self.kv_read_only
-            && !self.began_stale
-            && (snapshot.is_none() || matches!(self.reads, Reads::Locked | Reads::Statement));
+        let will_read_present = !self.attempt.kv_read_only
+            && !self.attempt.began_stale
+            && (snapshot.is_none() || matches!(self.attempt.reads, Reads::Locked | Reads::Statement));
         if will_read_present || snapshot >= Some(at) {
             return Ok(());
         }

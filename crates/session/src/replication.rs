@@ -234,7 +234,7 @@ impl Session {
         }
         if snapshot == Snapshot::Use {
             let modes = TransactionModes { as_of: Some(AsOf::At(at)), ..TransactionModes::default() };
-            let t = self.transaction.as_mut().expect("it was looked at");
+            let t = &mut self.txn;
             t.modes.apply(&modes);
         }
         let fields = text_fields(&[
@@ -252,7 +252,7 @@ impl Session {
     }
 
     fn check_snapshot(&self, snapshot: Snapshot) -> Result<(), SqlError> {
-        let block = self.transaction.as_ref().filter(|t| t.is_explicit);
+        let block = self.txn.open().filter(|t| t.is_explicit());
         let refuse = |state, option: &str, must: &str| {
             let message = format!("CREATE_REPLICATION_SLOT ... (SNAPSHOT '{option}') must {must}");
             Err(SqlError::new(state, message))
@@ -270,7 +270,7 @@ impl Session {
                     let must = "be called in REPEATABLE READ isolation mode transaction";
                     return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", must);
                 }
-                if t.has_run {
+                if t.attempt.has_run {
                     return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", "be called before any query");
                 }
                 Ok(())
@@ -302,7 +302,7 @@ impl Session {
         from: Lsn,
         options: &PluginOptions,
     ) -> Result<(), SqlError> {
-        if self.transaction.as_ref().is_some_and(|t| t.is_explicit) {
+        if self.txn.is_explicit() {
             let message = "START_REPLICATION cannot run inside a transaction block";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }

@@ -174,7 +174,7 @@ impl Session {
         // A transaction must not outlive the rights that it relies on.
         if !known.authority.is_superuser() {
             let role = ObjectId(known.authority.role.0);
-            let lease = self.transaction.as_mut().and_then(|t| t.lease.as_mut());
+            let lease = self.txn.open_mut().and_then(|t| t.attempt.lease.as_mut());
             lease.into_iter().for_each(|lease| lease.note_used(&[role]));
         }
         Ok(())

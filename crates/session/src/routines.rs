@@ -19,7 +19,9 @@ use meridian_services::notices::{Notices, severity};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
+use crate::run::statement::Task;
 use crate::session::Session;
+use crate::txn::redo::Effect;
 pub(crate) use commands::Calls;
 
 /// The savepoint of an exception clause: no client can write such a name.
@@ -46,7 +48,7 @@ impl Session {
     /// Like [`Session::routine_statement`], with parameters.
     fn statement_with(&mut self, params: Vec<Datum>) -> Result<Statement, SqlError> {
         self.adopt_read_only();
-        let t = self.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &self.txn;
         // Evaluating expressions must be allowed in a read-only transaction.
         let planned = PlannedStatement { is_read_only: t.modes.read_only, ..write_placeholder() };
         self.statement(&Arc::new(planned), params)
@@ -59,7 +61,7 @@ impl Session {
         is_atomic: bool,
         run: impl AsyncFnOnce(&mut TopLevel<'_>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let t = &mut self.txn;
         // The routine's schema changes must run inside the transaction.
         let has_more = std::mem::replace(&mut t.has_more, true);
         leave_early();
@@ -69,10 +71,10 @@ impl Session {
             }
             Err(e) => Err(e),
         };
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.txn.open_mut() {
             t.has_more = has_more;
         }
-        if done.is_ok() && !self.transaction.as_ref().is_some_and(|t| t.calls.is_nested()) {
+        if done.is_ok() && !self.txn.calls.is_nested() {
             self.take_late_locks().await?;
         }
         done
@@ -113,7 +115,8 @@ impl Session {
 }
 
 impl TopLevel<'_> {
-    async fn run_statement(
+    /// Hands a statement to the session, and renews the context of expressions after a command.
+    async fn hand_over(
         &mut self,
         query: &Query,
         params: Vec<Datum>,
@@ -126,11 +129,11 @@ impl TopLevel<'_> {
             matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::SetTransaction(_)));
         if self.has_just_begun
             && matches!(command, Some(SessionStatement::SetTransaction(_)))
-            && let Some(t) = &mut session.transaction
+            && let Some(t) = session.txn.open_mut()
         {
             // The store's transaction has been begun for the routine's expressions alone. The next one has the new modes.
             Box::pin(t.roll_back_kv()).await;
-            t.has_run = false;
+            t.attempt.has_run = false;
         }
         match &planned.plan {
             StatementPlan::Query(_)
@@ -138,20 +141,9 @@ impl TopLevel<'_> {
             | StatementPlan::PointInsert(_)
             | StatementPlan::PointUpdate(_)
             | StatementPlan::PointDelete(_) => {
-                session.send_notices(planned, self.sink);
-                session.preserve_cursors(planned).await?;
-                session.check_room(planned)?;
-                let drawn = session.begin_restartable();
-                loop {
-                    // This checks privileges and the access mode.
-                    let statement =
-                        Arc::new(session.statement(planned, params.clone())?.drawing_from(&self.statement));
-                    let running = pin!(run_statement(statement, query, wanted));
-                    match session.serve_to(running, Some(&mut *self.sink)).await {
-                        Err(e) if session.restart_statement(&e, drawn) => {}
-                        done => return done,
-                    }
-                }
+                let (routine, mut outcome) = (&self.statement, Outcome::default());
+                let task = Task::Query { query, params: &params, wanted, routine, outcome: &mut outcome };
+                return session.run_nested(task, self.sink).await.map(|_| outcome);
             }
             StatementPlan::Explain(explain) if !explain.analyze => {
                 return Ok(Outcome::of_explain(&self.statement.explain_lines(explain, None)));
@@ -193,7 +185,7 @@ impl Host for TopLevel<'_> {
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
         let audited = crate::audit::begin(self.session, &query.planned, || query.text.clone())?;
-        let result = self.run_statement(query, params, wanted).await;
+        let result = self.hand_over(query, params, wanted).await;
         crate::audit::end(self.session, audited, result.as_ref().err(), false);
         // A loop must not fill the queue of the audit log faster than it is written.
         if !self.session.view.trail.is_clear() {
@@ -224,11 +216,11 @@ impl Host for TopLevel<'_> {
         let refused =
             |message: &'static str| Err(SqlError::new(SqlState::INVALID_TRANSACTION_TERMINATION, message));
         let session = &mut *self.session;
-        let t = session.transaction.as_ref().expect("every statement runs in a transaction of the session");
+        let t = &session.txn;
         if t.is_block() || self.is_atomic {
             return refused("invalid transaction termination");
         }
-        if !t.savepoints.is_empty() {
+        if !t.attempt.savepoints.is_empty() {
             return refused(match commits {
                 true => "cannot commit while a subtransaction is active",
                 false => "cannot roll back while a subtransaction is active",
@@ -236,22 +228,25 @@ impl Host for TopLevel<'_> {
         }
         session.view.stay()?;
         // What has reached another server lasts like a commit.
-        let follows_commit = t.follows_commit || commits || session.view.has_outside_effects();
+        let has_committed = t.effects.has(Effect::Commit) || commits || session.view.has_outside_effects();
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
-        let routine = t.carry.routine.clone();
-        session.transaction.iter_mut().for_each(|t| t.carry.mark = None);
+        let routine = t.attempt.carry.routine.clone();
+        session.txn.attempt.carry.mark = None;
         if commits {
             Box::pin(session.commit()).await?;
         } else {
             Box::pin(session.roll_back()).await;
         }
-        session.begin(false);
+        session.open_txn();
         let now = session.now();
-        let t = session.transaction.as_mut().expect("it has just begun");
-        (t.started, t.has_more, t.follows_commit) = (now, true, follows_commit);
+        let t = &mut session.txn;
+        (t.started, t.has_more) = (now, true);
+        if has_committed {
+            t.effects.add(Effect::Commit);
+        }
         t.continue_routine(age, retries);
-        t.carry.routine = routine;
+        t.attempt.carry.routine = routine;
         if let Some(modes) = modes {
             t.modes = modes;
         }
@@ -281,7 +276,7 @@ impl Host for TopLevel<'_> {
             Box::pin(crate::carry::before_lasting_effect(self.session)).await?;
             self.session.stop_late_locks().await?;
         }
-        crate::execute::drain(self.sink).await
+        crate::run::answer::drain(self.sink).await
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Batch, SqlError};
 use meridian_exec::routine::only_forward;
-use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Statement, Tape};
+use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Source, Statement, Tape};
 use meridian_plan::StatementPlan;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
@@ -66,18 +66,22 @@ impl Running {
         }
     }
 
-    /// Begins a query.
-    pub(crate) async fn start(statement: Arc<Statement>, scroll: Option<bool>) -> Result<Self, SqlError> {
-        let place = CursorPlace { scan: CursorScan::begin(&statement), key: None };
-        if let StatementPlan::Query(_) = &statement.planned.plan {
-            let execution = Some(Execution::start(statement.clone()));
-            return Ok(Running { execution, ..Running::new(statement, place, scroll) });
+    /// Stands before the first row of a query that has started.
+    pub(crate) fn of(
+        statement: Arc<Statement>,
+        source: Source,
+        place: CursorPlace,
+        scroll: Option<bool>,
+    ) -> Self {
+        match source {
+            Source::Tree(execution) => {
+                Running { execution: Some(execution), ..Running::new(statement, place, scroll) }
+            }
+            Source::Point { rows, .. } => {
+                place.scan.iter().for_each(|scan| scan.note_read(&statement));
+                Running::over(statement, rows.unwrap_or_default(), (0, place), scroll)
+            }
         }
-        let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
-        let point = point.expect("a query is either run by operators or a point statement");
-        let rows = point.run(&statement).await?.0.unwrap_or_default();
-        place.scan.iter().for_each(|scan| scan.note_read(&statement));
-        Ok(Running::over(statement, rows, (0, place), scroll))
     }
 
     /// Stands at a place among rows that are all there.

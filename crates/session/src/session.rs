@@ -15,6 +15,7 @@ use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPla
 use meridian_services::Services;
 use meridian_services::activity::SessionInfo;
 use meridian_services::advisory::SessionLocks;
+use meridian_services::modes::Modes;
 use meridian_services::notify::listening::Listening;
 use meridian_services::sequences::SessionSequences;
 use meridian_services::settings::network::NetworkSettings;
@@ -26,18 +27,18 @@ use parking_lot::Mutex;
 use crate::api::{Flow, ResultSink, SessionParams, Severity, TransactionStatus};
 use crate::cache::{CachedPlan, PlanCache};
 use crate::catalog_access::PastCatalog;
-use crate::copy::KeptCopy;
 use crate::factory::SessionFactory;
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
 use crate::portals::Portals;
 use crate::replication::Replication;
-use crate::rerun::Work;
 use crate::roles::Identity;
-use crate::simple::{Query, Simple};
+use crate::several::Script;
+use crate::simple::Query;
 use crate::statements::PreparedStatements;
 use crate::step_kind::restarts_alone;
 use crate::temporary::Temporaries;
+use crate::txn::journal::Request;
 use crate::txn::{Txn, in_failed_transaction};
 use crate::volatile::VolatileSources;
 
@@ -60,7 +61,7 @@ pub struct Session {
     pub(crate) sequences: Arc<SessionSequences>,
     pub(crate) clock: StatementClock,
     pub(crate) volatile: VolatileSources,
-    pub(crate) transaction: Option<Txn>,
+    pub(crate) txn: Txn,
     /// `None` until the session creates a temporary object.
     pub(crate) temporary: Option<Temporaries>,
     pub(crate) statements: PreparedStatements,
@@ -70,7 +71,10 @@ pub struct Session {
     pub(crate) last_tag: Option<(u64, u64)>,
     pub(crate) cancel: CancelHandle,
     pub(crate) memory: SessionMemory,
-    pub(crate) copy: Option<CopyState>,
+    /// A COPY FROM that awaits data.
+    pub(crate) copy: Option<CopyIn>,
+    /// The running query string, if it has several statements or waits for the data of a COPY.
+    pub(crate) script: Option<Script>,
     /// The client has already sent Sync after the current Execute.
     pub(crate) sync_follows: bool,
     pub(crate) past: PastCatalog,
@@ -121,16 +125,6 @@ pub(crate) struct LastTimestamps {
     pub(crate) read: Option<Timestamp>,
 }
 
-/// A COPY FROM that awaits data.
-pub(crate) struct CopyState {
-    pub(crate) input: CopyIn,
-    /// The statement and its data so far, for a retry. `None` if the journal is lost.
-    pub(crate) kept: Option<KeptCopy>,
-    /// The statements after the COPY in its query string.
-    pub(crate) rest: Vec<Arc<ParsedStatement>>,
-    pub(crate) is_simple: bool,
-}
-
 impl Session {
     pub(crate) fn new(
         factory: SessionFactory,
@@ -150,6 +144,7 @@ impl Session {
             application: application.clone(),
             ..SessionInfo::new(&shared, params.user, params.database, account.clone())
         };
+        let modes = Modes::new(settings.effective());
         let cancel = info.cancel.clone();
         let view = Arc::new(View::new(shared.clone(), info, is_unlisted, settings));
         shared.sessions.lock().insert(id, view.info.clone());
@@ -172,7 +167,8 @@ impl Session {
             view,
             clock: StatementClock::new(now, application),
             volatile: VolatileSources::new(seed, Clock::new(move || clock.now())),
-            transaction: None,
+            txn: Txn::idle(modes),
+            script: None,
             temporary: None,
             statements: PreparedStatements::default(),
             portals: Portals::default(),
@@ -217,7 +213,7 @@ impl Session {
 
     /// The byte of ReadyForQuery.
     pub fn status(&self) -> TransactionStatus {
-        self.transaction.as_ref().map_or(TransactionStatus::Idle, Txn::status)
+        self.txn.status()
     }
 
     /// Ends the session: an open transaction is rolled back, and advisory locks are given up.
@@ -245,10 +241,10 @@ impl Session {
 
     /// Waits for a valid schema lease, so that planning does not use a stale catalog.
     pub(crate) async fn fresh_catalog(&mut self) -> Result<(), SqlError> {
-        if self.transaction.is_none() {
+        if self.txn.is_idle() {
             self.past.current = None;
         }
-        if self.transaction.as_ref().is_some_and(|t| t.lease.is_some() || t.is_failed) {
+        if self.txn.open().is_some_and(|t| t.attempt.lease.is_some() || t.is_failed()) {
             return self.lease().await;
         }
         if !matches!(self.shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_))) {
@@ -261,7 +257,7 @@ impl Session {
     }
 
     pub(crate) fn is_failed(&self) -> bool {
-        self.transaction.as_ref().is_some_and(|t| t.is_failed)
+        self.txn.is_failed()
     }
 
     async fn run_simple(&mut self, text: Arc<str>, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
@@ -296,34 +292,20 @@ impl Session {
                 sink.empty_query();
                 Ok(Flow::Done)
             }
-            Query::One(statement) => self.run_alone(statement, sink).await,
-            Query::Several(statements) => self.run_several(statements, sink).await,
-        }
-    }
-
-    /// Runs the only statement of a query string. Outside a block it is a transaction of its own.
-    async fn run_alone(
-        &mut self,
-        mut statement: Simple,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        let flow = if self.transaction.is_some() {
-            self.plan_on_lease(&mut statement).await?;
-            self.run_in_transaction(&statement.plan, statement.params, sink).await?
-        } else {
-            let start = sink.position();
-            self.begin(false);
-            match self.try_autocommit(&mut statement, sink).await {
-                Err(e) if is_retry(&e) && restarts_alone(&statement.plan.planned) => {
-                    self.retry(e, Work::Autocommit(&mut statement), Some(start), sink).await?
+            Query::One(mut call) => {
+                if self.txn.is_idle() {
+                    self.open_txn();
                 }
-                result => result?,
+                self.plan_on_lease(&mut call).await?;
+                let flow = self.submit(Request::Run(call), sink).await?;
+                self.script = (flow == Flow::CopyIn).then(Script::default);
+                Ok(flow)
             }
-        };
-        if let Some(copy) = &mut self.copy {
-            copy.is_simple = true;
+            Query::Several(statements) => {
+                self.script = Some(Script::new(statements));
+                self.run_script(sink).await
+            }
         }
-        Ok(flow)
     }
 
     /// The catalog for planning, if it differs from the shared one by temporary tables, uncommitted changes or newer
@@ -334,7 +316,7 @@ impl Session {
 
     /// `true` if the open transaction has changed descriptors.
     pub(crate) fn has_private_catalog(&self) -> bool {
-        self.transaction.as_ref().is_some_and(Txn::has_draft)
+        self.txn.has_draft()
     }
 
     pub(crate) fn cached(
@@ -377,7 +359,7 @@ impl Session {
         types: &[DataType],
         values: &[meridian_datum::Datum],
     ) -> Result<CachedPlan, SqlError> {
-        if let Some(t) = &self.transaction {
+        if let Some(t) = self.txn.open() {
             t.check_alone(parsed)?;
         }
         let parsed = &self.past.with_moments(parsed);
@@ -467,16 +449,12 @@ impl Session {
 
     /// In a failed block, replaces any error except a syntax error by 25P02, as PostgreSQL does.
     pub(crate) fn unless_failed(&self, e: SqlError) -> SqlError {
-        if self.transaction.as_ref().is_some_and(|t| t.is_failed) && e.state != SqlState::SYNTAX_ERROR {
-            in_failed_transaction()
-        } else {
-            e
-        }
+        if self.txn.is_failed() && e.state != SqlState::SYNTAX_ERROR { in_failed_transaction() } else { e }
     }
 
     /// The role, the settings and the clock of the current statement.
     pub(crate) fn context(&self) -> RunContext {
-        let transaction = self.transaction.as_ref().map(|t| t.started);
+        let transaction = self.txn.open().map(|t| t.started);
         let profile = self.settings.effective().profile.clone();
         RunContext { profile, clock: self.volatile.clock(self.clock.started, transaction) }
     }
@@ -494,7 +472,7 @@ impl Session {
     /// How long the client may stay idle from now on, and the error that then ends the connection.
     pub fn idle_timeout(&self) -> Option<(Duration, SqlError)> {
         let effective = self.settings.effective();
-        if self.transaction.is_some() {
+        if !self.txn.is_idle() {
             let message = "terminating connection due to idle-in-transaction timeout";
             let error = || SqlError::new(SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, message);
             return effective.idle_in_transaction_timeout.map(|timeout| (timeout, error()));

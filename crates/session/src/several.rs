@@ -16,6 +16,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
@@ -23,14 +24,14 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
-use crate::rerun::Work;
 use crate::session::Session;
 use crate::step_kind::Kind;
-use crate::txn::journal::Lost;
+use crate::txn::journal::{Call, Lost, Request};
+use crate::txn::redo::Effect;
 use crate::txn::store::Outlook;
 
 /// One statement's contribution to the [`Outlook`].
-enum Effect {
+enum Access {
     Reads,
     MayWrite,
     /// COMMIT or ROLLBACK.
@@ -38,59 +39,52 @@ enum Effect {
 }
 
 /// The statements of a query string.
-pub(crate) struct QueryString {
-    statements: Vec<Arc<ParsedStatement>>,
+#[derive(Default)]
+pub(crate) struct Script {
+    statements: Arc<[Arc<ParsedStatement>]>,
     /// Index of the first statement that has not run.
     next: usize,
 }
 
+impl Script {
+    pub(crate) fn new(statements: Vec<Arc<ParsedStatement>>) -> Script {
+        Script { statements: statements.into(), next: 0 }
+    }
+}
+
 impl Session {
-    /// Runs the statements. Those outside explicit blocks form implicit transactions.
-    pub(crate) fn run_several<'a>(
-        &'a mut self,
-        statements: Vec<Arc<ParsedStatement>>,
-        sink: &'a mut dyn ResultSink,
-    ) -> BoxFuture<'a, Result<Flow, SqlError>> {
-        Box::pin(async move {
-            let mut query = QueryString { statements, next: 0 };
-            while query.next < query.statements.len() {
-                let (first, start) = (query.next, sink.position());
-                // Only a transaction that begins here can be restarted from here.
-                let begins = self.transaction.is_none();
-                if begins {
-                    self.begin(false);
-                    self.transaction.as_mut().expect("just begun").begin_implicit_block();
-                }
-                let flow = match self.try_statements(&mut query, first, sink).await {
-                    Err(e) if begins && is_retry(&e) => {
-                        self.retry(e, Work::Several { query: &mut query, first }, Some(start), sink).await?
-                    }
-                    result => result?,
-                };
-                if flow == Flow::CopyIn {
-                    let copy = self.copy.as_mut().expect("COPY has begun");
-                    copy.rest = query.statements.split_off(query.next);
-                    copy.is_simple = true;
-                    return Ok(flow);
-                }
+    /// Runs the rest of the query string. Statements outside explicit blocks form implicit transactions.
+    #[boxed]
+    pub(crate) async fn run_script(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
+        while let Some(script) = self.script.as_ref().filter(|script| script.next < script.statements.len()) {
+            // Only a transaction that begins here can be restarted from here.
+            let (first, begins) = (script.next, self.txn.is_idle());
+            if begins {
+                self.open_txn();
+                self.txn.begin_implicit_block();
             }
-            Ok(Flow::Done)
-        })
+            if self.submit(Request::Script { first, begins }, sink).await? == Flow::CopyIn {
+                return Ok(Flow::CopyIn);
+            }
+        }
+        self.script = None;
+        Ok(Flow::Done)
     }
 
-    /// Runs statements from index `first` until the transaction ends or a COPY awaits data. At the end of the query
+    /// Runs statements from index `next` until the transaction ends or a COPY awaits data. At the end of the query
     /// string, commits an implicit transaction.
-    pub(crate) async fn try_statements(
+    #[boxed]
+    pub(crate) async fn run_statements(
         &mut self,
-        query: &mut QueryString,
-        first: usize,
+        mut next: usize,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        query.next = first;
-        while query.next < query.statements.len() {
-            let (flow, count) = self.run_next(&query.statements[query.next..], sink).await?;
-            query.next += count;
-            if flow != Flow::Done || self.transaction.is_none() {
+        let statements = self.script.as_ref().map(|script| script.statements.clone()).unwrap_or_default();
+        while next < statements.len() {
+            let (flow, count) = self.run_next(&statements[next..], sink).await?;
+            next += count;
+            self.script.iter_mut().for_each(|script| script.next = next);
+            if flow != Flow::Done || self.txn.is_idle() {
                 return Ok(flow);
             }
         }
@@ -107,25 +101,26 @@ impl Session {
         let statement = &left[0];
         self.start_timeout();
         self.lease().await?;
-        let t = self.transaction.as_ref().expect("the transaction is open");
-        if !t.is_explicit && !t.has_run && t.outlook == Outlook::Unknown {
+        let t = &self.txn;
+        if !t.is_explicit() && !t.attempt.has_run && t.outlook == Outlook::Unknown {
             let outlook = self.outlook(left);
-            self.transaction.as_mut().expect("the transaction is open").outlook = outlook;
+            self.txn.outlook = outlook;
         }
         self.load_past_catalog(statement).await?;
         let plan = self.plan(statement, &[]).map_err(|e| self.unless_failed(e))?;
         let (plan, more) = self.merge_following_indexes(plan, &left[1..]);
         let plan = Arc::new(plan);
-        self.transaction.as_mut().expect("the transaction is open").has_more = left.len() > 1 + more;
+        self.txn.has_more = left.len() > 1 + more;
         let kind = self.kind(&plan);
-        let result = self.run_in_transaction(&plan, Vec::new(), sink).await;
-        if let Some(t) = &mut self.transaction {
-            t.has_lasting_effects |= match kind {
-                Kind::Step => false,
-                // These have had no effect if they meet a conflict.
-                Kind::NoStep | Kind::Once(Lost::SchemaChange) => result.is_ok(),
-                Kind::Once(_) => true,
-            };
+        let result = self.submit(Request::Run(Call::described(plan, Vec::new())), sink).await;
+        let lasts = match kind {
+            Kind::Step => false,
+            // These have had no effect if they meet a conflict.
+            Kind::NoStep | Kind::Once(Lost::SchemaChange) => result.is_ok(),
+            Kind::Once(_) => true,
+        };
+        if lasts && !self.txn.is_idle() {
+            self.txn.effects.add(Effect::Session);
         }
         Ok((result?, 1 + more))
     }
@@ -134,43 +129,43 @@ impl Session {
     fn outlook(&self, statements: &[Arc<ParsedStatement>]) -> Outlook {
         for statement in statements {
             match self.effect(statement) {
-                Effect::Reads => {}
-                Effect::MayWrite => return Outlook::MayWrite,
-                Effect::Ends => break,
+                Access::Reads => {}
+                Access::MayWrite => return Outlook::MayWrite,
+                Access::Ends => break,
             }
         }
         Outlook::Reads
     }
 
-    fn effect(&self, statement: &ParsedStatement) -> Effect {
+    fn effect(&self, statement: &ParsedStatement) -> Access {
         // A read of the past writes nothing, and cannot be planned on the present catalog.
         if statement.has_as_of() {
-            return Effect::Reads;
+            return Access::Reads;
         }
         let plan = |ctx: PlanContext<'_>| meridian_plan::plan_statement(&ctx, statement);
         // Planning may fail only because the earlier statements have not run yet.
         let Ok(planned) = self.context().plan(&self.snapshot(), &self.database, plan) else {
-            return Effect::MayWrite;
+            return Access::MayWrite;
         };
         match &planned.plan {
             StatementPlan::Session(s) => self.control_effect(s, planned.is_read_only),
-            _ if planned.is_read_only => Effect::Reads,
-            _ => Effect::MayWrite,
+            _ if planned.is_read_only => Access::Reads,
+            _ => Access::MayWrite,
         }
     }
 
-    fn control_effect(&self, statement: &SessionStatement, is_read_only: bool) -> Effect {
+    fn control_effect(&self, statement: &SessionStatement, is_read_only: bool) -> Access {
         match statement {
             SessionStatement::Commit { .. }
             | SessionStatement::PrepareTransaction(_)
-            | SessionStatement::Rollback { .. } => Effect::Ends,
+            | SessionStatement::Rollback { .. } => Access::Ends,
             SessionStatement::Execute { calls: meridian_plan::session::ArgumentCalls::Write, .. } => {
-                Effect::MayWrite
+                Access::MayWrite
             }
             SessionStatement::Execute { name, .. } => {
                 let found = self.statements.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);
-                if only_reads { Effect::Reads } else { Effect::MayWrite }
+                if only_reads { Access::Reads } else { Access::MayWrite }
             }
             SessionStatement::Set { .. }
             | SessionStatement::Reset(_)
@@ -182,9 +177,9 @@ impl Session {
             | SessionStatement::Deallocate(_)
             | SessionStatement::Fetch { .. }
             | SessionStatement::Close(_)
-            | SessionStatement::Empty => Effect::Reads,
-            _ if is_read_only => Effect::Reads,
-            _ => Effect::MayWrite,
+            | SessionStatement::Empty => Access::Reads,
+            _ if is_read_only => Access::Reads,
+            _ => Access::MayWrite,
         }
     }
 }

@@ -20,23 +20,15 @@ use std::sync::Arc;
 use meridian_datum::{DataType, Datum, SqlError, parse_text};
 use meridian_plan::{Literal, ParsedStatement, Template};
 
-use crate::cache::{self, CachedPlan};
+use crate::cache;
+use crate::cache::CachedPlan;
 use crate::session::Session;
-
-/// A statement with its plan.
-pub(crate) struct Simple {
-    pub(crate) parsed: Arc<ParsedStatement>,
-    pub(crate) plan: Arc<CachedPlan>,
-    /// The literals, if the plan belongs to a template.
-    pub(crate) params: Vec<Datum>,
-    /// The original query string, if `parsed` is a template.
-    text: Option<Arc<str>>,
-}
+use crate::txn::journal::Call;
 
 /// The contents of a query string.
 pub(crate) enum Query {
     Empty,
-    One(Simple),
+    One(Call),
     Several(Vec<Arc<ParsedStatement>>),
 }
 
@@ -52,8 +44,8 @@ impl Session {
     pub(crate) async fn prepare_simple(&mut self, text: Arc<str>) -> Result<Query, SqlError> {
         let text = self.conforming(text)?;
         let sql = &*text;
-        if let Some((parsed, plan)) = self.cached(&text, &[]) {
-            return Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }));
+        if let Some((_, plan)) = self.cached(&text, &[]) {
+            return Ok(Query::One(Call::described(plan, Vec::new())));
         }
         // A job stores the text of its statement, and a template has that of an earlier one.
         let template = Template::of(sql).filter(|_| !self.settings.effective().partitions_dml);
@@ -77,14 +69,14 @@ impl Session {
         let plan = self.plan(&parsed, &[]).map_err(|e| self.unless_failed(e))?;
         let is_passing = template.is_some_and(|template| self.plans.is_passing(&template.text, sql));
         let plan = if is_passing { Arc::new(plan) } else { self.cache_plan(&text, &[], &parsed, plan) };
-        Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }))
+        Ok(Query::One(Call::described(plan, Vec::new())))
     }
 
-    fn by_template(&mut self, template: &Template, text: &Arc<str>) -> Option<Simple> {
+    fn by_template(&mut self, template: &Template, text: &Arc<str>) -> Option<Call> {
         let key: Arc<str> = template.text.as_str().into();
-        let (parsed, plan) = self.cached(&key, &template.types)?;
+        let (_, plan) = self.cached(&key, &template.types)?;
         let params = self.literals(template, &plan.planned.param_types)?;
-        Some(Simple { parsed, plan, params, text: Some(text.clone()) })
+        Some(Call { literal: Some(text.clone()), ..Call::described(plan, params) })
     }
 
     /// Plans a template, unless it is seen for the first time or is known to be unfit. `force_generic_plan` plans it
@@ -94,7 +86,7 @@ impl Session {
         template: &Template,
         parsed: &ParsedStatement,
         text: &Arc<str>,
-    ) -> Option<Simple> {
+    ) -> Option<Call> {
         if self.has_private_catalog() || self.is_failed() {
             return None;
         }
@@ -119,7 +111,7 @@ impl Session {
         };
         let params = self.literals(template, &plan.planned.param_types)?;
         let plan = self.cache_plan(&key, &template.types, &parsed, plan);
-        Some(Simple { parsed, plan, params, text: Some(text.clone()) })
+        Some(Call { literal: Some(text.clone()), ..Call::described(plan, params) })
     }
 
     /// Converts the literals to the plan's parameter types; `None` if one is invalid.
@@ -135,22 +127,26 @@ impl Session {
     }
 
     /// Leases the catalog, and plans again if the plan is outdated on the leased version.
-    pub(crate) async fn plan_on_lease(&mut self, statement: &mut Simple) -> Result<(), SqlError> {
+    pub(crate) async fn plan_on_lease(&mut self, call: &mut Call) -> Result<(), SqlError> {
         self.lease().await?;
-        self.load_past_catalog(&statement.parsed).await?;
-        let is_current = statement.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
-        if is_current && self.past.has_moments_of(&statement.plan) || self.is_failed() {
-            if statement.plan.magnitudes.is_some() {
-                statement.plan = self.plan_for(statement.plan.clone(), &statement.params)?;
+        let Some((parsed, types)) = &call.plan.source else { return Ok(()) };
+        self.load_past_catalog(parsed).await?;
+        let is_current = call.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
+        if is_current && self.past.has_moments_of(&call.plan) || self.is_failed() {
+            if call.plan.magnitudes.is_some() {
+                call.plan = self.plan_for(call.plan.clone(), &call.params)?;
             }
             return Ok(());
         }
-        if let Some(text) = statement.text.take() {
-            let parsed = meridian_plan::parse(&text)?.pop();
-            statement.parsed = Arc::new(parsed.expect("a text with a template has a statement"));
-            statement.params.clear();
-        }
-        statement.plan = Arc::new(self.plan(&statement.parsed, &[])?);
+        let (plan, params) = match &call.literal {
+            Some(text) => {
+                let parsed =
+                    meridian_plan::parse(text)?.pop().expect("a text with a template has a statement");
+                (self.plan(&Arc::new(parsed), &[])?, Vec::new())
+            }
+            None => (self.plan(parsed, types)?, std::mem::take(&mut call.params)),
+        };
+        *call = Call::described(Arc::new(plan), params);
         Ok(())
     }
 }

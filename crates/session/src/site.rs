@@ -83,12 +83,12 @@ impl SessionFactory {
 impl Txn {
     /// The timestamp at which the transaction reads, if it runs on a standby.
     pub(crate) fn frontier(&self) -> Option<Timestamp> {
-        self.lease.as_ref()?.guard().frontier()
+        self.attempt.lease.as_ref()?.guard().frontier()
     }
 
     /// `true` on a standby until the transaction has a snapshot that later statements must share.
     pub(crate) fn follows_frontier(&self) -> bool {
-        self.frontier().is_some() && (self.kv.is_none() || self.kv_is_spent)
+        self.frontier().is_some() && (self.attempt.kv.is_none() || self.attempt.kv_is_spent)
     }
 }
 
@@ -108,7 +108,7 @@ impl Session {
             self.cancel.end_by_demotion();
             return self.cancel.check();
         }
-        let Some(t) = &mut self.transaction else { return Ok(()) };
+        let Some(t) = self.txn.open_mut() else { return Ok(()) };
         let is_standby = t.frontier().is_some();
         if is_standby && !t.modes.read_only {
             t.modes.read_only = true;
@@ -127,7 +127,7 @@ impl Session {
         let ReadBound::AtLeast(least) = staleness.bound(self.shared.kv.now().map_err(sql_error)?) else {
             return Ok(());
         };
-        let lagging = |session: &Session| session.transaction.as_ref()?.frontier().filter(|at| *at < least);
+        let lagging = |session: &Session| session.txn.open()?.frontier().filter(|at| *at < least);
         if lagging(self).is_none() {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl Session {
 
     /// Refuses on a standby the commands that a read-only transaction may run on a primary.
     pub(crate) fn check_command_on_standby(&self, command: &SessionStatement) -> Result<()> {
-        if self.transaction.as_ref().is_none_or(|t| t.frontier().is_none() || t.is_failed) {
+        if self.txn.open().is_none_or(|t| t.frontier().is_none() || t.is_failed()) {
             return Ok(());
         }
         let unsupported = |feature| refuse_on_standby(&*self.shared.kv, feature);

@@ -5,6 +5,7 @@ use meridian_plan::session::{ArgumentCalls, SessionStatement};
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
+use crate::portal::Portal;
 use crate::routines::is_routine;
 use crate::session::Session;
 use crate::txn::journal::Lost;
@@ -92,14 +93,20 @@ impl Kind {
 impl Session {
     /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
     pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
-        let includes = |ddl| self.transaction.as_ref().is_some_and(|t| t.includes(ddl));
+        let includes = |ddl| self.txn.open().is_some_and(|t| t.includes(ddl));
         match &plan.planned.plan {
             StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
-            // BEGIN in a block changes its modes.
-            StatementPlan::Session(s) if matches!(**s, SessionStatement::Begin(_)) => {
-                let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
-                if is_block { Kind::Step } else { Kind::NoStep }
-            }
+            StatementPlan::Session(command) => match &**command {
+                // BEGIN in a block changes its modes.
+                SessionStatement::Begin(_) if self.txn.is_explicit() => Kind::Step,
+                // A cursor that is held from an earlier transaction has its rows already, and no retry moves it back.
+                SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name))
+                    if self.portals.get(name).is_some_and(Portal::is_held_over) =>
+                {
+                    Kind::NoStep
+                }
+                _ => Kind::of(&plan.planned),
+            },
             _ => Kind::of(&plan.planned),
         }
     }
@@ -114,9 +121,15 @@ pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
     }
 }
 
-/// `true` if the statement may be restarted from scratch when it is alone in its transaction. Session commands may not,
-/// except DO, CALL and EXECUTE: a rollback does not undo all of them.
+/// `true` if the statement may be restarted from scratch when it is alone in its transaction. Of the commands, only those
+/// may that work on rows: a rollback does not undo all the others.
 pub(crate) fn restarts_alone(planned: &PlannedStatement) -> bool {
     let StatementPlan::Session(statement) = &planned.plan else { return true };
-    matches!(**statement, SessionStatement::Execute { .. }) || is_routine(planned)
+    match **statement {
+        SessionStatement::Execute { .. }
+        | SessionStatement::Declare { .. }
+        | SessionStatement::LargeObjects { .. } => true,
+        SessionStatement::Copy(_) => !copies_in(planned),
+        _ => is_routine(planned),
+    }
 }

@@ -14,39 +14,42 @@ use meridian_types::TxnId;
 use crate::api::{Flow, ResultSink};
 use crate::audit;
 use crate::session::Session;
-use crate::simple::Simple;
-use crate::txn::journal::{Lost, is_transient};
+use crate::txn::checkpoint::Undo;
+use crate::txn::journal::{Lost, Request, is_transient};
+use crate::txn::state::Transition;
 use crate::txn::{Txn, in_failed_transaction};
 
 impl Session {
-    /// Opens a transaction. The store's transaction begins later, with the first statement that needs it.
-    pub(crate) fn begin(&mut self, is_explicit: bool) {
-        let settings = self.settings.lock();
-        let (modes, mark) = (Modes::new(settings.effective()), settings.mark());
-        drop(settings);
+    /// Opens an implicit transaction. The store's transaction begins later, with the first statement that needs it.
+    pub(crate) fn open_txn(&mut self) {
+        (self.txn.modes, self.txn.started) = (Modes::new(&self.settings.effective()), self.clock.started);
+        self.txn.start = Some(self.checkpoint());
+        self.txn.pass(Transition::Open);
         let mut info = self.info.lock();
-        info.transaction_id = None;
-        info.has_id = false;
-        info.modes = Some(modes.clone());
-        info.transaction_started = Some(self.clock.started);
-        drop(info);
+        (info.transaction_id, info.has_id) = (None, false);
+        (info.modes, info.transaction_started) = (Some(self.txn.modes.clone()), Some(self.clock.started));
         self.view.forget_outside_effects();
         self.view.trail.begin_transaction();
-        let temporary = self.temporary_mark();
-        self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
+    }
+
+    /// Makes the open transaction a block, from whose present state a retry starts.
+    pub(crate) fn open_block(&mut self) {
+        self.txn.begin_block();
+        self.txn.first_step = Some(Box::new(self.checkpoint()));
+        self.note_modes();
     }
 
     /// Publishes the transaction's modes, for `current_setting` and its like.
     pub(crate) fn note_modes(&self) {
-        if self.transaction.as_ref().is_some_and(|t| t.modes.names_level()) {
+        if self.txn.open().is_some_and(|t| t.modes.names_level()) {
             self.clock.conflict.lock().has_named_level = true;
         }
-        self.info.lock().modes = self.transaction.as_ref().map(|t| t.modes.clone());
+        self.info.lock().modes = self.txn.open().map(|t| t.modes.clone());
     }
 
     /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
     pub(crate) fn adopt_read_only(&mut self) {
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.txn.open_mut() {
             t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
         }
     }
@@ -57,15 +60,15 @@ impl Session {
         planned: &PlannedStatement,
         effective: &Effective,
     ) -> Result<(), SqlError> {
-        let t = self.transaction.as_mut().expect("a transaction of the session is open");
-        if (t.calls.command.is_some() && t.kv.is_some()) || !t.needs_new_kv(planned)? {
+        let t = &mut self.txn;
+        if (t.calls.command.is_some() && t.attempt.kv.is_some()) || !t.needs_new_kv(planned)? {
             return Ok(());
         }
         let past = self.past.current.as_ref().map(|past| past.at);
         // A strong read lies above every commit that has arrived.
         let is_strong = past.is_none() && effective.staleness == Default::default();
         let floors = if is_strong { Floors::default() } else { self.floors()? };
-        let t = self.transaction.as_mut().expect("a transaction of the session is open");
+        let t = &mut self.txn;
         let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past, floors)?;
         if self.temporary.is_some()
             && t.modes.read_only
@@ -73,10 +76,10 @@ impl Session {
             && !planned.single_operation
         {
             // Its writes to temporary tables last only if this transaction commits.
-            t.kv_is_spent = false;
+            t.attempt.kv_is_spent = false;
         }
         self.info.lock().txn = kv.id().filter(|_| !t.available.is_at_base());
-        t.kv = Some(match &self.temporary {
+        t.attempt.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),
             None => kv,
         });
@@ -85,42 +88,34 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a statement in the implicit transaction that was opened for it, and commits. Makes one attempt.
-    pub(crate) async fn try_autocommit(
-        &mut self,
-        statement: &mut Simple,
-        sink: &mut dyn ResultSink,
-    ) -> Result<Flow, SqlError> {
-        self.plan_on_lease(statement).await?;
-        let flow = self.run_in_transaction(&statement.plan, statement.params.clone(), sink).await?;
-        if flow == Flow::Done {
-            self.end_implicit(sink).await?;
-        }
-        Ok(flow)
-    }
-
     /// The id of the store's current read-write transaction.
     pub(crate) fn attempt_id(&self) -> Option<TxnId> {
-        self.transaction.as_ref().filter(|t| !t.available.is_at_base())?.kv.as_ref()?.id()
+        self.txn.open().filter(|t| !t.available.is_at_base())?.attempt.kv.as_ref()?.id()
     }
 
     /// Commits the implicit transaction, if one is open.
     pub(crate) async fn end_implicit(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        match &self.transaction {
-            Some(t) if !t.is_explicit => {
-                let committed = self.commit_journaled(sink).await;
-                if committed.is_err() {
-                    self.withdraw_tag(sink);
-                }
-                committed.and_then(|()| crate::trips::amend_plan(self, sink))
-            }
-            _ => Ok(()),
+        if !self.txn.is_implicit() {
+            return Ok(());
         }
+        let committed = self.commit_journaled(sink).await;
+        if committed.is_err() {
+            self.withdraw_tag(sink);
+        }
+        committed.and_then(|()| crate::trips::amend_plan(self, sink))
+    }
+
+    /// Commits, after as many retries as it takes.
+    pub(crate) async fn commit_journaled(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+        let committed = self.submit(Request::Commit, sink).await;
+        // Deferred triggers may have raised warnings.
+        self.send_warnings(sink);
+        committed.map(drop)
     }
 
     /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
-        let tables = self.transaction.as_ref().map(crate::carry::tables_with_new_actions).unwrap_or_default();
+        let tables = self.txn.open().map(crate::carry::tables_with_new_actions).unwrap_or_default();
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
         let commit = crate::trips::Commit::begin(self)?;
@@ -140,8 +135,8 @@ impl Session {
     }
 
     async fn commit_store(&mut self) -> Result<(), SqlError> {
-        let Some(t) = &self.transaction else { return Ok(()) };
-        if !t.deferred.is_empty() {
+        let Some(t) = self.txn.open() else { return Ok(()) };
+        if !t.attempt.deferred.is_empty() {
             let _reliance = crate::carry::before_deferred_checks(self).await?;
             self.check_deferred(true).await?;
             Box::pin(crate::carry::end_work(self)).await;
@@ -154,23 +149,23 @@ impl Session {
             Some(visit) => visit.before_commit(self).await?,
             None => crate::sent::learn(self),
         }
-        if let Some(gid) = self.transaction.as_ref().and_then(|t| t.prepares_as.clone()) {
+        if let Some(gid) = self.txn.open().and_then(|t| t.prepares_as.clone()) {
             self.prepare_store(&gid).await?;
         }
-        let Some(t) = &self.transaction else { return Ok(()) };
-        let told = match t.deferred.notifications() {
+        let Some(t) = self.txn.open() else { return Ok(()) };
+        let told = match t.attempt.deferred.notifications() {
             Some(pending) => Some(self.announce(pending).await?),
             None => None,
         };
-        let Some(t) = &self.transaction else { return Ok(()) };
+        let Some(t) = self.txn.open() else { return Ok(()) };
         // A read-only transaction may still have emitted logical messages.
-        if (t.kv.is_none() || t.kv_read_only)
-            && let Some(log) = t.deferred.log()
+        if (t.attempt.kv.is_none() || t.attempt.kv_read_only)
+            && let Some(log) = t.attempt.deferred.log()
         {
             Box::pin(self.cancel.guard(log.commit_alone(&*self.shared.kv))).await??;
         }
-        if let Some(kv) = t.kv.clone() {
-            if t.kv_read_only {
+        if let Some(kv) = t.attempt.kv.clone() {
+            if t.attempt.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;
                 self.last_timestamps.read = kv.read_timestamp().or(self.last_timestamps.read);
                 self.note_reads();
@@ -188,11 +183,11 @@ impl Session {
         // The transaction has committed, so no trip may fail it any more.
         meridian_kv_api::trips::allow();
         let new_tables =
-            self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
-        let stated = self.transaction.as_ref().map(|t| t.deferred.stated_statistics()).unwrap_or_default();
-        let gid = self.transaction.as_ref().and_then(|t| t.prepares_as.as_deref());
+            self.txn.open_mut().map(|t| std::mem::take(&mut t.attempt.new_tables)).unwrap_or_default();
+        let stated = self.txn.open().map(|t| t.attempt.deferred.stated_statistics()).unwrap_or_default();
+        let gid = self.txn.open().and_then(|t| t.prepares_as.as_deref());
         self.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
-        self.transaction = None;
+        self.txn.end();
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
@@ -216,26 +211,25 @@ impl Session {
     /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
         self.note_reads();
-        let Some(mut t) = self.transaction.take() else { return };
+        if self.txn.is_idle() {
+            return;
+        }
         self.view.trail.end_transaction(Ending::Rollback);
         self.info.lock().tally.rollbacks += 1;
         self.origin.count(&self.shared, Event::Rollback);
         self.close_portals(false);
         self.copy = None;
-        if let Some(kv) = t.kv.take() {
+        if let Some(kv) = self.txn.attempt.kv.take() {
             kv.rollback().await;
         }
         // A commit that has failed holds the catalog's version until the store's rollback.
-        t.undo_scaffolds().await;
-        if let Some(temporary) = &mut self.temporary {
-            temporary.restore(t.temporary);
+        self.txn.undo_scaffolds().await;
+        if let Some(start) = self.txn.start.take() {
+            self.restore(&start, Undo::Transaction);
         }
+        self.txn.end();
+        self.settings.lock().end_transaction();
         self.locks.end_transaction().await;
-        let mut settings = self.settings.lock();
-        settings.restore(&t.settings);
-        settings.end_transaction();
-        drop(settings);
-        self.note_superuser();
         self.stop_listening();
     }
 
@@ -244,14 +238,14 @@ impl Session {
     /// checks instead.
     pub(crate) fn confirm_error(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
         Box::pin(async move {
-            let e = self.transaction.as_ref().and_then(|t| t.guards.take_refusal()).unwrap_or(e);
+            let e = self.txn.open().and_then(|t| t.guards.take_refusal()).unwrap_or(e);
             if is_transient(&e) {
                 return e;
             }
-            let t = self.transaction.as_ref().filter(|t| t.savepoints.is_empty() && !t.kv_read_only);
+            let t = self.txn.open().filter(|t| t.attempt.savepoints.is_empty() && !t.attempt.kv_read_only);
             // A function's handler may catch the error. If none does, the outermost statement confirms it.
             let t = t.filter(|t| !t.calls.is_nested());
-            let Some(kv) = t.and_then(|t| t.kv.clone()) else { return e };
+            let Some(kv) = t.and_then(|t| t.attempt.kv.clone()) else { return e };
             match self.cancel.guard(kv.rollback_confirmed()).await {
                 Ok(Ok(())) => e,
                 Ok(Err(unconfirmed)) => sql_error(unconfirmed),
@@ -273,22 +267,22 @@ impl Session {
 
     /// After an error, rolls back an implicit transaction or marks a block as failed.
     pub(crate) async fn fail(&mut self) {
-        self.copy = None;
-        match &mut self.transaction {
-            Some(t) if t.is_explicit => {
+        (self.copy, self.script) = (None, None);
+        match self.txn.open_mut() {
+            Some(t) if t.is_explicit() => {
                 // The error is not in the journal, so a replay could not check that it happens again.
-                if !t.is_failed && !t.journal.ends_in_failure() {
+                if !t.is_failed() && !t.journal.ends_in_failure() {
                     t.journal.lose(Lost::Refused);
                 }
-                t.is_failed = true;
+                t.pass(Transition::Fail);
                 // Without a savepoint the block cannot recover, so its locks are released before ROLLBACK.
-                let is_over = t.savepoints.is_empty();
-                let kv = if is_over { t.kv.take() } else { None };
+                let is_over = t.attempt.savepoints.is_empty();
+                let kv = if is_over { t.attempt.kv.take() } else { None };
                 if let Some(kv) = kv {
                     kv.rollback().await;
                 }
                 if is_over {
-                    t.carry = Default::default();
+                    t.attempt.carry = Default::default();
                     t.undo_scaffolds().await;
                     self.close_portals(false);
                     self.locks.end_transaction().await;
@@ -301,7 +295,7 @@ impl Session {
 
     /// Returns 25P02 for a statement that a failed block does not allow.
     pub(crate) fn check_failed(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let failed = self.transaction.as_ref().is_some_and(|t| t.is_failed);
+        let failed = self.txn.is_failed();
         if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
     }
 }

@@ -19,7 +19,7 @@ impl Session {
     /// Starts or stops the timer of the open transaction, before a statement or a wait for the client. As in PostgreSQL,
     /// a running timer ignores a new value other than 0.
     pub fn time_transaction(&mut self) {
-        let Some(t) = &mut self.transaction else { return };
+        let Some(t) = self.txn.open_mut() else { return };
         let Some(timeout) = self.settings.effective().transaction_timeout else {
             t.timer = None;
             return;

@@ -106,10 +106,10 @@ impl Commit {
     /// # Errors
     /// `enforce_home_region` is on, and the transaction has written a GLOBAL table.
     pub(crate) fn begin(session: &Session) -> Result<Option<Commit>, SqlError> {
-        let Some(t) = session.transaction.as_ref().filter(|_| spans_regions(session)) else {
+        let Some(t) = session.txn.open().filter(|_| spans_regions(session)) else {
             return Ok(None);
         };
-        let written = t.deferred.footprint(|footprint| footprint.written().to_vec());
+        let written = t.attempt.deferred.footprint(|footprint| footprint.written().to_vec());
         let catalog = session.snapshot();
         let writes_global = written.into_iter().filter_map(|id| catalog.table(id)).any(|table| {
             catalog.regions_of(table).is_some() && catalog.locality_of(table) == Locality::Global
@@ -121,8 +121,8 @@ impl Commit {
             }
             trips::guard_commit();
         }
-        let shape = match t.is_explicit {
-            true => t.kv.as_ref().map(|_| session.shared.statistics.commit().clone()),
+        let shape = match t.is_explicit() {
+            true => t.attempt.kv.as_ref().map(|_| session.shared.statistics.commit().clone()),
             false => session.clock.last_shape.clone(),
         };
         Ok(Some(Commit { shape, writes_global }))
@@ -194,7 +194,7 @@ pub(crate) fn send_analyzed(
     if let Some(visit) = session.visit.as_ref() {
         visit.note_trips(&trips::take());
     }
-    if let Some(trips) = trips.filter(|_| session.transaction.as_ref().is_some_and(|t| !t.is_explicit)) {
+    if let Some(trips) = trips.filter(|_| session.txn.open().is_some_and(|t| !t.is_explicit())) {
         let (end, bytes) = (sink.position(), sink.appended(start).map(<[u8]>::to_vec));
         let shown = ShownPlan { analyzed, rows, trips, of_commit: Trips::default(), start, end, bytes };
         session.clock.shown_plan = Some(Box::new(shown));

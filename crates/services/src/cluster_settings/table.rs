@@ -19,7 +19,7 @@ pub(super) struct Definition {
 
 /// A setting's type, with inclusive bounds.
 #[derive(Clone, Copy)]
-enum Range {
+pub enum Range {
     Durations(Duration, Duration),
     /// The same, or `auto`.
     DurationsOrAuto(Duration, Duration),

@@ -27,7 +27,7 @@ const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
 impl Session {
     /// Commits an available transaction. `kv` may wrap its transaction for the sake of temporary tables.
     pub(crate) async fn commit_tentative(&mut self, kv: &dyn KvTxn) -> Result<()> {
-        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+        let Some(Mode::Begun(copy, txn)) = self.txn.open().map(|t| &t.available.mode) else {
             unreachable!("the transaction is available")
         };
         let (copy, txn) = (copy.clone(), txn.clone());
@@ -51,7 +51,7 @@ impl Session {
         txn: &CopyTxn,
         keys: Vec<Key>,
     ) -> Result<Option<Arc<Write>>> {
-        let is_first = self.transaction.as_ref().is_some_and(|t| t.retries() == 0);
+        let is_first = self.txn.open().is_some_and(|t| t.retries() == 0);
         if let Some(key) = copy.contended(&keys).filter(|_| is_first) {
             return Err(self.queue_for(copy, key).await);
         }
@@ -70,7 +70,7 @@ impl Session {
         match verdict.await.map_err(|_| sql_error(KvError::Ambiguous))?? {
             Verdict::Conflict(key) => Err(self.queue_for(copy, key).await),
             Verdict::Logged(write) => {
-                self.transaction.iter_mut().for_each(|t| t.available.turn = None);
+                self.txn.available.turn = None;
                 Ok(Some(write))
             }
         }
@@ -79,7 +79,7 @@ impl Session {
     /// Returns the conflict once it is the transaction's turn at the key. Without locks, a retry could lose for ever.
     async fn queue_for(&mut self, copy: &LocalCopy, key: Key) -> SqlError {
         let queue = copy.queue_of(key);
-        let turn = &mut self.transaction.as_mut().expect("the transaction is open").available.turn;
+        let turn = &mut self.txn.available.turn;
         turn.take_if(|held| !Arc::ptr_eq(tokio::sync::OwnedMutexGuard::mutex(held), &queue));
         if turn.is_none() {
             match self.cancel.guard(timeout(TURN_WAIT_MAX, queue.lock_owned())).await {

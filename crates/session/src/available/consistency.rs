@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use crate::catalog_access::Lease;
 use crate::session::Session;
 use crate::txn::Txn;
+use crate::txn::redo::Effect;
 
 /// A transaction's use of a copy.
 #[derive(Default)]
@@ -70,7 +71,7 @@ impl Txn {
         let (copy, state) = match &self.available.mode {
             Mode::Strict => return None,
             Mode::CutOff(state) => {
-                (self.kv_read_only, self.kv_is_spent) = (true, true);
+                (self.attempt.kv_read_only, self.attempt.kv_is_spent) = (true, true);
                 return Some(Arc::new(CopyTxn::new(state.clone(), User::CutOff)));
             }
             Mode::Chosen(copy, state) => (copy.clone(), state.clone()),
@@ -81,14 +82,14 @@ impl Txn {
         let user = User::Client { copy: copy.clone(), settings: effective.available, asked };
         let txn = Arc::new(CopyTxn::new(state, user));
         self.available.mode = Mode::Begun(copy, txn.clone());
-        (self.kv_read_only, self.reads) = (false, Reads::Snapshot);
-        self.deferred.set_tentative();
+        (self.attempt.kv_read_only, self.attempt.reads) = (false, Reads::Snapshot);
+        self.attempt.deferred.set_tentative();
         Some(txn)
     }
 
     /// True if a query has run under the schema lease.
     fn stays_strict(&self) -> bool {
-        self.has_run && !self.available.is_at_base()
+        self.attempt.has_run && !self.available.is_at_base()
     }
 }
 
@@ -100,7 +101,7 @@ impl Session {
     fn wants_available(&self) -> bool {
         self.settings.effective().available.is_wanted
             && self.replication.is_none()
-            && !self.transaction.as_ref().is_some_and(Txn::stays_strict)
+            && !self.txn.open().is_some_and(Txn::stays_strict)
     }
 
     /// The copy that serves the session's next query; `None` if that query is strict.
@@ -176,23 +177,23 @@ impl Session {
         if matches!(mode, Mode::Chosen(..)) {
             self.settings.lock().note_standby(false);
         }
-        if let Some(t) = &mut self.transaction {
-            (t.available.mode, t.lease) = (mode, Some(Lease::new(guard)));
+        if let Some(t) = self.txn.open_mut() {
+            (t.available.mode, t.attempt.lease) = (mode, Some(Lease::new(guard)));
         }
     }
 
     /// Gives the open transaction the catalog of a base. Returns `false` if it needs the schema lease instead.
     pub(crate) async fn lease_at_base(&mut self) -> Result<bool> {
-        let Some(t) = self.transaction.as_ref().filter(|t| !t.is_failed && !t.stays_strict()) else {
+        let Some(t) = self.txn.open().filter(|t| !t.is_failed() && !t.stays_strict()) else {
             return Ok(false);
         };
         if t.available.has_begun() {
             return Ok(true);
         }
-        let has_lease = t.lease.is_some() && !t.available.is_at_base();
+        let has_lease = t.attempt.lease.is_some() && !t.available.is_at_base();
         // A replay has no later chance to wait for the lease. It does without only on its way to SET LOCAL consistency.
-        let may_borrow =
-            !has_lease && (t.retries() == 0 || (t.available.asked.is_some() && !t.follows_commit));
+        let may_borrow = !has_lease
+            && (t.retries() == 0 || (t.available.asked.is_some() && !t.effects.has(Effect::Commit)));
         if let Some((copy, state)) = self.chosen_copy().await? {
             let guard = state.base.schema.guard.clone();
             self.enter(Mode::Chosen(copy, state), guard);
@@ -208,8 +209,8 @@ impl Session {
     }
 
     fn leave_base(&mut self) {
-        if let Some(t) = self.transaction.as_mut().filter(|t| t.available.is_at_base()) {
-            (t.available.mode, t.lease) = (Mode::Strict, None);
+        if let Some(t) = self.txn.open_mut().filter(|t| t.available.is_at_base()) {
+            (t.available.mode, t.attempt.lease) = (Mode::Strict, None);
         }
     }
 
@@ -218,7 +219,7 @@ impl Session {
         if self.is_failed() || parsed.is_session_only() {
             return Ok(());
         }
-        if self.transaction.as_ref().is_some_and(|t| t.available.has_begun()) {
+        if self.txn.available.has_begun() {
             return self.continue_available().await;
         }
         if let Some((copy, state)) = self.chosen_copy().await?
@@ -230,9 +231,9 @@ impl Session {
             return Ok(());
         }
         self.leave_base();
-        if self.transaction.as_ref().is_some_and(|t| t.lease.is_none()) {
+        if self.txn.open().is_some_and(|t| t.attempt.lease.is_none()) {
             Box::pin(self.lease_strictly()).await?;
-        } else if self.transaction.is_none()
+        } else if self.txn.is_idle()
             && !matches!(self.shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_)))
         {
             Box::pin(self.await_catalog()).await?;
@@ -246,7 +247,7 @@ impl Session {
     }
 
     async fn continue_available(&mut self) -> Result<()> {
-        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+        let Some(Mode::Begun(copy, txn)) = self.txn.open().map(|t| &t.available.mode) else {
             return Ok(());
         };
         let (copy, txn) = (copy.clone(), txn.clone());
@@ -321,7 +322,7 @@ impl Session {
 
     /// Adds the state that an available transaction has read to the session's context. `false` for a strict one.
     pub(crate) fn note_tentative_reads(&self) -> bool {
-        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+        let Some(Mode::Begun(copy, txn)) = self.txn.open().map(|t| &t.available.mode) else {
             return false;
         };
         let state = txn.state();

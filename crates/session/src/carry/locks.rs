@@ -15,11 +15,11 @@ use crate::session::Session;
 
 /// `true` if the last statement may have locked rows without writing them, or opened or closed a cursor.
 pub(crate) fn may_need_securing(session: &Session) -> bool {
-    session.transaction.as_ref().is_some_and(|t| {
-        t.carry.is_on
-            && (t.deferred.footprint(|footprint| footprint.held().len()) > t.carry.secured
-                || t.carry.cursors.is_some()
-                || t.deferred.has_cursors()
+    session.txn.open().is_some_and(|t| {
+        t.attempt.carry.is_on
+            && (t.attempt.deferred.footprint(|footprint| footprint.held().len()) > t.attempt.carry.secured
+                || t.attempt.carry.cursors.is_some()
+                || t.attempt.deferred.has_cursors()
                 || session.portals.any(Portal::has_keys))
     })
 }
@@ -32,13 +32,15 @@ pub(crate) async fn secure(session: &mut Session) -> Result<()> {
 
 /// The tables whose rows the open cursors know by their primary keys, for WHERE CURRENT OF.
 pub(super) fn tables_of_cursors(session: &Session) -> Vec<ObjectId> {
-    let Some(t) = &session.transaction else { return Vec::new() };
-    let Some(catalog) = t.lease.as_ref().map(|lease| lease.committed()) else { return Vec::new() };
+    let Some(t) = session.txn.open() else { return Vec::new() };
+    let Some(catalog) = t.attempt.lease.as_ref().map(|lease| lease.committed()) else { return Vec::new() };
     let portals = session.portals.all().filter(|(_, portal)| portal.has_keys());
     let mut objects: Vec<ObjectId> =
         portals.flat_map(|(_, portal)| &portal.plan.planned.uses).copied().collect();
-    if t.deferred.has_cursors() {
-        t.deferred.cursors(|cursors| objects.extend(cursors.open.values().flat_map(|c| &c.query().1.uses)));
+    if t.attempt.deferred.has_cursors() {
+        t.attempt
+            .deferred
+            .cursors(|cursors| objects.extend(cursors.open.values().flat_map(|c| &c.query().1.uses)));
     }
     let named = objects.iter().filter_map(|id| catalog.table(TableId(id.0)));
     let tables: BTreeSet<ObjectId> =
@@ -48,31 +50,31 @@ pub(super) fn tables_of_cursors(session: &Session) -> Vec<ObjectId> {
 
 /// Holds off other primary keys of the [`tables_of_cursors`].
 async fn secure_cursors(session: &mut Session) -> Result<()> {
-    let Some(t) = session.transaction.as_ref().filter(|t| reads_committed(session, t)) else { return Ok(()) };
+    let Some(t) = session.txn.open().filter(|t| reads_committed(session, t)) else { return Ok(()) };
     let objects = tables_of_cursors(session);
-    if t.carry.cursors.as_ref().is_some_and(|known| *known.need.objects.lock() == objects) {
+    if t.attempt.carry.cursors.as_ref().is_some_and(|known| *known.need.objects.lock() == objects) {
         return Ok(());
     }
     let reliance = if objects.is_empty() { None } else { Some(rely(session, Impact::KEYS, objects).await?) };
-    session.transaction.as_mut().expect("the transaction is open").carry.cursors = reliance;
+    session.txn.attempt.carry.cursors = reliance;
     Ok(())
 }
 
 /// Locks the newly held rows in the successors of their tables too, so that they stay locked when a successor becomes
 /// the table.
 async fn secure_locks(session: &mut Session) -> Result<()> {
-    let Some(t) = &mut session.transaction else { return Ok(()) };
-    let (held, tables, is_listed) = t.deferred.footprint(|footprint| {
+    let Some(t) = session.txn.open_mut() else { return Ok(()) };
+    let (held, tables, is_listed) = t.attempt.deferred.footprint(|footprint| {
         (footprint.held().len(), footprint.locked().to_vec(), !footprint.has_unlisted_locks)
     });
-    let first = std::mem::replace(&mut t.carry.secured, held);
+    let first = std::mem::replace(&mut t.attempt.carry.secured, held);
     if first == held {
         return Ok(());
     }
     if !is_listed {
         return keep_in_place(session, tables).await;
     }
-    let Some(catalog) = t.lease.as_ref().map(|lease| lease.committed()) else { return Ok(()) };
+    let Some(catalog) = t.attempt.lease.as_ref().map(|lease| lease.committed()) else { return Ok(()) };
     let is_moving =
         |id: &ObjectId| catalog.table(TableId(id.0)).is_some_and(|table| table.successor.is_some());
     if !tables.iter().any(is_moving) {
@@ -80,7 +82,7 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
     }
     // Another statement would move the snapshot of an open cursor.
     if session.portals.any(Portal::has_pending_reads) {
-        session.transaction.iter_mut().for_each(|t| t.carry.secured = first);
+        session.txn.attempt.carry.secured = first;
         return Ok(());
     }
     own_statement(session)?.lock_held_successors(&tables, first).await
@@ -89,12 +91,12 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
 /// Makes drops, changes of type and rewrites of these tables wait for the transaction, whose locks could not follow.
 pub(crate) async fn keep_in_place(session: &mut Session, mut tables: Vec<ObjectId>) -> Result<()> {
     // A fixed snapshot outlives no rewrite anyway.
-    let t = session.transaction.as_ref().filter(|t| t.carry.is_on && reads_committed(session, t));
+    let t = session.txn.open().filter(|t| t.attempt.carry.is_on && reads_committed(session, t));
     let Some(t) = t else { return Ok(()) };
-    tables.retain(|id| t.carry.locks.iter().all(|known| !known.need.objects.lock().contains(id)));
+    tables.retain(|id| t.attempt.carry.locks.iter().all(|known| !known.need.objects.lock().contains(id)));
     if !tables.is_empty() {
         let reliance = rely(session, Impact::READS, tables).await?;
-        session.transaction.as_mut().expect("the transaction is open").carry.locks.push(reliance);
+        session.txn.attempt.carry.locks.push(reliance);
     }
     Ok(())
 }

@@ -25,12 +25,13 @@ const UNDO_WITHIN: Duration = Duration::from_secs(2);
 pub(crate) async fn lock_descriptors(session: &mut Session, txn: &dyn KvTxn) -> Result<Vec<ObjectId>> {
     txn.leave_locks(false);
     for _ in 0..ACTIVATIONS_MAX {
-        let t = session.transaction.as_mut().expect("the transaction is open");
-        let (used, is_carried) = (t.used(), t.carry.is_on && t.kv.is_some());
+        let t = &mut session.txn;
+        let (used, is_carried) = (t.used(), t.attempt.carry.is_on && t.attempt.kv.is_some());
         let mut claims = Claims::needing(&used);
-        if t.carry.has_missed {
+        if t.attempt.carry.has_missed {
             // The change that they have missed no longer finds them in a session's list.
-            claims.add(&t.deferred.footprint(|footprint| Claims::missing_actions(footprint.written())));
+            claims
+                .add(&t.attempt.deferred.footprint(|footprint| Claims::missing_actions(footprint.written())));
         }
         // Changes wait here, before they take the version's lock.
         let claimed = session.cancel.guard(lock_claims(&*session.shared.kv, txn, &claims, &used)).await?;

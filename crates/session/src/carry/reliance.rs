@@ -28,13 +28,11 @@ use crate::session::Session;
 use crate::step_kind::copies_in;
 use crate::txn::Txn;
 use crate::txn::carry::{Reading, spoils};
+use crate::txn::journal::Call;
+use crate::txn::redo::Effect;
 
 /// A waiting reliance looks so often whether a closure has expired.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-fn open(session: &mut Session) -> &mut Txn {
-    session.transaction.as_mut().expect("the transaction is open")
-}
 
 /// Lists a reliance on `objects`, once the changes that go first are in force.
 pub(super) async fn rely(
@@ -42,16 +40,16 @@ pub(super) async fn rely(
     impact: Impact,
     objects: Vec<ObjectId>,
 ) -> Result<Arc<Reliance>> {
-    let (t, begun) = (session.transaction.as_ref().expect("the transaction is open"), Instant::now());
+    let (t, begun) = (&session.txn, Instant::now());
     let code = (impact == Impact::ALL).then(|| Code {
         database: session.database.clone(),
-        text: t.carry.routine.as_ref().map(|plan| plan.text()).unwrap_or_default(),
-        deferred: t.deferred.clone(),
+        text: t.attempt.carry.routine.as_ref().map(|plan| plan.text()).unwrap_or_default(),
+        deferred: t.attempt.deferred.clone(),
         is_in_link: session.view.is_in_link.clone(),
     });
-    let courtesy = match t.carry.running {
+    let courtesy = match t.attempt.carry.running {
         Some(_) => Courtesy::None,
-        None if t.has_run => Courtesy::Closures,
+        None if t.attempt.has_run => Courtesy::Closures,
         None => Courtesy::Waiting { since: begun },
     };
     let pid = session.info.lock().pid;
@@ -82,7 +80,7 @@ pub(super) async fn rely(
 }
 
 fn is_past_limit(session: &Session) -> bool {
-    let lease = session.transaction.as_ref().and_then(|t| t.lease.as_ref());
+    let lease = session.txn.attempt.lease.as_ref();
     lease.is_some_and(|lease| session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit()))
 }
 
@@ -102,8 +100,9 @@ fn runs_code(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
 }
 
 /// The changes that a client's statement must hold off from its start; `None` if it can run again, or reads no rows.
-pub(crate) fn exposure_of_statement(session: &Session, planned: &PlannedStatement) -> Option<Impact> {
-    let t = session.transaction.as_ref().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
+pub(crate) fn exposure_of_statement(session: &Session, call: &Call) -> Option<Impact> {
+    let planned = &call.plan.planned;
+    let t = session.txn.open().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
     let cannot_run_again = || session.view.has_outside_effects() || !t.can_be_marked();
     let with_code = |otherwise| {
         let catalog = session.snapshot();
@@ -122,7 +121,7 @@ pub(crate) fn exposure_of_statement(session: &Session, planned: &PlannedStatemen
             SessionStatement::Copy(_) if cannot_run_again() => exposure(session, t, planned),
             _ => (is_routine(planned) && cannot_run_again()).then_some(Impact::ALL),
         },
-        _ if cannot_run_again() => exposure(session, t, planned),
+        _ if call.suspends.is_some() || cannot_run_again() => exposure(session, t, planned),
         _ => None,
     };
     impact.filter(|_| t.can_rely())
@@ -135,7 +134,7 @@ pub(crate) async fn rely_ahead(
     impact: Impact,
     planned: &PlannedStatement,
 ) -> Result<()> {
-    let mut objects = open(session).used();
+    let mut objects = session.txn.used();
     objects.extend(&planned.uses);
     if let StatementPlan::Session(command) = &planned.plan {
         match &**command {
@@ -150,14 +149,13 @@ pub(crate) async fn rely_ahead(
     if is_past_limit(session) && Box::pin(newest_catalog(session)).await.is_some() {
         Box::pin(session.lease()).await?;
     }
-    open(session).carry.running = Some(reliance);
+    session.txn.attempt.carry.running = Some(reliance);
     Ok(())
 }
 
-/// Called before a portal of the extended protocol is planned for its start.
+/// Called before FETCH starts a portal that Bind has made.
 pub(crate) async fn before_portal(session: &mut Session, planned: &PlannedStatement) -> Result<()> {
-    let t =
-        session.transaction.as_ref().filter(|t| t.may_be_carried() && !t.calls.is_nested() && t.can_rely());
+    let t = session.txn.open().filter(|t| t.may_be_carried() && !t.calls.is_nested() && t.can_rely());
     match t.and_then(|t| exposure(session, t, planned)) {
         Some(impact) => rely_ahead(session, impact, planned).await,
         None => Ok(()),
@@ -166,24 +164,24 @@ pub(crate) async fn before_portal(session: &mut Session, planned: &PlannedStatem
 
 /// Gives a new portal or cursor its snapshot. Returns the reliance that it must keep, if that is not all that it reads.
 pub(crate) fn begin_portal(session: &mut Session, planned: &PlannedStatement) -> Option<Arc<Reliance>> {
-    let t = open(session);
-    let kv = t.kv.clone().filter(|_| !t.kv_read_only)?;
+    let t = &mut session.txn;
+    let kv = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only)?;
     // A fixed snapshot from before a wait for a lock would end in a conflict.
     if planned.is_read_only || (planned.tag == CommandTag::Select && kv.reads() == Reads::Statement) {
         kv.take_snapshot();
     }
     // A load reads under locks too.
     if !planned.is_read_only || kv.reads() == Reads::Locked || kv.is_large() {
-        return t.carry.running.clone();
+        return t.attempt.carry.running.clone();
     }
     // A routine's reliance goes on.
-    t.carry.running.take_if(|_| !t.calls.is_nested());
+    t.attempt.carry.running.take_if(|_| !t.calls.is_nested());
     None
 }
 
 /// Called when a routine has ended a transaction, and so cannot run again.
 pub(crate) async fn continue_routine(session: &mut Session) -> Result<()> {
-    if !open(session).can_rely() {
+    if !session.txn.can_rely() {
         return Ok(());
     }
     rely_ahead(session, Impact::ALL, &meridian_services::unattended::write_placeholder()).await
@@ -192,8 +190,8 @@ pub(crate) async fn continue_routine(session: &mut Session) -> Result<()> {
 /// Brings a committing transaction to the catalog in force. Returns the reliance for its deferred checks.
 #[boxed]
 pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Option<Arc<Reliance>>> {
-    let t = open(session);
-    if !t.carry.is_on || t.kv.is_none() {
+    let t = &mut session.txn;
+    if !t.attempt.carry.is_on || t.attempt.kv.is_none() {
         return Ok(None);
     }
     let used = t.used();
@@ -203,10 +201,10 @@ pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Opti
 
 /// Called before a routine runs a command that the statement's savepoint would not undo.
 pub(crate) async fn before_command(session: &mut Session) -> Result<()> {
-    if open(session).carry.can_undo() {
+    if session.txn.can_undo_statement() {
         before_lasting_effect(session).await?;
     }
-    open(session).carry.forbid_undo();
+    session.txn.effects.add(Effect::RoutineCommand);
     Ok(())
 }
 
@@ -215,31 +213,34 @@ pub(crate) async fn before_command(session: &mut Session) -> Result<()> {
 /// # Errors
 /// A conflict if a change has overtaken the statement. This is the last moment at which it can run again.
 pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
-    let Some(t) = session.transaction.as_mut().filter(|t| t.kv.is_some() && t.can_rely()) else {
+    let Some(t) = session.txn.open_mut().filter(|t| t.attempt.kv.is_some() && t.can_rely()) else {
         return Ok(());
     };
-    let is_query = t.carry.is_on && t.carry.routine.is_none() && t.carry.reading == Reading::Snapshot;
+    let is_query = t.attempt.carry.is_on
+        && t.attempt.carry.routine.is_none()
+        && t.attempt.carry.reading == Reading::Snapshot;
     let is_safe = is_query && has_read_in_time(t);
-    if t.carry.running.is_some() || is_safe {
+    if t.attempt.carry.running.is_some() || is_safe {
         return Ok(());
     }
     let used = t.used();
-    if !t.carry.is_on {
+    if !t.attempt.carry.is_on {
         // A lone statement must be carried from here on, and has listed none of its locks.
-        (t.carry.is_on, t.carry.is_running, t.carry.spoiled_by) = (true, true, Impact::ALL);
-        t.deferred.footprint(|footprint| footprint.note_unlisted_locks(&used));
+        (t.attempt.carry.is_on, t.attempt.carry.is_running, t.attempt.carry.spoiled_by) =
+            (true, true, Impact::ALL);
+        t.attempt.deferred.footprint(|footprint| footprint.note_unlisted_locks(&used));
     }
-    let impact = t.carry.spoiled_by;
+    let impact = t.attempt.carry.spoiled_by;
     let reliance = rely(session, impact, used).await?;
     if is_past_limit(session) {
         Box::pin(refuse_if_overtaken(session, &reliance)).await?;
     }
-    let t = open(session);
+    let t = &mut session.txn;
     if !t.is_block() && !t.has_more {
         // The commit follows at once.
-        t.carry.locks.push(reliance.clone());
+        t.attempt.carry.locks.push(reliance.clone());
     }
-    t.carry.running = Some(reliance);
+    t.attempt.carry.running = Some(reliance);
     Ok(())
 }
 
@@ -247,9 +248,9 @@ async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Resu
     let Some(newest) = newest_catalog(session).await else { return Ok(()) };
     let has_outside_effects = session.view.has_outside_effects();
     let may_retry = session.settings.effective().transparent_retries;
-    let t = open(session);
+    let t = &mut session.txn;
     let snapshot = t.snapshot_timestamp();
-    let Some(lease) = &mut t.lease else { return Ok(()) };
+    let Some(lease) = &mut t.attempt.lease else { return Ok(()) };
     let (old, new) = (lease.committed().clone(), newest.snapshot());
     let mut changed = reliance.need.reach(&old).0;
     changed.retain(|id| !old.means_the_same(new, *id) && old.can_carry(new, *id, false));
@@ -257,15 +258,17 @@ async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Resu
         return Ok(());
     }
     lease.note_used(&changed);
-    let runs_again = t.carry.can_undo() && t.carry.refused != new.version() && can_carry(t, &newest, false);
-    t.carry.is_overtaken = runs_again;
-    let starts_over = !t.is_explicit && !t.follows_commit && !t.has_lasting_effects && may_retry;
+    let runs_again =
+        t.can_undo_statement() && t.attempt.carry.refused != new.version() && can_carry(t, &newest, false);
+    t.attempt.carry.is_overtaken = runs_again;
+    let starts_over =
+        !t.is_explicit() && !t.effects.has(Effect::Commit) && !t.effects.has(Effect::Session) && may_retry;
     if runs_again || starts_over { Err(outdated_plan()) } else { Ok(()) }
 }
 
 /// Ends the reliance of a statement, unless that is a COPY which waits for data.
 pub(crate) fn release(session: &mut Session) {
-    if let Some(t) = session.transaction.as_mut().filter(|_| session.copy.is_none()) {
-        t.carry.running = None;
+    if let Some(t) = session.txn.open_mut().filter(|_| session.copy.is_none()) {
+        t.attempt.carry.running = None;
     }
 }

@@ -8,8 +8,10 @@ use meridian_plan::session::ArgumentCalls;
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
+use crate::run::statement::Task;
 use crate::session::Session;
 use crate::statements::{Prepared, duplicate_statement, unknown_statement};
+use crate::txn::journal::{Call, Request};
 
 impl Session {
     pub(super) fn prepare(
@@ -70,8 +72,8 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
-            let had_run = self.transaction.as_ref().is_some_and(|t| t.has_run);
-            let had_kv = self.transaction.as_ref().is_some_and(|t| t.kv.is_some());
+            let had_run = self.txn.attempt.has_run;
+            let had_kv = self.txn.attempt.kv.is_some();
             // The transaction that a query would begin for itself may be too narrow for the functions.
             let planned = if calls == ArgumentCalls::Absent || !plan.planned.is_read_only {
                 plan.planned.clone()
@@ -91,10 +93,10 @@ impl Session {
             }
             // The arguments are no earlier statement, which partitioned DML and AS OF SYSTEM TIME would refuse.
             let (is_walk, is_past) = (crate::walk::applies(self, &plan), plan.planned.as_of.is_some());
-            if let Some(t) = self.transaction.as_mut().filter(|_| is_walk || is_past) {
-                t.has_run = had_run;
-                if is_past && !had_kv && t.kv_read_only {
-                    (t.kv, t.kv_is_spent) = (None, false);
+            if let Some(t) = self.txn.open_mut().filter(|_| is_walk || is_past) {
+                t.attempt.has_run = had_run;
+                if is_past && !had_kv && t.attempt.kv_read_only {
+                    (t.attempt.kv, t.attempt.kv_is_spent) = (None, false);
                 }
             }
         }
@@ -109,10 +111,10 @@ impl Session {
             (own, _) => own.clone(),
         };
         let plan = self.plan_for(plan, &params)?;
-        if self.transaction.as_ref().is_some_and(|t| t.calls.is_nested()) {
+        if self.txn.calls.is_nested() {
             // The journal has the statement that has called the routine.
             let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
-            let result = self.run_in_routine(&plan, params, rows, sink).await;
+            let result = self.run_nested(Task::Call(&Call::new(plan.clone(), params, rows)), sink).await;
             crate::audit::end(self, audited, result.as_ref().err(), false);
             return result;
         }
@@ -121,8 +123,8 @@ impl Session {
             self.take_late_locks().await?;
             crate::carry::end_work(self).await;
         }
-        self.transaction.iter_mut().for_each(|t| t.calls.takes_late_locks = false);
-        Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
+        self.txn.calls.takes_late_locks = false;
+        Box::pin(self.submit(Request::Run(Call { describes, ..Call::new(plan, params, rows) }), sink)).await
     }
 
     pub(super) fn deallocate(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {

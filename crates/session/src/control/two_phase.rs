@@ -24,21 +24,21 @@ impl Session {
         gid: &str,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str> {
-        let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        if t.is_failed || !t.is_block() {
+        let t = &mut self.txn;
+        if t.is_failed() || !t.is_block() {
             return self.roll_back_block(false, sink).await;
         }
         t.prepares_as = Some(gid.to_owned());
         let prepared = self.commit_block(false, sink).await;
         // A query string that starts again from scratch may have a COMMIT before this statement.
-        self.transaction.iter_mut().for_each(|t| t.prepares_as = None);
+        self.txn.prepares_as = None;
         prepared.map(|_| "PREPARE TRANSACTION")
     }
 
     /// Makes one attempt to prepare. On success the session's transaction has nothing left to commit.
     #[boxed]
     pub(crate) async fn prepare_store(&mut self, gid: &str) -> Result<()> {
-        if self.transaction.as_ref().is_some_and(|t| t.carry.is_on && t.kv.is_some()) {
+        if self.txn.open().is_some_and(|t| t.attempt.carry.is_on && t.attempt.kv.is_some()) {
             crate::carry::to_present(self).await?;
         }
         let mut named = self.named(gid);
@@ -48,7 +48,7 @@ impl Session {
         if !is_upgraded {
             named.role_id = 0;
         }
-        let t = self.transaction.as_mut().expect("the transaction is open");
+        let t = &mut self.txn;
         let used = t.used();
         if gid.len() > GID_BYTES_MAX {
             return Err(SqlError::invalid_parameter(format!("transaction identifier \"{gid}\" is too long")));
@@ -61,7 +61,7 @@ impl Session {
         let obstacles = [
             (used.iter().any(|id| id.is_temporary()), "operated on temporary objects"),
             (t.has_draft(), "changed the schema"),
-            (t.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
+            (t.attempt.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
             (self.portals.any(|p| p.is_holdable() && !p.is_held_over()), "created a cursor WITH HOLD"),
             (!advisory.is_empty() && !is_upgraded, "taken a transaction-level advisory lock"),
         ];
@@ -69,13 +69,13 @@ impl Session {
             let message = format!("cannot PREPARE a transaction that has {what}");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let own = t.kv.clone().filter(|_| !t.kv_read_only);
+        let own = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only);
         let txn: Arc<dyn KvTxn> =
             own.unwrap_or_else(|| self.shared.kv.begin(ReadWriteOptions::default()).into());
         txn.set_lock_timeout(self.settings.effective().lock_timeout);
         let used = crate::carry::lock_descriptors(self, &*txn).await?;
-        let t = self.transaction.as_ref().expect("the transaction is open");
-        let (store, log, catalog) = (&*self.shared.kv, t.deferred.log(), self.snapshot());
+        let t = &self.txn;
+        let (store, log, catalog) = (&*self.shared.kv, t.attempt.deferred.log(), self.snapshot());
         let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
         // A publication changes no descriptor of its tables, but subscribers would miss rows that were not logged for it.
         let latest = self.shared.catalog.acquire().await.map_err(sql_error)?;
@@ -88,14 +88,14 @@ impl Session {
             false => Default::default(),
         };
         two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory, &homes).await?;
-        let t = self.transaction.as_mut().expect("the transaction is open");
-        (t.kv, t.deferred) = (None, Deferred::default());
+        let t = &mut self.txn;
+        (t.attempt.kv, t.attempt.deferred) = (None, Deferred::default());
         Ok(())
     }
 
     pub(super) async fn finish_prepared(&mut self, gid: &str, commits: bool) -> Result<&'static str> {
         let tag = if commits { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
-        if self.transaction.as_ref().is_some_and(|t| t.is_block() || t.has_run) {
+        if self.txn.open().is_some_and(|t| t.is_block() || t.attempt.has_run) {
             return Err(not_in_block(tag));
         }
         let named = self.named(gid);

@@ -84,7 +84,7 @@ pub(crate) fn change<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let [before, after] = scripts(session, ddl);
-        let t = session.transaction.as_mut().expect("every statement runs in a transaction of the session");
+        let t = &mut session.txn;
         let has_more = std::mem::replace(&mut t.has_more, true);
         let mut answer = Answer::new(sink);
         let changed = async {
@@ -99,7 +99,7 @@ pub(crate) fn change<'a>(
             Ok::<_, SqlError>(tag)
         };
         let tag = changed.await;
-        session.transaction.iter_mut().for_each(|t| t.has_more = has_more);
+        session.txn.has_more = has_more;
         tag?.into_iter().for_each(|tag| session.complete(sink, tag));
         Ok(())
     })

@@ -30,15 +30,15 @@ fn push(key: &mut Vec<u8>, text: &str) {
 impl Session {
     /// `true` in a read-only transaction of bounded staleness. Only there can a cached point query save a message.
     pub(crate) fn reads_stale(&self) -> bool {
-        self.transaction.as_ref().is_some_and(|t| t.began_stale && t.kv_read_only)
+        self.txn.open().is_some_and(|t| t.attempt.began_stale && t.attempt.kv_read_only)
     }
 
     /// The mode in which `planned` uses the cache. It is the query of `plan`, or the one that `plan` explains.
     pub(super) fn cache_mode(&self, plan: &CachedPlan, planned: &PlannedStatement) -> Result<Mode, Reason> {
-        let t = self.transaction.as_ref().expect("a statement runs in a transaction");
+        let t = &self.txn;
         let refuse = |applies: bool, reason: Reason| if applies { Err(reason) } else { Ok(()) };
         refuse(!planned.is_read_only || planned.has_effects, Reason::Locks)?;
-        refuse(!t.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
+        refuse(!t.attempt.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
         let effective = self.settings.effective().into_owned();
         refuse(
             effective.result_cache == Mode::Off || self.shared.server.cluster.results_percent() == 0,
@@ -48,7 +48,7 @@ impl Session {
         refuse(!matches!(planned.plan, StatementPlan::Query(_)) && !self.reads_stale(), Reason::Point)?;
         refuse(planned.uses.is_empty(), Reason::NoTable)?;
         refuse(self.private_catalog().is_some(), Reason::OwnCatalog)?;
-        refuse(!t.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
+        refuse(!t.attempt.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
         refuse(plan.has_read_clock, Reason::Clock)?;
         refuse(!plan.is_planned_under(&effective.profile), Reason::Replan)?;
         Ok(effective.result_cache)
@@ -111,12 +111,12 @@ impl Session {
 impl Session {
     /// `true` if the statement has its snapshot to itself, and no frontier dictates it.
     pub(super) fn may_move_snapshot(&self) -> bool {
-        self.transaction.as_ref().is_some_and(|t| t.kv_is_spent && t.frontier().is_none())
+        self.txn.open().is_some_and(|t| t.attempt.kv_is_spent && t.frontier().is_none())
     }
 
     /// `None` if the statement must read at its transaction's timestamp.
     pub(super) fn freshness(&self) -> Result<Option<Freshness>> {
-        let Some(t) = self.transaction.as_ref().filter(|_| self.may_move_snapshot()) else { return Ok(None) };
+        let Some(t) = self.txn.open().filter(|_| self.may_move_snapshot()) else { return Ok(None) };
         let now = self.shared.kv.now().map_err(sql_error)?;
         let mut freshness = Freshness { least: now.latest(), age: Duration::ZERO, arrival: now.earliest() };
         if self.reads_stale() {

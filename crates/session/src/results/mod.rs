@@ -16,7 +16,9 @@ use tokio::time::Instant;
 
 use crate::api::{CommandTag, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
+use crate::run::begin::Begun;
 use crate::session::Session;
+use crate::txn::journal::Call;
 
 /// Results that are replaced as fast as a reader can look at them do not hold it up for more rounds.
 const ROUNDS_MAX: usize = 6;
@@ -24,10 +26,9 @@ const ROUNDS_MAX: usize = 6;
 /// A query that the cache may answer.
 #[derive(Clone, Copy)]
 struct Query<'a> {
-    plan: &'a CachedPlan,
+    call: &'a Call,
     habits: &'a Habits,
     rows: &'a Arc<RowDescription>,
-    describes: bool,
     eagerness: Eagerness,
 }
 
@@ -44,12 +45,11 @@ impl Session {
     /// Runs an operator tree or a point query, or sends its cached result.
     pub(crate) async fn run_through_cache(
         &mut self,
-        plan: &CachedPlan,
-        statement: Statement,
-        rows: Option<Arc<RowDescription>>,
-        describes: bool,
+        call: &Call,
+        statement: Begun,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
+        let Call { plan, rows, .. } = call;
         let is_query = plan.planned.tag == meridian_plan::planned::CommandTag::Select;
         let mut timed = None;
         if let Some((shape, rows)) =
@@ -61,7 +61,7 @@ impl Session {
                 .and_then(|mode| habits.eagerness(mode, plan.point.is_some()))
             {
                 Ok(eagerness) => {
-                    let query = Query { plan, habits, rows, describes, eagerness };
+                    let query = Query { call, habits, rows, eagerness };
                     return Box::pin(self.answer_query(query, statement, sink)).await;
                 }
                 Err(reason) => {
@@ -70,7 +70,7 @@ impl Session {
                 }
             }
         }
-        self.run_query(plan, statement, rows, describes, None, sink).await?;
+        self.run_query(call, statement, None, sink).await?;
         if let Some((habits, begun)) = timed {
             habits.note_cost(begun.elapsed());
         }
@@ -80,16 +80,14 @@ impl Session {
     async fn answer_query(
         &mut self,
         query: Query<'_>,
-        mut statement: Statement,
+        mut statement: Begun,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
-        let Query { plan, habits, rows, describes, eagerness } = query;
+        let Query { call, habits, eagerness, .. } = query;
         let mut fill = match self.search_cache(query, &statement).await? {
             Found::Entry(entry, outcome) => {
                 self.check_read()?;
-                if describes {
-                    sink.describe(rows);
-                }
+                call.describe(sink);
                 sink.encoded(&entry.rows);
                 self.shared.results.count(habits, outcome);
                 self.drain(sink).await?;
@@ -99,10 +97,10 @@ impl Session {
             Found::Lease(lease, settings) => {
                 if self.may_move_snapshot() && statement.txn.read_timestamp().is_some() {
                     // A timestamp from after the lease serves all readers that came before it.
-                    statement = self.statement(&plan.planned, statement.params.clone())?;
+                    statement = self.begin(&call.plan.planned, call.params.clone()).await?;
                 }
                 let fill = Fill::new(lease, settings, &statement)?;
-                statement = fill.observe(statement);
+                statement = statement.map(|plain| fill.observe(plain));
                 Some(fill)
             }
             Found::Nothing(reason) => {
@@ -112,7 +110,7 @@ impl Session {
         };
         self.shared.results.count(habits, Outcome::Miss);
         let begun = Instant::now();
-        self.run_query(plan, statement, Some(rows.clone()), describes, fill.as_mut(), sink).await?;
+        self.run_query(call, statement, fill.as_mut(), sink).await?;
         let took = begun.elapsed();
         habits.note_cost(took);
         if let Some(fill) = fill {
@@ -129,7 +127,7 @@ impl Session {
         let mut waits_left = if freshness.is_some() { 2 } else { 1 };
         for _ in 0..ROUNDS_MAX {
             let Some((key, settings)) =
-                self.result_key(query.plan, statement, Some(query.rows), query.habits)
+                self.result_key(&query.call.plan, statement, Some(query.rows), query.habits)
             else {
                 return Ok(Found::Nothing(Reason::Parameters));
             };
@@ -149,7 +147,7 @@ impl Session {
             };
             match look::look(&entry, statement, freshness).await? {
                 Look::Holds(snapshot) => {
-                    self.transaction.as_mut().expect("a statement runs in a transaction").kv = Some(snapshot);
+                    self.txn.attempt.kv = Some(snapshot);
                     self.shared.results.note_hit(&entry, freshness);
                     return Ok(Found::Entry(entry, outcome));
                 }

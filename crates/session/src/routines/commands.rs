@@ -16,7 +16,11 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 use super::{Answer, is_routine, refuse};
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
+use crate::run::statement::Task;
 use crate::session::Session;
+use crate::txn::checkpoint::Undo;
+use crate::txn::journal::Call;
+use crate::txn::redo::Effect;
 
 /// Where in routines the transaction's current statement runs.
 #[derive(Default)]
@@ -25,16 +29,12 @@ pub(crate) struct Calls {
     pub(crate) command: Option<Arc<Statement>>,
     /// A routine runs a utility statement other than DO and CALL.
     is_in_utility: bool,
-    /// The statement has effects that the store does not know of, so it cannot be restarted alone.
-    pub(crate) has_effects: bool,
     /// A statement runs whose end takes the [late locks](crate::late_locks).
     pub(crate) takes_late_locks: bool,
     /// `Some` if that statement may have guessed rows of another region.
     pub(crate) far_batching: Option<meridian_kv_api::Batching>,
     /// That statement is the first of its transaction.
     pub(crate) is_first: bool,
-    /// The statement with late locks has sent output, which a retry could not withdraw.
-    pub(crate) has_sent_output: bool,
     /// The parameters of the schema change that is about to run, for the query of CREATE TABLE AS.
     pub(crate) params: Vec<Datum>,
 }
@@ -54,14 +54,6 @@ impl Calls {
     }
 }
 
-/// The schema at the start of a function's block with exception handlers.
-struct SchemaMark {
-    draft: Option<Draft>,
-    guards: usize,
-    temporary: Option<Temporary>,
-    new_tables: usize,
-}
-
 impl Session {
     /// Awaits work of the executor, and meanwhile runs the commands of the functions that it calls.
     pub(crate) async fn serve<F: Future>(&mut self, work: Pin<&mut F>) -> F::Output {
@@ -74,10 +66,10 @@ impl Session {
         mut work: Pin<&mut F>,
         mut sink: Option<&mut dyn ResultSink>,
     ) -> F::Output {
-        let Some(t) = &mut self.transaction else { return work.await };
+        let Some(t) = self.txn.open_mut() else { return work.await };
         // A fetch or a COPY goes on with a statement that has begun earlier.
-        t.carry.is_running = t.carry.is_on;
-        let deferred = t.deferred.clone();
+        t.attempt.carry.is_running = t.attempt.carry.is_on;
+        let deferred = t.attempt.deferred.clone();
         let _served = deferred.commands().set_served(true);
         let (has_client, mut timer) = (sink.is_some(), None);
         loop {
@@ -105,12 +97,8 @@ impl Session {
     fn answer_request<'a>(&'a mut self, request: Request, deferred: &'a Deferred) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let busy = deferred.commands().set_served(false);
-            let t = self.transaction.as_ref().expect("a query is running");
             if let Some(before) = request.before {
-                let (draft, guards, new_tables) = (t.draft(), t.guards.mark(), t.new_tables.len());
-                before.get_or_init(|| {
-                    Box::new(SchemaMark { draft, guards, temporary: self.temporary_mark(), new_tables })
-                });
+                before.get_or_init(|| Box::new(self.checkpoint()));
             }
             let result = match request.command {
                 Command::Run(text, command) => {
@@ -124,33 +112,22 @@ impl Session {
                     }
                 }
                 Command::Undo(before) => {
-                    self.restore_schema(
-                        before.get().and_then(|mark| mark.downcast_ref()).expect("it was filled above"),
-                    );
+                    let mark =
+                        before.get().and_then(|mark| mark.downcast_ref()).expect("it was filled above");
+                    self.restore(mark, Undo::Handler);
                     Ok(Outcome::default())
                 }
                 Command::LastingEffect => {
                     crate::carry::before_lasting_effect(self).await.map(|()| Outcome::default())
                 }
             };
-            if let Some(txn) = self.transaction.as_ref().and_then(|t| t.kv.clone()) {
+            if let Some(txn) = self.txn.attempt.kv.clone() {
                 deferred.commands().publish(Present { txn, catalog: self.snapshot() });
             }
             // A function on another thread may send its next request as soon as it has the reply.
             drop(busy);
             let _unless_abandoned = request.reply.send(result);
         })
-    }
-
-    fn restore_schema(&mut self, mark: &SchemaMark) {
-        let t = self.transaction.as_mut().expect("a query is running");
-        t.restore_draft(mark.draft.clone());
-        t.guards.restore(mark.guards);
-        t.new_tables.truncate(mark.new_tables);
-        if let Some(temporary) = &mut self.temporary {
-            temporary.restore(mark.temporary.clone());
-        }
-        self.note_superuser();
     }
 
     async fn run_for_function(&mut self, command: &Arc<Statement>) -> Result<Outcome, SqlError> {
@@ -168,9 +145,9 @@ impl Session {
         };
         if !is_repeatable {
             Box::pin(crate::carry::before_command(self)).await?;
+            self.txn.effects.add(Effect::Command);
         }
-        let calls = &mut self.transaction.as_mut().expect("a query is running").calls;
-        calls.has_effects |= !is_repeatable;
+        let calls = &mut self.txn.calls;
         let outer = calls.command.replace(command.clone());
         let (owner, last_tag) = (command.session.owner(), self.last_tag);
         let caller = owner.map(|owner| self.settings.lock().set_owner(Some(owner.clone())));
@@ -180,7 +157,7 @@ impl Session {
             self.note_superuser();
         }
         self.last_tag = last_tag;
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.txn.open_mut() {
             t.calls.command = outer;
         }
         done
@@ -213,13 +190,12 @@ impl Session {
         let (catalog, private) = (self.snapshot(), self.private_catalog());
         let plan = Arc::new(CachedPlan::new(planned.clone(), None, None, &catalog, private.as_ref()));
         let mut answer = Answer { inner: sink, notices: Some(self.view.notices.clone()), outcome, tag: None };
-        let calls = &mut self.transaction.as_mut().expect("a routine runs in a transaction").calls;
+        let calls = &mut self.txn.calls;
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
         calls.is_in_utility |= is_atomic || !is_routine(planned);
-        let done =
-            meridian_exec::contained(self.run_in_routine(&plan, params, plan.rows.clone(), &mut answer))
-                .await;
-        if let Some(t) = &mut self.transaction {
+        let call = Call::new(plan.clone(), params, plan.rows.clone());
+        let done = meridian_exec::contained(self.run_nested(Task::Call(&call), &mut answer)).await;
+        if let Some(t) = self.txn.open_mut() {
             (t.calls.is_in_utility, t.calls.params) = outer;
         }
         done.map(|_| answer.outcome)

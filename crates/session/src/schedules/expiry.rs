@@ -11,6 +11,7 @@ use crate::api::{Flow, ResultSink, SessionParams};
 use crate::factory::SessionFactory;
 use crate::roles::Login;
 use crate::session::Session;
+use crate::txn::journal::{Call, Request};
 
 /// These override the database's settings. The expression must mean what it meant when it was checked.
 const SETTINGS: [(&str, &str); 7] = [
@@ -80,10 +81,10 @@ pub(super) async fn run(session: &mut Session, statement: &str, sink: &mut dyn R
     let parsed =
         meridian_plan::parse(statement)?.pop().ok_or_else(|| SqlError::internal("a run has no statement"))?;
     session.begin_statement(parsed.text.clone());
-    session.begin(false);
+    session.open_txn();
     session.lease().await?;
     let plan = Arc::new(session.plan(&Arc::new(parsed.as_expiry()), &[])?);
-    session.run_in_transaction(&plan, Vec::new(), sink).await
+    session.submit(Request::Run(Call::described(plan, Vec::new())), sink).await
 }
 
 /// The TTL from which a job was derived.

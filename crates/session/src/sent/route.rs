@@ -95,16 +95,16 @@ fn command(planned: &PlannedStatement) -> Option<&SessionStatement> {
 
 /// Precedes the commit of a request that has stayed: notes the objects that it has used.
 pub(crate) fn learn(session: &mut Session) {
-    let (Some(kind), Some(t)) = (session.clock.habit.take(), &mut session.transaction) else { return };
+    let (Some(kind), Some(t)) = (session.clock.habit.take(), session.txn.open_mut()) else { return };
     t.gather_used();
-    if let Some(lease) = &t.lease {
+    if let Some(lease) = &t.attempt.lease {
         session.factory.sent.habits.note(kind, lease.used_objects(), false);
     }
 }
 
 /// `false` for nearly all requests that stay, at the cost of one atomic load.
 pub(crate) fn may_send(session: &Session) -> bool {
-    session.transaction.is_none() && session.shared.kv.geography().spans_regions()
+    session.txn.is_idle() && session.shared.kv.geography().spans_regions()
 }
 
 /// The catalog, if the session's database has other regions and a visit can stand in for the session.
@@ -317,7 +317,11 @@ pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSi
     let catalog = portable_session(session, &text, sink)?;
     let (plans, named) = match query {
         Query::Empty => return None,
-        Query::One(statement) if reads_past(&statement.parsed) => return None,
+        Query::One(statement)
+            if statement.plan.source.as_ref().is_some_and(|(parsed, _)| reads_past(parsed)) =>
+        {
+            return None;
+        }
         Query::One(statement) => {
             let named = may_go(session, &catalog, &statement.plan.planned, &statement.params)?;
             (vec![statement.plan.clone()], named)

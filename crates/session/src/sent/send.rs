@@ -291,7 +291,8 @@ impl Request {
         }
         if ending.is_in_block {
             // The caller fails it.
-            session.begin(true);
+            session.open_txn();
+            session.open_block();
         }
         result
     }

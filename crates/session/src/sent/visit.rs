@@ -125,13 +125,16 @@ impl Visit {
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             session.cancel.check()?;
-            let t = session.transaction.as_mut().expect("the transaction is open");
+            let t = &mut session.txn;
             t.gather_used();
-            let used = t.lease.iter().flat_map(|lease| lease.used_objects()).map(|id| id.0).collect();
+            let used = t.attempt.lease.iter().flat_map(|lease| lease.used_objects()).map(|id| id.0).collect();
             self.progress.lock().used = used;
-            let txn = t.kv.clone().filter(|_| !t.kv_read_only);
+            let txn = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only);
             let has_written = txn.as_ref().is_some_and(|txn| txn.written_bytes() > 0 || txn.is_large());
-            if !has_written && t.deferred.notifications().is_none() && t.deferred.log().is_none() {
+            if !has_written
+                && t.attempt.deferred.notifications().is_none()
+                && t.attempt.deferred.log().is_none()
+            {
                 return Ok(());
             }
             // Without a read-write transaction, notifications and messages would commit apart from the answer.

@@ -137,7 +137,7 @@ impl Applier {
     }
 
     async fn begin(&mut self) -> Result<()> {
-        if self.session.transaction.is_none() {
+        if self.session.txn.is_idle() {
             self.say("BEGIN").await?;
         }
         Ok(())
@@ -193,7 +193,7 @@ impl Applier {
 
     /// Commits what was applied, with its place.
     async fn commit(&mut self, followed: Followed) -> Result<()> {
-        let kv = self.session.transaction.as_ref().and_then(|t| t.kv.clone());
+        let kv = self.session.txn.attempt.kv.clone();
         match kv {
             Some(kv) => Subscriptions::note(&*kv, &self.subscription, &followed).await?,
             // A place is stored before it is confirmed, also if its changes have touched nothing.
@@ -343,7 +343,7 @@ impl Applier {
             Change::Commit(end) => {
                 self.open = None;
                 self.followed.place = end;
-                if self.session.transaction.is_some() {
+                if !self.session.txn.is_idle() {
                     self.waiting += 1;
                     if !more || self.waiting >= TOGETHER_MAX {
                         self.settle().await?;

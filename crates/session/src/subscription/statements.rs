@@ -224,7 +224,7 @@ impl Session {
     }
 
     fn refuse_in_block(&self, what: &str) -> Result<()> {
-        if !self.transaction.as_ref().is_some_and(|t| t.is_block()) {
+        if !self.txn.is_block() {
             return Ok(());
         }
         let message = format!("{what} cannot run inside a transaction block");

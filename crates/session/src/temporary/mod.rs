@@ -100,13 +100,13 @@ impl Session {
         }
         let database = self.shared.catalog.latest().database(&self.database).map_or(DatabaseId(0), |d| d.id);
         let temporary = Temporaries::new(database, &self.identity.user, self.id());
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.txn.open_mut() {
             // Savepoints from before have the store's numbers.
             let mut earlier = Vec::new();
-            for mark in t.savepoints.iter_mut().filter_map(|s| s.kv.as_mut()) {
+            for mark in t.attempt.savepoints.iter_mut().filter_map(|(_, mark)| mark.kv.as_mut()) {
                 earlier.push(std::mem::replace(mark, Savepoint(earlier.len())));
             }
-            t.kv = t.kv.take().map(|kv| -> Arc<dyn KvTxn> {
+            t.attempt.kv = t.attempt.kv.take().map(|kv| -> Arc<dyn KvTxn> {
                 Arc::new(Beside::new(kv, temporary.rows.clone()).since(&earlier))
             });
         }

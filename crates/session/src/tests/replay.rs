@@ -496,7 +496,7 @@ async fn a_copy_that_failed_is_met_again() {
     block.run("rollback to s").await;
     block.begin_copy("copy t from stdin").await;
     block.copy_data(b"12\t12\n").await;
-    let e = block.session.copy_fail("the client has no more", &mut TextSink::default()).await.unwrap_err();
+    let e = block.session.copy_fail("the client has no more").await.unwrap_err();
     assert_eq!(e.state.code(), "57014");
     block.run("rollback to s").await;
     block.begin_copy("copy t from stdin").await;

@@ -31,7 +31,7 @@ pub(super) async fn value(session: &mut Session, sql: &str) -> String {
 /// Stores the job of a statement, and leaves it without a runner.
 async fn submit(world: &World, sql: &str) -> JobId {
     let mut session = world.session().await;
-    session.begin(false);
+    session.open_txn();
     session.lease().await.unwrap();
     let plan = session.plan(&Arc::new(meridian_plan::parse(sql).unwrap().remove(0)), &[]).unwrap();
     crate::walk::submit(&mut session, &plan, &[]).await.unwrap().id

@@ -5,14 +5,19 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogGuard, Impact};
 use meridian_exec::DeferredMark;
 use meridian_kv_api::{KvTxn, Savepoint};
-use meridian_plan::{CommandTag, PlannedStatement};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::activity::WrittenTables;
 use meridian_services::reliances::registry::Reliance;
 use meridian_types::Gate;
 
 use super::Txn;
+use super::journal::Call;
 use crate::cache::CachedPlan;
+use crate::routines::is_routine;
 use crate::step_kind::copies_in;
+use crate::txn::checkpoint::Checkpoint;
+use crate::txn::redo::Effect;
 
 /// Belongs to one attempt.
 #[derive(Default)]
@@ -27,9 +32,11 @@ pub(crate) struct CarryState {
     pub(crate) late_on: Option<u64>,
     /// The last catalog version to which a carry has failed. Only the commit tries again.
     pub(crate) refused: u64,
-    /// The next statement can be run again, so it gets a [`StatementMark`].
+    /// The next statement can be run again, so it gets a checkpoint.
     pub(crate) wants_mark: bool,
-    pub(crate) mark: Option<StatementMark>,
+    /// The state before the statement. It stays until the statement ends, even once it is of no use, because its
+    /// release also releases the savepoints of open exception blocks.
+    pub(crate) mark: Option<Box<Checkpoint>>,
     pub(crate) written: Option<Arc<WrittenTables>>,
     /// The length of `written`.
     pub(crate) listed: usize,
@@ -55,18 +62,6 @@ pub(crate) struct CarryState {
     pub(crate) locks: Vec<Arc<Reliance>>,
 }
 
-impl CarryState {
-    /// `true` if the running statement can be undone by its mark.
-    pub(crate) fn can_undo(&self) -> bool {
-        self.mark.as_ref().is_some_and(|mark| mark.can_undo)
-    }
-
-    /// Notes that the running statement has had an effect that its mark would not undo.
-    pub(crate) fn forbid_undo(&mut self) {
-        self.mark.iter_mut().for_each(|mark| mark.can_undo = false);
-    }
-}
-
 /// How a statement reads rows, apart from the statements of its functions.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Reading {
@@ -85,25 +80,6 @@ pub(crate) fn spoils(planned: &PlannedStatement) -> Impact {
     if planned.is_read_only || only_locks { Impact::READS } else { Impact::ALL }
 }
 
-/// The state before a statement.
-pub(crate) struct StatementMark {
-    /// The statement may wrap the transaction, and a wrapper may number savepoints differently.
-    pub(crate) kv: Arc<dyn KvTxn>,
-    pub(crate) savepoint: Savepoint,
-    pub(crate) deferred: DeferredMark,
-    /// The number of the transaction's savepoints. A conflict leaves those of a routine's exception handlers behind.
-    pub(crate) savepoints: usize,
-    /// `false` after a command that the savepoint would not undo. The mark stays until the statement ends, because
-    /// its release also releases the savepoints of open exception blocks.
-    pub(crate) can_undo: bool,
-}
-
-impl Drop for StatementMark {
-    fn drop(&mut self) {
-        self.kv.release(self.savepoint);
-    }
-}
-
 /// The catalog that the rows of a savepoint are encoded for, once the transaction has been carried beyond it.
 #[derive(Clone)]
 pub(crate) struct Origin {
@@ -112,64 +88,80 @@ pub(crate) struct Origin {
 }
 
 impl Txn {
+    /// Has a client's statement begin with a checkpoint, if it can be undone. Most commands and all schema changes have
+    /// effects beside their writes.
+    pub(crate) fn asks_for_mark(&mut self, call: &Call) -> bool {
+        let planned = &call.plan.planned;
+        let can_be_undone = || match &planned.plan {
+            StatementPlan::Ddl(_) => false,
+            StatementPlan::Session(command) if matches!(**command, SessionStatement::Copy(_)) => {
+                !copies_in(planned)
+            }
+            StatementPlan::Session(_) => is_routine(planned),
+            _ => call.suspends.is_none(),
+        };
+        self.attempt.carry.wants_mark = self.may_be_carried()
+            && !self.attempt.kv_read_only
+            && call.plan.source.is_some()
+            && can_be_undone();
+        self.attempt.carry.wants_mark
+    }
+
+    /// `true` if the running statement can be undone by its checkpoint.
+    pub(crate) fn can_undo_statement(&self) -> bool {
+        self.attempt.carry.mark.is_some() && !self.effects.has(Effect::RoutineCommand)
+    }
+
     /// `true` if the transaction is carried, or will be once it writes.
     pub(crate) fn may_be_carried(&self) -> bool {
-        self.carry.is_on || self.is_block() || self.has_more
+        self.attempt.carry.is_on || self.is_block() || self.has_more
     }
 
     /// `false` for a transaction that is never carried. Older nodes record no barriers, and wait for no carried rows.
     fn allows_carry(&self) -> bool {
-        self.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
-            && !self.carry.is_forbidden
-            && !self.deferred.is_tentative()
+        self.attempt.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
+            && !self.attempt.carry.is_forbidden
+            && !self.attempt.deferred.is_tentative()
             && !self.available.is_at_base()
     }
 
     /// `true` if schema changes may be made to wait for the transaction. One that only reads keeps its catalog anyway.
     pub(crate) fn can_rely(&self) -> bool {
-        let only_reads = self.kv_read_only || self.modes.read_only || self.modes.as_of.is_some();
-        !only_reads && !self.is_failed && self.allows_carry()
+        let only_reads = self.attempt.kv_read_only || self.modes.read_only || self.modes.as_of.is_some();
+        !only_reads && !self.is_failed() && self.allows_carry()
     }
 
     /// `false` if a savepoint for each statement would cost too much.
     pub(crate) fn can_be_marked(&self) -> bool {
-        self.kv.as_ref().is_none_or(|kv| !kv.is_large()) && self.deferred.is_cheap_to_mark()
+        self.attempt.kv.as_ref().is_none_or(|kv| !kv.is_large()) && self.attempt.deferred.is_cheap_to_mark()
     }
 
-    /// Called when a statement of a read-write transaction begins.
-    pub(crate) fn begin_carried_statement(&mut self, planned: &PlannedStatement) {
-        let wants_mark = std::mem::take(&mut self.carry.wants_mark);
-        self.carry.is_on = self.carry.is_on || (self.may_be_carried() && self.allows_carry());
-        self.carry.is_running = self.carry.is_on;
-        if self.carry.is_on {
-            self.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
-            self.carry.reading = match planned.is_read_only {
+    /// Called when a statement of a read-write transaction begins. Returns `true` if it needs a checkpoint.
+    pub(crate) fn begin_carried_statement(&mut self, planned: &PlannedStatement) -> bool {
+        let wants_mark = std::mem::take(&mut self.attempt.carry.wants_mark);
+        self.attempt.carry.is_on = self.attempt.carry.is_on || (self.may_be_carried() && self.allows_carry());
+        self.attempt.carry.is_running = self.attempt.carry.is_on;
+        if self.attempt.carry.is_on {
+            self.attempt.deferred.footprint(|footprint| footprint.has_later_snapshots = false);
+            self.attempt.carry.reading = match planned.is_read_only {
                 true => Reading::Snapshot,
                 false if copies_in(planned) => Reading::Keys,
                 false => Reading::Newest,
             };
             // A routine may write, whatever its present statement does.
-            self.carry.spoiled_by = if self.carry.routine.is_some() { Impact::ALL } else { spoils(planned) };
-            self.carry.running.iter().for_each(|reliance| reliance.extend(&planned.uses));
+            self.attempt.carry.spoiled_by =
+                if self.attempt.carry.routine.is_some() { Impact::ALL } else { spoils(planned) };
+            self.attempt.carry.running.iter().for_each(|reliance| reliance.extend(&planned.uses));
         }
-        if let Some(kv) = self.kv.as_ref().filter(|_| self.carry.is_on && wants_mark && self.can_be_marked())
-        {
-            self.carry.mark = Some(StatementMark {
-                kv: kv.clone(),
-                savepoint: kv.savepoint(),
-                deferred: self.deferred.mark(),
-                savepoints: self.savepoints.len(),
-                can_undo: true,
-            });
-        }
+        self.attempt.carry.is_on && wants_mark && self.can_be_marked()
     }
 
     /// After ROLLBACK TO a savepoint from before a carry, returns to the catalog of its rows. The next statement
     /// repeats the carry.
     pub(crate) fn return_to_origin(&mut self, origin: Option<Origin>) {
-        if let (Some(origin), Some(lease)) = (origin, &mut self.lease) {
+        if let (Some(origin), Some(lease)) = (origin, &mut self.attempt.lease) {
             lease.move_to(origin.guard);
-            (self.carry.late_on, self.carry.refused) = (origin.late_on, 0);
+            (self.attempt.carry.late_on, self.attempt.carry.refused) = (origin.late_on, 0);
         }
     }
 }

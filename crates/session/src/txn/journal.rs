@@ -4,7 +4,10 @@
 //! Savepoints, SET and fetches are steps too. The journal lives in memory and holds at most `transparent_retry_limit`
 //! bytes, plus COPY data up to `copy_retry_limit`. A transaction that exceeds either continues, but cannot be replayed.
 //!
-//! Invariant: either `steps` holds everything that the transaction has done, or it is empty and `lost` gives the
+//! A lone statement is a journal of one. Its answer is digested only if it may leave before the commit; otherwise a
+//! retry withdraws it.
+//!
+//! Invariant: between two requests the journal holds everything that the transaction has done, or `lost` gives the
 //! reason.
 
 use std::ops::Range;
@@ -14,10 +17,11 @@ use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
 use meridian_services::copied::Copied;
 use meridian_services::sequences::Drawn;
+use smallvec::SmallVec;
 
 use crate::api::RowDescription;
 use crate::cache::CachedPlan;
-use crate::portal::Unopened;
+use crate::portal::Suspension;
 use crate::volatile::Seed;
 
 /// Estimated size of a step without its text and parameters.
@@ -33,15 +37,46 @@ pub(crate) struct Call {
     pub(crate) rows: Option<Arc<RowDescription>>,
     /// RowDescription is sent, as in simple queries.
     pub(crate) describes: bool,
+    /// The client's text, if the plan is that of its template.
+    pub(crate) literal: Option<Arc<str>>,
+    /// Set if the client asks for only some rows.
+    pub(crate) suspends: Option<Box<Suspension>>,
 }
 
-pub(crate) enum Action {
-    /// Runs a statement to its end.
+/// All that the protocol asks of a transaction.
+#[derive(Clone)]
+pub(crate) enum Request {
+    /// Starts a statement.
     Run(Call),
-    /// Fetches rows from a portal. The first fetch `opens` it, unless DECLARE did.
-    Fetch { portal: String, max_rows: u32, opens: Option<Unopened> },
-    /// COPY FROM STDIN with the client's data. The digest leaves out CopyInResponse.
-    Copy { call: Call, data: Copied },
+    /// Fetches more rows from a portal; 0 means all.
+    Fetch {
+        portal: String,
+        max_rows: u32,
+    },
+    /// Feeds the running COPY.
+    CopyData(Vec<u8>),
+    CopyDone,
+    /// Runs the statements of the query string from index `first` to the end of their transaction, which it `begins`.
+    Script {
+        first: usize,
+        begins: bool,
+    },
+    /// Calls the login triggers, and commits.
+    Login,
+    Commit,
+}
+
+pub(crate) struct Step {
+    pub(crate) request: Request,
+    /// The client's data for COPY FROM STDIN. The answer then leaves out CopyInResponse.
+    pub(crate) data: Option<Copied>,
+    /// `None` for the lone statement of a query string, which is never replayed.
+    pub(crate) seed: Option<Seed>,
+    /// The sequence values that the step has drawn.
+    pub(crate) drawn: Vec<Drawn>,
+    /// The digest of the step's answer; `None` for a lone statement whose commit is expected at once.
+    pub(crate) answer: Option<u64>,
+    pub(crate) ending: Ending,
 }
 
 /// How a step ended.
@@ -52,6 +87,8 @@ pub(crate) enum Ending {
     Failed,
     /// An error that does not depend on the data, such as a timeout. A replay skips the step.
     Interrupted,
+    /// A COPY waits for more data. Its next message starts it again after a retry.
+    AwaitsData,
 }
 
 impl Ending {
@@ -73,51 +110,6 @@ pub(crate) fn is_transient(e: &SqlError) -> bool {
         SqlState::CONNECTION_FAILURE,
     ];
     is_retry(e) || TRANSIENT.contains(&e.state)
-}
-
-pub(crate) struct Step {
-    pub(crate) action: Action,
-    pub(crate) seed: Seed,
-    /// The sequence values that the step has drawn.
-    pub(crate) drawn: Vec<Drawn>,
-    /// Digest of the step's answer.
-    pub(crate) answer: u64,
-    pub(crate) ending: Ending,
-}
-
-/// The first Execute of an implicit transaction. Most transactions have no second one, so its answer is not digested.
-pub(crate) struct LoneStep {
-    pub(crate) request: LoneRequest,
-    pub(crate) seed: Seed,
-    pub(crate) drawn: Vec<Drawn>,
-    /// The position of its answer in the sink.
-    pub(crate) output: Range<u64>,
-}
-
-/// The actions that can begin an implicit transaction of the extended protocol.
-pub(crate) enum LoneRequest {
-    Run(Call),
-    Fetch { portal: String, max_rows: u32, opens: Unopened },
-}
-
-impl LoneRequest {
-    pub(crate) fn plan(&self) -> &Arc<CachedPlan> {
-        match self {
-            LoneRequest::Run(call) => &call.plan,
-            LoneRequest::Fetch { opens, .. } => opens.plan(),
-        }
-    }
-}
-
-impl From<LoneRequest> for Action {
-    fn from(request: LoneRequest) -> Action {
-        match request {
-            LoneRequest::Run(call) => Action::Run(call),
-            LoneRequest::Fetch { portal, max_rows, opens } => {
-                Action::Fetch { portal, max_rows, opens: Some(opens) }
-            }
-        }
-    }
 }
 
 /// The reason why a transaction cannot be replayed.
@@ -201,19 +193,19 @@ impl Lost {
 
 #[derive(Default)]
 pub(crate) struct Journal {
-    steps: Vec<Step>,
+    steps: SmallVec<[Step; 1]>,
     bytes: usize,
     /// Bytes of COPY data, which `bytes` leaves out.
     copied: usize,
     lost: Option<Lost>,
-    /// The only step so far of an implicit transaction that waits for Sync.
-    pub(crate) lone: Option<LoneStep>,
+    /// The position in the sink of the answer of a lone statement, which is then the only step.
+    lone: Option<Range<u64>>,
 }
 
 impl Journal {
     /// A journal that is lost from the start.
     pub(crate) fn none(why: Lost) -> Journal {
-        Journal { steps: Vec::new(), bytes: 0, copied: 0, lost: Some(why), lone: None }
+        Journal { steps: SmallVec::new(), bytes: 0, copied: 0, lost: Some(why), lone: None }
     }
 
     /// Adds a step, unless the journal is lost or would be greater than `limit` bytes.
@@ -224,9 +216,6 @@ impl Journal {
         self.bytes += step.bytes();
         if self.bytes > limit {
             return self.lose(Lost::TooLong);
-        }
-        if let Action::Copy { data, .. } = &step.action {
-            self.copied += data.bytes();
         }
         self.steps.push(step);
     }
@@ -242,13 +231,50 @@ impl Journal {
         self.lost
     }
 
+    /// The steps whose answers a retry must repeat.
     pub(crate) fn steps(&self) -> &[Step] {
-        &self.steps
+        if self.lone.is_some() { &[] } else { &self.steps }
     }
 
-    /// Bytes of COPY data that are kept.
-    pub(crate) fn copied_bytes(&self) -> usize {
-        self.copied
+    /// Records the first statement of an implicit transaction, with the position of its answer.
+    pub(crate) fn push_lone(&mut self, step: Step, output: Range<u64>) {
+        if self.lost == Some(Lost::NoBlock) {
+            self.steps.clear();
+            self.steps.push(step);
+            self.lone = Some(output);
+        }
+    }
+
+    /// The position of the lone statement's answer.
+    pub(crate) fn lone_output(&self) -> Option<Range<u64>> {
+        self.lone.clone()
+    }
+
+    pub(crate) fn take_lone(&mut self) -> Option<Step> {
+        self.lone.take().and_then(|_| self.steps.pop())
+    }
+
+    /// The step of the running COPY.
+    pub(crate) fn open_copy(&mut self) -> Option<&mut Step> {
+        self.steps.last_mut().filter(|step| step.ending == Ending::AwaitsData)
+    }
+
+    /// Keeps data of the running COPY, unless the transaction would then have more than `limit` bytes of it.
+    pub(crate) fn add_data(&mut self, bytes: &[u8], limit: usize) {
+        let copied = self.copied;
+        let Some(data) = self.open_copy().and_then(|step| step.data.as_mut()) else { return };
+        let earlier = copied - data.bytes();
+        match data.push(bytes, limit.saturating_sub(earlier)) {
+            true => self.copied = earlier + data.bytes(),
+            false => self.lose(Lost::CopyTooLong),
+        }
+    }
+
+    /// Ends the step of the running COPY.
+    pub(crate) fn end_copy(&mut self, answer: Option<u64>, ending: Ending) {
+        if let Some(step) = self.open_copy() {
+            (step.answer, step.ending) = (answer, ending);
+        }
     }
 
     /// The size of the steps with their data.
@@ -258,24 +284,34 @@ impl Journal {
 
     /// `true` if the last step ended with an error.
     pub(crate) fn ends_in_failure(&self) -> bool {
-        self.steps.last().is_some_and(|step| step.ending != Ending::Done)
+        self.steps.last().is_some_and(|step| matches!(step.ending, Ending::Failed | Ending::Interrupted))
     }
 }
 
 impl Step {
     fn bytes(&self) -> usize {
-        let held = match &self.action {
-            // The data has a limit of its own.
-            Action::Run(call) | Action::Copy { call, .. } => call.bytes(),
-            Action::Fetch { portal, opens, .. } => {
-                portal.len() + opens.as_ref().map_or(0, |p| params_bytes(p.params()))
-            }
+        let held = match &self.request {
+            // The data of COPY has a limit of its own.
+            Request::Run(call) => call.bytes(),
+            Request::Fetch { portal, .. } => portal.len(),
+            _ => 0,
         };
         STEP_BYTES + held + self.drawn.len() * size_of::<Drawn>()
     }
 }
 
 impl Call {
+    /// A statement whose columns the client knows, or does not ask for.
+    pub(crate) fn new(plan: Arc<CachedPlan>, params: Vec<Datum>, rows: Option<Arc<RowDescription>>) -> Call {
+        Call { plan, params, rows, describes: false, literal: None, suspends: None }
+    }
+
+    /// A statement of a query string.
+    pub(crate) fn described(plan: Arc<CachedPlan>, params: Vec<Datum>) -> Call {
+        let rows = plan.rows.clone();
+        Call { describes: true, ..Call::new(plan, params, rows) }
+    }
+
     fn bytes(&self) -> usize {
         // The plans of prepared statements are kept anyway.
         let plan = if self.describes { self.plan.text_bytes() * PLAN_BYTES_PER_TEXT_BYTE } else { 0 };
@@ -289,15 +325,12 @@ fn params_bytes(params: &[Datum]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use meridian_datum::SecretKey;
-
     use super::*;
 
     fn step(bytes: usize) -> Step {
         let params = vec![Datum::from("x".repeat(bytes).as_str())];
-        let call = Call { plan: Arc::new(CachedPlan::empty()), params, rows: None, describes: true };
-        let seed = Seed { now: 0, random: 0, key: SecretKey([0; 8]), draws: Default::default() };
-        Step { action: Action::Run(call), seed, drawn: Vec::new(), answer: 0, ending: Ending::Done }
+        let request = Request::Run(Call::described(Arc::new(CachedPlan::empty()), params));
+        Step { request, data: None, seed: None, drawn: Vec::new(), answer: None, ending: Ending::Done }
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub(crate) enum Outlook {
 impl Txn {
     /// `true` if the statement cannot run in the store's transaction that is open, or none is open.
     pub(crate) fn needs_new_kv(&mut self, planned: &PlannedStatement) -> Result<bool, SqlError> {
-        if self.kv.is_none() {
+        if self.attempt.kv.is_none() {
             return Ok(true);
         }
         if planned.as_of.is_some() {
@@ -46,13 +46,13 @@ impl Txn {
                 "AS OF SYSTEM TIME after the first statement of a transaction",
             ));
         }
-        if !self.kv_is_spent {
+        if !self.attempt.kv_is_spent {
             self.check_write_after_reads(planned)?;
             return Ok(false);
         }
         self.check_write_after_snapshots(planned)?;
-        self.kv = None;
-        self.kv_is_spent = false;
+        self.attempt.kv = None;
+        self.attempt.kv_is_spent = false;
         Ok(true)
     }
 
@@ -73,7 +73,8 @@ impl Txn {
         }
         let staleness = effective.staleness;
         let as_of = planned.as_of.or(self.modes.as_of);
-        let stays_read_only = self.modes.read_only && self.savepoints.iter().all(|mark| mark.read_only);
+        let stays_read_only =
+            self.modes.read_only && self.attempt.savepoints.iter().all(|(_, mark)| mark.modes.read_only);
         let stays_read_only = stays_read_only && self.modes.pinned.is_none();
         let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
         let kv = if only_reads {
@@ -82,12 +83,13 @@ impl Txn {
                 None if staleness == Default::default() || planned.needs.has_lookups() => ReadBound::Strong,
                 None => self.stale_bound(staleness, floors, store.now().map_err(sql_error)?),
             };
-            let is_shared = self.is_explicit || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
+            let is_shared =
+                self.is_explicit() || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
             let single_operation = !is_shared && planned.single_operation;
-            self.kv_is_spent = !is_shared;
-            self.began_stale = matches!(bound, ReadBound::AtLeast(_));
+            self.attempt.kv_is_spent = !is_shared;
+            self.attempt.began_stale = matches!(bound, ReadBound::AtLeast(_));
             let options = ReadOnlyOptions { bound, single_operation };
-            let kv = match self.began_stale && store.geography().spans_regions() {
+            let kv = match self.attempt.began_stale && store.geography().spans_regions() {
                 true => store.begin_read_only_in(options, self.spans_of(planned)),
                 false => store.begin_read_only(options),
             };
@@ -99,7 +101,7 @@ impl Txn {
             }
             kv
         } else {
-            self.reads = match self.modes.reads(cluster.weakest_isolation()) {
+            self.attempt.reads = match self.modes.reads(cluster.weakest_isolation()) {
                 _ if self.modes.pinned.is_some() => Reads::Snapshot,
                 // A retry takes read locks, so it cannot fail validation again.
                 Reads::Proved if self.retries > 0 => Reads::Locked,
@@ -107,20 +109,20 @@ impl Txn {
                 reads => reads,
             };
             // Only a first attempt reads a stale snapshot, and never one older than its catalog version.
-            let old = match (staleness.age(), &self.lease) {
-                (Some(age), Some(lease)) if self.is_explicit && self.retries == 0 => {
+            let old = match (staleness.age(), &self.attempt.lease) {
+                (Some(age), Some(lease)) if self.is_explicit() && self.retries == 0 => {
                     let at = store.now().map_err(sql_error)?.earliest().saturating_sub(age.min(NEARBY_AGE));
                     Some(at.max(lease.guard().valid_from()).max(floors.given))
                 }
                 _ => None,
             };
-            self.began_stale = old.is_some();
+            self.attempt.began_stale = old.is_some();
             let takes_votes = self.retries <= VOTED_RETRIES_MAX
                 && store.geography().spans_regions()
-                && self.lease.as_ref().is_some_and(|lease| lease.base().has_regional_database());
+                && self.attempt.lease.as_ref().is_some_and(|lease| lease.base().has_regional_database());
             let kv = store.begin(ReadWriteOptions {
                 retry_of: self.retry_of,
-                reads: self.reads,
+                reads: self.attempt.reads,
                 old,
                 pinned: self.modes.pinned,
                 takes_votes,
@@ -129,22 +131,25 @@ impl Txn {
             kv.limit_bytes(cluster.transaction_bytes_max());
             kv
         };
-        self.kv_read_only = only_reads;
-        self.lock_timeout = None;
+        self.attempt.kv_read_only = only_reads;
+        self.attempt.lock_timeout = None;
         Ok(Arc::from(kv))
     }
 
     /// The keys of the tables that a statement uses.
     fn spans_of(&self, planned: &PlannedStatement) -> Vec<Span> {
-        let Some(lease) = &self.lease else { return Vec::new() };
+        let Some(lease) = &self.attempt.lease else { return Vec::new() };
         let tables = planned.uses.iter().filter_map(|id| lease.base().table(meridian_catalog::TableId(id.0)));
         tables.map(|table| super::guards::storage_span(table)).collect()
     }
 
     /// A snapshot of bounded staleness must not be older than the plan's catalog, or than the session's receipt.
     pub(crate) fn stale_bound(&self, staleness: Staleness, floors: Floors, now: TtInterval) -> ReadBound {
-        let floor =
-            self.lease.as_ref().map_or(floors.seen, |lease| lease.guard().exists_from().max(floors.seen));
+        let floor = self
+            .attempt
+            .lease
+            .as_ref()
+            .map_or(floors.seen, |lease| lease.guard().exists_from().max(floors.seen));
         match staleness.bound(now) {
             // The floor stands for commits that have ended, but may itself lie ahead of the clock's next reading.
             ReadBound::AtLeast(at) if floor > at.max(now.earliest()) => ReadBound::Strong,
@@ -156,17 +161,17 @@ impl Txn {
 
     /// `true` if the store's transaction locks what it reads, as a retry does.
     pub(crate) fn reads_under_locks(&self) -> bool {
-        self.kv.is_some() && !self.kv_read_only && self.reads == Reads::Locked
+        self.attempt.kv.is_some() && !self.attempt.kv_read_only && self.attempt.reads == Reads::Locked
     }
 
     /// `true` if even reads must run in a read-write transaction.
     pub(crate) fn may_write(&self) -> bool {
-        self.is_explicit || self.outlook == Outlook::MayWrite
+        self.is_explicit() || self.outlook == Outlook::MayWrite
     }
 
     /// Returns a conflict for a write after reads of a shared snapshot. The retry repeats those reads under locks.
     fn check_write_after_reads(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_snapshot = !self.is_explicit && self.kv_read_only && !self.kv_is_spent;
+        let is_snapshot = !self.is_explicit() && self.attempt.kv_read_only && !self.attempt.kv_is_spent;
         if !is_snapshot || planned.is_read_only || self.modes.read_only {
             return Ok(());
         }
@@ -177,7 +182,7 @@ impl Txn {
     /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
     /// the write proceeds and those reads are not validated.
     fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let is_pipeline = !self.is_explicit && self.outlook == Outlook::Unknown;
+        let is_pipeline = !self.is_explicit() && self.outlook == Outlook::Unknown;
         if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
             return Ok(());
         }

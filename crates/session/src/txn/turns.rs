@@ -39,13 +39,13 @@ impl Txn {
     pub(crate) fn claims_turn(&self, call: &Call, weakest: Isolation) -> bool {
         let Some(contention) = call.plan.shape.as_ref().map(|shape| &shape.contention) else { return false };
         contention.turns_left.load(Ordering::Relaxed) > 0
-            && self.is_explicit
-            && !self.is_failed
+            && self.is_explicit()
+            && !self.is_failed()
             && !self.available.is_at_base()
             && !self.modes.read_only
             && self.turn.is_none()
             && self.modes.reads(weakest) == Reads::Proved
-            && self.kv.as_ref().is_none_or(|kv| kv.written_bytes() == 0)
+            && self.attempt.kv.as_ref().is_none_or(|kv| kv.written_bytes() == 0)
             && contention.spend(1)
     }
 
@@ -70,7 +70,7 @@ impl Txn {
         let locked = tokio::time::timeout(WAIT_MAX, turn.get(key, Locking::EXCLUSIVE)).await;
         locked.map_err(|_| KvError::LockTimeout)??;
         self.turn = Some(turn);
-        if let Some(kv) = &self.kv {
+        if let Some(kv) = &self.attempt.kv {
             // The snapshot of earlier statements lacks the predecessor's commit.
             kv.refresh().await?;
         }

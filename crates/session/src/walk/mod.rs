@@ -24,7 +24,7 @@ use meridian_types::Gate;
 use crate::api::{ResultSink, Severity};
 use crate::cache::CachedPlan;
 use crate::control::not_in_block;
-use crate::execute::command_tag;
+use crate::run::answer::command_tag;
 use crate::session::Session;
 use walker::Walker;
 
@@ -37,7 +37,7 @@ const OF_BATCHES: [&str; 4] =
 pub(crate) fn applies(session: &Session, plan: &CachedPlan) -> bool {
     matches!(plan.planned.tag, CommandTag::Update | CommandTag::Delete)
         && session.settings.effective().partitions_dml
-        && session.transaction.as_ref().is_some_and(|t| !t.calls.is_nested())
+        && session.txn.open().is_some_and(|t| !t.calls.is_nested())
         && !plan.planned.changed_table().is_some_and(|table| table.id.is_temporary())
 }
 
@@ -79,8 +79,8 @@ pub(crate) fn run<'a>(
 /// Checks the statement, ends the session's implicit transaction, and stores the job.
 pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[Datum]) -> Result<Job> {
     session.adopt_read_only();
-    let t = session.transaction.as_ref().expect("every statement runs in a transaction of the session");
-    if t.is_explicit || t.has_run || (t.is_implicit_block && t.has_more) {
+    let t = &session.txn;
+    if t.is_explicit() || t.attempt.has_run || (t.is_implicit_block && t.has_more) {
         return Err(not_in_block("partitioned DML")
             .with_hint("Send the statement alone, or SET autocommit_dml_mode = 'transactional'."));
     }

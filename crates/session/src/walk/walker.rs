@@ -26,8 +26,10 @@ use super::{parameter_type, signature};
 use crate::cache::CachedPlan;
 use crate::factory::SessionFactory;
 use crate::jobs::{NoSink, heed_cancellation};
+use crate::run::begin::Begun;
 use crate::schedules::Rule;
 use crate::session::{Origin, Session};
+use crate::txn::journal::Call;
 
 /// A batch ends with the page that brings its rows to so many bytes.
 const BYTES_MAX: usize = 4 << 20;
@@ -234,16 +236,16 @@ impl Walker {
 
     /// Begins a transaction, and the statement in it. Privileges are checked as they are now. Returns `None` if the
     /// job's rule is no longer in force.
-    async fn begin(&mut self) -> Result<Option<Statement>> {
+    async fn begin(&mut self) -> Result<Option<Begun>> {
         let session = &mut self.session;
         session.begin_statement(self.parsed.text.clone());
-        session.begin(false);
-        let t = session.transaction.as_mut().expect("the transaction is open");
+        session.open_txn();
+        let t = &mut session.txn;
         if self.setbacks >= OPTIMISTIC_ATTEMPTS {
             t.continue_routine(None, 1);
         }
         // A change of the table then fails the commit, and the next attempt compares the rule again.
-        t.carry.is_forbidden = self.rule.is_some();
+        t.attempt.carry.is_forbidden = self.rule.is_some();
         session.lease().await?;
         if self.rule.as_ref().is_some_and(|rule| !rule.is_in_force(&session.snapshot())) {
             return Ok(None);
@@ -252,7 +254,7 @@ impl Walker {
             Some(plan) => plan,
             None => self.plan_again()?,
         };
-        self.session.statement(&self.plan.insert(plan).planned, self.params.clone()).map(Some)
+        self.session.begin(&self.plan.insert(plan).planned, self.params.clone()).await.map(Some)
     }
 
     fn plan_again(&mut self) -> Result<Arc<CachedPlan>> {
@@ -289,7 +291,7 @@ impl Walker {
 
     async fn run_batch(
         &mut self,
-        statement: Statement,
+        statement: Begun,
         expected: &Checkpoint,
         stretch: Stretch,
         key: &mut Option<String>,
@@ -313,7 +315,14 @@ impl Walker {
             }
             let (plan, mut sink) = (self.plan.clone().expect("the statement has a plan"), NoSink::default());
             self.session.cancel.set_timeout(self.size.time_limit());
-            self.session.run_query(&plan, statement.on_window(window), None, false, None, &mut sink).await?;
+            self.session
+                .run_query(
+                    &Call::new(plan, Vec::new(), None),
+                    statement.map(|all| all.on_window(window)),
+                    None,
+                    &mut sink,
+                )
+                .await?;
             self.session.cancel.set_timeout(None);
             checkpoint.rows_changed += sink.rows;
             txn.write(checkpoint.writes(self.id)).await.map_err(sql_error)?;

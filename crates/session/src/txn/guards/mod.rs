@@ -48,7 +48,7 @@ pub(crate) struct Guards {
 
 /// The claims and table locks of failed attempts. A retry takes them before anything else.
 #[derive(Clone, Default)]
-struct Earlier {
+pub(crate) struct Earlier {
     claims: Claims,
     locks: Vec<(Span, Locking)>,
 }
@@ -104,7 +104,7 @@ impl Txn {
         tables: impl IntoIterator<Item = TableId>,
         services: Outlets<'_>,
     ) -> Option<Arc<dyn KvTxn>> {
-        let lease = self.lease.as_mut()?;
+        let lease = self.attempt.lease.as_mut()?;
         let catalog = lease.committed().clone();
         let tables = tables.into_iter().filter_map(|id| catalog.table(id));
         // A materialized view has no writers.
@@ -124,7 +124,7 @@ impl Txn {
             }
         }
         state.catalog = catalog;
-        self.kv.clone()
+        self.attempt.kv.clone()
     }
 
     /// Called when the store's transaction has begun.
@@ -136,9 +136,10 @@ impl Txn {
     }
 
     fn wrap_kv(&mut self, (store, notices): Outlets<'_>) -> Option<Arc<Guarded>> {
-        let kv = self.kv.clone().filter(|_| !self.kv_read_only && !self.available.is_at_base())?;
+        let kv =
+            self.attempt.kv.clone().filter(|_| !self.attempt.kv_read_only && !self.available.is_at_base())?;
         let state = State {
-            catalog: self.lease.as_ref()?.committed().clone(),
+            catalog: self.attempt.lease.as_ref()?.committed().clone(),
             guards: Vec::new(),
             small: Vec::new(),
             asked: Vec::new(),
@@ -148,7 +149,7 @@ impl Txn {
         };
         let (store, notices, state) = (store.clone(), notices.clone(), Mutex::new(state));
         let guarded = Arc::new(Guarded { kv, store, notices, state, turn: Default::default() });
-        self.kv = Some(guarded.clone());
+        self.attempt.kv = Some(guarded.clone());
         self.guards.current = Some(guarded.clone());
         Some(guarded)
     }

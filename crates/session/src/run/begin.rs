@@ -1,0 +1,219 @@
+//! The checks before a statement, in their one order: a failed block, memory, region, rights of a command, open cursors,
+//! access mode, rights.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_datum::{Datum, SqlError, SqlState};
+use meridian_exec::copy::{CopyIn, CopyOut};
+use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
+use meridian_kv_api::Reads;
+use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
+use meridian_plan::planned::{CommandTag as Tag, Explain};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_services::modes::read_only_violation;
+use meridian_services::results::{Fill, Reason};
+use meridian_services::settings::staleness::Staleness;
+
+use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
+use crate::cache::CachedPlan;
+use crate::carry;
+use crate::portal::Portal;
+use crate::routines::is_routine;
+use crate::session::Session;
+use crate::txn::journal::Call;
+use crate::txn::redo::Effect;
+
+/// A statement that has passed all checks. The executor starts from nothing else.
+pub struct Begun(Statement);
+
+impl std::ops::Deref for Begun {
+    type Target = Statement;
+
+    fn deref(&self) -> &Statement {
+        &self.0
+    }
+}
+
+impl Begun {
+    /// Narrows or observes the statement's reads.
+    #[must_use]
+    pub fn map(self, change: impl FnOnce(Statement) -> Statement) -> Begun {
+        Begun(change(self.0))
+    }
+
+    pub(super) fn share(self) -> Arc<Statement> {
+        Arc::new(self.0)
+    }
+}
+
+fn command_name(planned: &PlannedStatement) -> &'static str {
+    match &planned.tag {
+        Tag::Select => "SELECT FOR UPDATE",
+        Tag::Insert => "INSERT",
+        Tag::Update => "UPDATE",
+        Tag::Delete => "DELETE",
+        Tag::Merge => "MERGE",
+        Tag::Copy => "COPY FROM",
+        Tag::Plain(s) => s,
+    }
+}
+
+/// `true` if the statement needs the store's transaction.
+fn needs_kv(planned: &PlannedStatement) -> bool {
+    match &planned.plan {
+        StatementPlan::Session(s) => matches!(
+            s.as_ref(),
+            SessionStatement::Copy(_) | SessionStatement::LockTable { .. } | SessionStatement::Execute { .. }
+        ),
+        StatementPlan::Explain(e) => e.analyze,
+        _ => true,
+    }
+}
+
+impl Session {
+    /// Precedes every statement and command, also those of routines.
+    pub(super) fn admit(
+        &mut self,
+        planned: &PlannedStatement,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        self.settings.catch_up();
+        self.check_failed(planned)?;
+        self.check_room(planned)?;
+        self.visit.as_ref().map_or(Ok(()), |visit| visit.admit(planned))?;
+        self.txn.available.check(planned)?;
+        self.send_notices(planned, sink);
+        if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {
+            let (role, catalog) = (self.role(), self.snapshot());
+            self.authorize(planned, &role, &catalog)?;
+        }
+        Ok(())
+    }
+
+    /// Precedes a query or a write.
+    pub(crate) async fn begin(
+        &mut self,
+        planned: &Arc<PlannedStatement>,
+        params: Vec<Datum>,
+    ) -> Result<Begun, SqlError> {
+        self.preserve_cursors(planned).await?;
+        self.statement(planned, params).map(Begun)
+    }
+
+    /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
+    /// COMMITTED any statement, since it moves the snapshot.
+    pub(super) async fn preserve_cursors(&mut self, next: &PlannedStatement) -> Result<(), SqlError> {
+        let moves =
+            self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && t.attempt.reads == Reads::Statement);
+        if (moves || !next.is_read_only) && self.portals.any(Portal::has_pending_reads) {
+            Box::pin(self.materialize_cursors()).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks access mode and privileges, begins the store's transaction if needed, and builds the context of a
+    /// statement's expressions.
+    pub(crate) fn statement(
+        &mut self,
+        planned: &Arc<PlannedStatement>,
+        params: Vec<Datum>,
+    ) -> Result<Statement, SqlError> {
+        if !planned.is_read_only && needs_kv(planned) {
+            // The protocol and savepoints move and close cursors too. The statement's functions may name any of them.
+            if !self.info.lock().cursors.is_empty() {
+                self.note_cursors();
+            }
+            self.adopt_read_only();
+            // A standby splits and moves its own shards.
+            let is_of_site = |t: &crate::txn::Txn| t.frontier().is_some() && planned.changes_cluster();
+            if self.txn.open().is_some_and(|t| t.modes.read_only && !is_of_site(t))
+                && !planned.writes_by_calls
+                && !planned.writes_only_temporary()
+            {
+                return Err(read_only_violation(command_name(planned)));
+            }
+            self.info.lock().has_id = true;
+        }
+        let effective = self.settings.effective().into_owned();
+        if effective.receipts.is_monotonic {
+            // Each statement of a pipeline may have its own snapshot.
+            self.note_reads();
+        }
+        if effective.enforces_home_region {
+            meridian_kv_api::trips::forbid();
+        }
+        self.begin_kv(planned, &effective)?;
+        let eval = self.eval_context();
+        let memory =
+            MemoryAccount::new(self.shared.memory_limits(&effective, self.memory.supervisor.account()));
+        let catalog = self.snapshot();
+        self.authorize(planned, &effective.role, &catalog)?;
+        let is_audited = crate::audit::classes(self) != 0;
+        let t = &mut self.txn;
+        t.attempt.has_run = true;
+        t.available.check(planned)?;
+        t.attempt.deferred.check_tentative(planned)?;
+        t.check_scaffolds()?;
+        t.guards.refuse_locks(effective.refuses_locking);
+        if let Some(kv) = &t.attempt.kv
+            && effective.lock_timeout != t.attempt.lock_timeout
+        {
+            kv.set_lock_timeout(effective.lock_timeout);
+            t.attempt.lock_timeout = effective.lock_timeout;
+        }
+        if let Some(kv) = &t.attempt.kv {
+            let mut batching = t.batching(planned, &effective);
+            // The audit log has a statement's outcome before its commit.
+            batching.checks &= !is_audited;
+            kv.set_batching(batching);
+            if batching.far != meridian_kv_api::FarWrites::Wait {
+                t.calls.far_batching = Some(batching);
+            }
+        }
+        match &t.attempt.kv {
+            // To the store, a function's command is a part of the query that has called the function.
+            _ if t.calls.command.is_some() => {}
+            Some(kv) if t.attempt.kv_read_only => kv.read_nearby(catalog.are_global(&planned.uses)),
+            Some(kv) => {
+                kv.begin_statement();
+                t.attempt.deferred.begin_statement();
+                t.effects.forget(Effect::Command);
+                let writes = matches!(planned.tag, Tag::Insert | Tag::Update | Tag::Delete);
+                kv.leave_locks(writes && effective.staleness != Staleness::Strong);
+            }
+            None => {}
+        }
+        if t.calls.command.is_none() && !t.attempt.kv_read_only && t.begin_carried_statement(planned) {
+            let mut mark = Box::new(self.checkpoint());
+            (mark.kv, mark.released_in) = self.txn.attempt.kv.clone().map(|kv| (kv.savepoint(), kv)).unzip();
+            self.txn.attempt.carry.mark = Some(mark);
+            self.txn.effects.forget(Effect::RoutineCommand);
+        }
+        let t = &mut self.txn;
+        let mut txn = t.attempt.kv.clone().expect("the store's transaction has begun");
+        if planned.locks_rows && t.attempt.carry.is_on {
+            txn = t.attempt.deferred.listing_locks(txn, &planned.uses);
+        }
+        t.attempt.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
+        let environment = Environment {
+            txn,
+            kv: self.shared.kv.clone(),
+            cluster: self.shared.cluster.clone(),
+            catalog,
+            session: self.view.clone(),
+            cancel: self.cancel.clone(),
+            memory,
+            eval,
+            params,
+            deferred: t.attempt.deferred.clone(),
+        };
+        let statement = Statement::new(planned.clone(), environment);
+        Ok(match &t.calls.command {
+            Some(command) => statement.in_place_of(command),
+            None => statement,
+        })
+    }
+}

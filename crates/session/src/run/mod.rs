@@ -1,0 +1,254 @@
+//! The one way in which requests run. Nothing else calls the executor for a client.
+//!
+//! ```text
+//!   submit ── meter, journal ──> perform ──> statement: reliance, late locks ──> admit, begin, start, advance
+//!      ^                            |            ^                                        |
+//!      +── redo_from <── conflict ──+            +── redo_from <── newer row, activation ─+
+//! ```
+//! [`crate::txn::redo`] decides what runs again. A first attempt pays only for its entry in the journal.
+
+pub(crate) mod answer;
+pub(crate) mod begin;
+mod copy;
+mod meter;
+mod redo;
+pub(crate) mod rows;
+pub(crate) mod statement;
+
+use std::ops::Range;
+
+use async_trait::boxed;
+use meridian_datum::SqlError;
+use meridian_exec::is_retry;
+use meridian_services::copied::Copied;
+
+use crate::api::{Flow, ResultSink};
+use crate::portal::Portal;
+use crate::session::Session;
+use crate::step_kind::{Kind, copies_in, restarts_alone};
+use crate::txn::digest::{Digesting, digest_of};
+use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
+use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
+use crate::volatile::Seed;
+use redo::Resume;
+
+/// A request's part in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// The first statement of an implicit transaction.
+    Lone,
+    /// It makes up the whole transaction, with the commit.
+    Whole,
+    /// A step of the journal.
+    Step,
+    /// It is no step, but a conflict is its own: the commit, or a statement of a transaction whose journal is lost.
+    Unrecorded,
+    /// It does not depend on the transaction, or submits the requests that do.
+    Apart,
+}
+
+impl Session {
+    /// Runs a request in the session's transaction, and again for as long as a conflict can be hidden.
+    pub(crate) async fn submit(
+        &mut self,
+        mut request: Request,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Flow, SqlError> {
+        let start = sink.position();
+        let meter = self.start_meter(&request)?;
+        let part = self.part_of(&request, sink);
+        if part == Part::Step {
+            self.sequences.begin(Vec::new());
+            if let Request::Run(call) = &request
+                && self.txn.claims_turn(call, self.shared.server.cluster.weakest_isolation())
+            {
+                let catalog = self.shared.catalog.latest();
+                Box::pin(self.txn.take_turn(&*self.shared.kv, &catalog, &self.database, call)).await;
+            }
+        }
+        let (mut seed, mut resume) = (self.volatile.pinned, None);
+        let result = loop {
+            seed = self.seed_for(&request, part, seed);
+            self.volatile.pinned = seed;
+            let was_failed = self.txn.is_failed();
+            let mut digest = None;
+            let out: &mut dyn ResultSink =
+                match part == Part::Step || (part == Part::Lone && self.txn.has_more) {
+                    true => digest.insert(Digesting::recording(sink)),
+                    false => sink,
+                };
+            let result = self.perform(&mut request, out).await;
+            let answer = digest.map(|digest| digest.finish(&result));
+            self.volatile.pinned = None;
+            match result {
+                Err(conflict) if is_retry(&conflict) && part != Part::Apart => {
+                    let resume = resume
+                        .get_or_insert_with(|| Resume::of_request(&request, part, start, meter.as_ref()));
+                    let cause = Cause::Conflict { is_hidden: self.settings.effective().transparent_retries };
+                    let renewed = match self.redo_from(resume, cause, Some(&conflict), sink).await {
+                        Ok(_) => self.renew(&mut request, part).await,
+                        Err(error) => Err(error),
+                    };
+                    if let Err(error) = renewed {
+                        break Err(error);
+                    }
+                }
+                // A statement that a failed block refuses has no effect.
+                Err(error) if was_failed => break Err(error),
+                result => {
+                    let ending = if matches!(result, Ok(Flow::CopyIn)) {
+                        Ending::AwaitsData
+                    } else {
+                        Ending::of(&result)
+                    };
+                    let step = Step { request, data: None, seed, drawn: Vec::new(), answer, ending };
+                    self.record(step, part, start..sink.position());
+                    break result;
+                }
+            }
+        };
+        match meter {
+            Some(meter) => self.stop_meter(meter, result, start, sink),
+            None => result,
+        }
+    }
+
+    /// Makes one attempt at a request.
+    async fn perform(&mut self, request: &mut Request, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
+        match request {
+            Request::Run(call) => self.run_call(call, sink).await,
+            Request::Fetch { portal, max_rows } => self.fetch(portal, *max_rows, sink).await,
+            Request::CopyData(data) => self.continue_copy(Some(data), sink).await,
+            Request::CopyDone => self.continue_copy(None, sink).await,
+            Request::Script { first, .. } => self.run_statements(*first, sink).await,
+            Request::Login => crate::event_triggers::try_login(self, sink).await.map(|()| Flow::Done),
+            Request::Commit => {
+                self.visit.iter().for_each(|visit| visit.note_output(sink));
+                self.commit().await.map(|()| Flow::Done)
+            }
+        }
+    }
+
+    /// Finds a request's part, and prepares the journal for it.
+    fn part_of(&mut self, request: &Request, sink: &dyn ResultSink) -> Part {
+        if !matches!(request, Request::Commit) {
+            self.promote_lone(sink);
+        }
+        let is_first = self.txn.is_implicit()
+            && !self.txn.attempt.has_run
+            && self.txn.journal.lost() == Some(Lost::NoBlock);
+        let kind = match request {
+            Request::Run(call) if is_first && restarts_alone(&call.plan.planned) => return Part::Lone,
+            Request::Run(call) if is_first && copies_in(&call.plan.planned) => {
+                // The client will not send its data twice.
+                self.txn.keep_journal();
+                Kind::Step
+            }
+            Request::Run(call) => self.kind(&call.plan),
+            Request::Fetch { portal, .. } => {
+                self.portals.get(portal).filter(|portal| portal.reads()).map_or(Kind::NoStep, Portal::kind)
+            }
+            Request::CopyData(_) | Request::CopyDone => Kind::Step,
+            Request::Script { begins: true, .. } | Request::Login => return Part::Whole,
+            Request::Script { .. } => Kind::NoStep,
+            Request::Commit => return Part::Unrecorded,
+        };
+        match kind {
+            Kind::Step if self.txn.is_journaled(self.settings.effective().transparent_retries) => Part::Step,
+            Kind::Step => Part::Unrecorded,
+            Kind::NoStep => Part::Apart,
+            Kind::Once(why) => {
+                self.txn.journal.lose(why);
+                Part::Apart
+            }
+        }
+    }
+
+    /// The seed of an attempt that may have to be replayed. A lone statement keeps its `last` one.
+    fn seed_for(&self, request: &Request, part: Part, last: Option<Seed>) -> Option<Seed> {
+        let new = || self.volatile.new_seed(self.clock.started);
+        match (request, part) {
+            (Request::Run(_) | Request::Fetch { .. }, Part::Step) => Some(new()),
+            (Request::Run(call), Part::Lone) if !call.describes => Some(last.unwrap_or_else(new)),
+            _ => last,
+        }
+    }
+
+    /// Gives a request that runs again the plan for its new attempt.
+    #[boxed]
+    async fn renew(&mut self, request: &mut Request, part: Part) -> Result<(), SqlError> {
+        match request {
+            Request::Run(call) if part == Part::Lone && call.describes => {
+                return self.plan_on_lease(call).await;
+            }
+            Request::Run(call) => {
+                if let Some((parsed, _)) = call.plan.source.as_ref().filter(|_| part == Part::Lone) {
+                    self.load_past_catalog(parsed).await?;
+                }
+                call.refresh(self)?;
+            }
+            Request::Fetch { .. } => {}
+            // Sequence values are tracked from the start of a statement, so other requests draw new ones.
+            _ => self.sequences.begin(Vec::new()),
+        }
+        Ok(())
+    }
+
+    /// Enters a request into the journal. `output` is the position of its answer.
+    fn record(&mut self, mut step: Step, part: Part, output: Range<u64>) {
+        let t = &mut self.txn;
+        match (&step.request, part) {
+            _ if t.is_idle() => {}
+            (Request::CopyData(data), _) => {
+                t.journal.add_data(data, self.settings.effective().copy_retry_limit);
+                t.journal.end_copy(step.answer, step.ending);
+            }
+            (Request::CopyDone, _) => t.journal.end_copy(step.answer, step.ending),
+            (_, Part::Lone) => {
+                step.drawn = self.sequences.drawn();
+                t.journal.push_lone(step, output);
+            }
+            (_, Part::Step) => {
+                step.drawn = self.sequences.drawn();
+                step.data =
+                    (step.ending == Ending::AwaitsData).then(|| Copied::new(self.shared.copied.clone()));
+                self.push_step(step);
+            }
+            // No journal has the commands that precede a lone statement, so its retry starts from what they have left.
+            _ if t.is_implicit() && !t.attempt.has_run && t.journal.lost() == Some(Lost::NoBlock) => {
+                self.txn.first_step = Some(Box::new(self.checkpoint()))
+            }
+            _ => {}
+        }
+    }
+
+    fn push_step(&mut self, step: Step) {
+        let t = &mut self.txn;
+        // An implicit transaction keeps its journal, because a later write replays its reads.
+        if t.attempt.kv_read_only && t.is_explicit() {
+            t.journal.lose(Lost::Snapshot);
+        }
+        if self.view.has_outside_effects() {
+            t.journal.lose(Lost::Outside);
+        }
+        t.journal.push(step, self.settings.effective().transparent_retry_limit);
+    }
+
+    /// Makes a lone statement an ordinary step, because its answer can no longer be withdrawn.
+    ///
+    /// Pipelined statements arrive one by one, so each read gets its own snapshot until the first write. That write
+    /// replays the reads under locks. If their answers are the same, the transaction is serializable.
+    fn promote_lone(&mut self, sink: &dyn ResultSink) {
+        let Some(output) = self.txn.journal.lone_output() else { return };
+        let Some(mut step) = self.txn.journal.take_lone() else { return };
+        let buffered =
+            || sink.appended(output.start)?.get(..(output.end - output.start) as usize).map(digest_of);
+        step.answer = step.answer.or_else(buffered);
+        // A schema change that has run online has left the transaction untouched.
+        let is_step = matches!(&step.request, Request::Run(call) if self.txn.attempt.has_run && self.kind(&call.plan) == Kind::Step);
+        if is_step && step.answer.is_some() && step.seed.is_some() {
+            self.txn.journal = Journal::default();
+            self.push_step(step);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The state to which savepoints, exception handlers, statements and retries return.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Draft, Temporary};
+use meridian_exec::DeferredMark;
+use meridian_kv_api::{KvTxn, Savepoint};
+use meridian_services::modes::Modes;
+use meridian_services::settings::SettingsMark;
+
+use super::carry::Origin;
+use crate::session::Session;
+use crate::txn::state::Transition;
+
+/// A moment of a transaction. Taking one copies only counters and pointers.
+pub(crate) struct Checkpoint {
+    /// The store's savepoint; `None` if no read-write transaction had begun.
+    pub(crate) kv: Option<Savepoint>,
+    /// The transaction in which a drop releases that savepoint. A statement may wrap it, and a wrapper may number
+    /// savepoints differently.
+    pub(crate) released_in: Option<Arc<dyn KvTxn>>,
+    /// `Some` once the transaction has been carried over a schema change since.
+    pub(crate) origin: Option<Origin>,
+    pub(crate) modes: Modes,
+    settings: SettingsMark,
+    /// The number of portals that had been created.
+    portals: u64,
+    /// The number of earlier savepoints.
+    savepoints: usize,
+    draft: Option<Box<Draft>>,
+    /// The number of guarded tables.
+    guards: usize,
+    new_tables: usize,
+    temporary: Option<Box<Temporary>>,
+    /// `None` before the transaction has opened.
+    deferred: Option<DeferredMark>,
+}
+
+impl Drop for Checkpoint {
+    fn drop(&mut self) {
+        if let (Some(kv), Some(savepoint)) = (&self.released_in, self.kv) {
+            kv.release(savepoint);
+        }
+    }
+}
+
+/// Who returns to a checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Undo {
+    /// An exception handler inside a query. The executor restores all but the schema itself.
+    Handler,
+    /// ROLLBACK TO, or a handler of DO or CALL. Cursors and large objects keep their positions.
+    Savepoint,
+    /// A statement that runs again.
+    Statement,
+    /// A retry or a rollback, each of which has its own way with portals.
+    Transaction,
+}
+
+impl Session {
+    /// The present state, without a savepoint in the store.
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        let t = &self.txn;
+        Checkpoint {
+            kv: None,
+            released_in: None,
+            origin: None,
+            modes: t.modes.clone(),
+            settings: self.settings.lock().mark(),
+            portals: self.portals.created(),
+            savepoints: t.attempt.savepoints.len(),
+            draft: t.draft().map(Box::new),
+            guards: t.guards.mark(),
+            new_tables: t.attempt.new_tables.len(),
+            temporary: self.temporary_mark().map(Box::new),
+            deferred: t.open().map(|t| t.attempt.deferred.mark()),
+        }
+    }
+
+    /// Returns to a checkpoint. The caller has undone the rows, for which the first three fields are.
+    pub(crate) fn restore(&mut self, checkpoint: &Checkpoint, undo: Undo) {
+        let Checkpoint {
+            kv: _,
+            released_in: _,
+            origin: _,
+            modes,
+            settings,
+            portals,
+            savepoints,
+            draft,
+            guards,
+            new_tables,
+            temporary,
+            deferred,
+        } = checkpoint;
+        let t = &mut self.txn;
+        t.restore_draft(draft.as_deref().cloned());
+        t.guards.restore(*guards);
+        t.attempt.new_tables.truncate(*new_tables);
+        if let Some(objects) = &mut self.temporary {
+            objects.restore(temporary.as_deref().cloned());
+        }
+        if undo != Undo::Handler {
+            t.pass(Transition::Undo);
+            t.attempt.savepoints.truncate(*savepoints);
+            match deferred {
+                Some(mark) if undo == Undo::Savepoint => t.attempt.deferred.roll_back_to(mark),
+                Some(mark) => t.attempt.deferred.restore(mark),
+                None => {}
+            }
+            if undo == Undo::Transaction {
+                t.modes = modes.clone();
+            } else {
+                t.modes.read_only = modes.read_only;
+                self.portals.retain(|portal| portal.is_held_over() || portal.serial <= *portals);
+            }
+            self.settings.lock().restore(settings);
+            self.note_modes();
+        }
+        self.note_superuser();
+    }
+}
