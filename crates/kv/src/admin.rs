@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::{async_trait, boxed};
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
     ChangeAttempt, ClockInfo, Cluster, DataKeyInfo, FragmentPage, FragmentRequest, Holders, HotRange, Kv,
@@ -270,25 +270,30 @@ impl ClusterAdmin {
     }
 
     /// Every shard in the map, in order of keys.
-    #[boxed]
-    pub async fn descriptors(&self) -> Result<Vec<ShardDescriptor>, KvError> {
-        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-        let txn = self.gateway.begin_read_only(options);
-        let mut all = Vec::new();
-        let mut rest = Some(meta_span());
-        while let Some(span) = rest {
-            let request =
-                ScanRequest { span, reverse: false, limit: META_PAGE_ROWS * 16, locking: Locking::SHARED };
-            let page = txn.scan(request).await?;
-            for (_, value) in page.rows {
-                all.push(decode_descriptor(&value)?);
+    pub fn descriptors(&self) -> BoxFuture<'_, Result<Vec<ShardDescriptor>, KvError>> {
+        Box::pin(async move {
+            let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+            let txn = self.gateway.begin_read_only(options);
+            let mut all = Vec::new();
+            let mut rest = Some(meta_span());
+            while let Some(span) = rest {
+                let request = ScanRequest {
+                    span,
+                    reverse: false,
+                    limit: META_PAGE_ROWS * 16,
+                    locking: Locking::SHARED,
+                };
+                let page = txn.scan(request).await?;
+                for (_, value) in page.rows {
+                    all.push(decode_descriptor(&value)?);
+                }
+                rest = page.resume;
             }
-            rest = page.resume;
-        }
-        if all.is_empty() {
-            all.push(self.gateway.core.router.root().descriptor.clone());
-        }
-        Ok(all)
+            if all.is_empty() {
+                all.push(self.gateway.core.router.root().descriptor.clone());
+            }
+            Ok(all)
+        })
     }
 
     /// Every shard, each once. Where a split did not get to the map, the record of what was there before stands for
@@ -296,21 +301,25 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the map can't be read, or none of those nodes knows the shard.
-    #[boxed]
-    pub async fn whole_map(&self) -> Result<Vec<ShardDescriptor>, KvError> {
-        let core = &self.gateway.core;
-        let mut tries = Tries::new();
-        loop {
-            let all = self.descriptors().await?;
-            let newest = newest(&all);
-            let newer = |d: &ShardDescriptor| Some(newest[&d.group]).filter(|n| n.generation > d.generation);
-            let Some((stale, newer)) = all.iter().find_map(|d| Some((d, newer(d)?))) else { return Ok(all) };
-            // What a shard has lost lies behind it.
-            if let Some(end) = &newer.span.end {
-                core.repair(Wanted::Key(end), stale).await;
+    pub fn whole_map(&self) -> BoxFuture<'_, Result<Vec<ShardDescriptor>, KvError>> {
+        Box::pin(async move {
+            let core = &self.gateway.core;
+            let mut tries = Tries::new();
+            loop {
+                let all = self.descriptors().await?;
+                let newest = newest(&all);
+                let newer =
+                    |d: &ShardDescriptor| Some(newest[&d.group]).filter(|n| n.generation > d.generation);
+                let Some((stale, newer)) = all.iter().find_map(|d| Some((d, newer(d)?))) else {
+                    return Ok(all);
+                };
+                // What a shard has lost lies behind it.
+                if let Some(end) = &newer.span.end {
+                    core.repair(Wanted::Key(end), stale).await;
+                }
+                tries.pause(core, "the shard map lacks a shard").await?;
             }
-            tries.pause(core, "the shard map lacks a shard").await?;
-        }
+        })
     }
 
     /// The nodes of the cluster.
@@ -322,30 +331,34 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// It may not or does not answer, it has no voter, the leader is not found, or a transaction would lose its locks.
-    #[boxed]
-    pub async fn lead_from(&self, group: GroupId, node: NodeId) -> Result<(), KvError> {
-        if !self.nodes.may_lead(node).await? {
-            return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
-        }
-        self.transfer(group.get(), node, Urgency::Optional).await
+    pub fn lead_from(&self, group: GroupId, node: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            if !self.nodes.may_lead(node).await? {
+                return Err(KvError::Unavailable { detail: format!("node {node} is not fit to lead") });
+            }
+            self.transfer(group.get(), node, Urgency::Optional).await
+        })
     }
 
     /// Hands the leadership of a shard to one of its voters.
-    #[boxed]
-    pub async fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> Result<(), KvError> {
-        let shard = self.shard_of(group).await?;
-        if shard.voters().all(|voter| voter != node) {
-            return Err(KvError::Unavailable {
-                detail: format!("group {group} has no voter on node {node}"),
-            });
-        }
-        let core = &self.gateway.core;
-        let make = || Request::TransferLeader { to: node };
-        match core.ask_when_quiet(&shard, urgency, &mut Tries::new(), Resend::Always, &make).await {
-            Ok(_) => Ok(()),
-            Err(Failure::Moved) => Err(KvError::Unavailable { detail: format!("group {group} has moved") }),
-            Err(failure) => Err(failure.into()),
-        }
+    pub fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            let shard = self.shard_of(group).await?;
+            if shard.voters().all(|voter| voter != node) {
+                return Err(KvError::Unavailable {
+                    detail: format!("group {group} has no voter on node {node}"),
+                });
+            }
+            let core = &self.gateway.core;
+            let make = || Request::TransferLeader { to: node };
+            match core.ask_when_quiet(&shard, urgency, &mut Tries::new(), Resend::Always, &make).await {
+                Ok(_) => Ok(()),
+                Err(Failure::Moved) => {
+                    Err(KvError::Unavailable { detail: format!("group {group} has moved") })
+                }
+                Err(failure) => Err(failure.into()),
+            }
+        })
     }
 
     /// Asks every live node; those that do not answer are left out, as status pages should show what there is.

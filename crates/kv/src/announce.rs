@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::boxed;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_keys::Counter;
 use meridian_kv_api::{
     ChangeAttempt, FAR_ROUND_TRIP, Geography, Kv, KvError, KvTxn, Lessee, LockWait, Locking,
@@ -52,20 +51,21 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be reached.
-    #[boxed]
-    pub async fn restock(&self) -> Result<(), KvError> {
-        if !self.has_far_nodes() || !self.gateway.site_role().writes() {
-            return Ok(());
-        }
-        for counter in [Counter::Descriptor, Counter::Job] {
-            let (epoch, is_there) =
-                (self.gateway.site_epoch(), self.stock.spares.lock().contains_key(&counter));
-            if !is_there {
-                let block = self.fetch_ids(counter).await?;
-                self.stock.spares.lock().insert(counter, (epoch, block));
+    pub fn restock(&self) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            if !self.has_far_nodes() || !self.gateway.site_role().writes() {
+                return Ok(());
             }
-        }
-        self.usable_lessees().await.map(drop)
+            for counter in [Counter::Descriptor, Counter::Job] {
+                let (epoch, is_there) =
+                    (self.gateway.site_epoch(), self.stock.spares.lock().contains_key(&counter));
+                if !is_there {
+                    let block = self.fetch_ids(counter).await?;
+                    self.stock.spares.lock().insert(counter, (epoch, block));
+                }
+            }
+            self.usable_lessees().await.map(drop)
+        })
     }
 
     /// See [`meridian_kv_api::Cluster::known_lessees`]. A list that is of no use is read again.

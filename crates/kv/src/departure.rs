@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_kv_api::{KvError, KvWrite, NodeInfo};
 use meridian_paxos::MemberKind;
 use meridian_shard::ShardDescriptor;
@@ -21,12 +21,12 @@ use meridian_types::{NodeId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
-use crate::annotations::{self, Annotation};
+use crate::annotations::Annotation;
 use crate::membership::{has_spare_vote, kind_of, refuse, votes};
 use crate::meta::ROOT_GROUP;
-use crate::nodes;
 use crate::planted::Planted;
 use crate::relocation::Ending;
+use crate::{annotations, nodes};
 
 /// A node counts as leaving for so long after the note was last renewed.
 const LEAVING_FOR: Duration = Duration::from_secs(60);
@@ -91,16 +91,17 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
-    #[boxed]
-    pub async fn leaving(&self) -> Result<BTreeSet<NodeId>, KvError> {
-        if self.gateway.core.has(Planted::ForgetLeaving) {
-            return Ok(BTreeSet::new());
-        }
-        let note = annotations::get(&self.gateway, Annotation::Leaving, ROOT_GROUP).await?;
-        let noted = still_leaving(note, self.gateway.core.now()?.earliest());
-        let mut leaving = nodes::gone(&self.gateway).await?;
-        leaving.extend(noted.into_keys().map(NodeId::new));
-        Ok(leaving)
+    pub fn leaving(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, KvError>> {
+        Box::pin(async move {
+            if self.gateway.core.has(Planted::ForgetLeaving) {
+                return Ok(BTreeSet::new());
+            }
+            let note = annotations::get(&self.gateway, Annotation::Leaving, ROOT_GROUP).await?;
+            let noted = still_leaving(note, self.gateway.core.now()?.earliest());
+            let mut leaving = nodes::gone(&self.gateway).await?;
+            leaving.extend(noted.into_keys().map(NodeId::new));
+            Ok(leaving)
+        })
     }
 
     /// Notes that a node is leaving for so long from now.
@@ -122,10 +123,11 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be reached.
-    #[boxed]
-    pub async fn is_vacated(&self, node: NodeId) -> Result<bool, KvError> {
-        self.note_leaving(node, LEAVING_FOR).await?;
-        Ok(self.whole_map().await?.iter().all(|shard| kind_of(shard, node).is_none()))
+    pub fn is_vacated(&self, node: NodeId) -> BoxFuture<'_, Result<bool, KvError>> {
+        Box::pin(async move {
+            self.note_leaving(node, LEAVING_FOR).await?;
+            Ok(self.whole_map().await?.iter().all(|shard| kind_of(shard, node).is_none()))
+        })
     }
 
     /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
@@ -133,22 +135,23 @@ impl ClusterAdmin {
     /// # Errors
     /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard
     /// has no quorum.
-    #[boxed]
-    pub async fn move_one_away(&self, node: NodeId) -> Result<usize, KvError> {
-        self.note_leaving(node, LEAVING_FOR).await?;
-        let renew = async {
-            loop {
-                tokio::time::sleep(RENEW_EVERY).await;
-                if let Err(error) = self.note_leaving(node, LEAVING_FOR).await {
-                    return error;
+    pub fn move_one_away(&self, node: NodeId) -> BoxFuture<'_, Result<usize, KvError>> {
+        Box::pin(async move {
+            self.note_leaving(node, LEAVING_FOR).await?;
+            let renew = async {
+                loop {
+                    tokio::time::sleep(RENEW_EVERY).await;
+                    if let Err(error) = self.note_leaving(node, LEAVING_FOR).await {
+                        return error;
+                    }
                 }
+            };
+            tokio::select! {
+                biased;
+                left = self.vacate_one(node) => left,
+                error = renew => Err(error),
             }
-        };
-        tokio::select! {
-            biased;
-            left = self.vacate_one(node) => left,
-            error = renew => Err(error),
-        }
+        })
     }
 
     async fn vacate_one(&self, node: NodeId) -> Result<usize, KvError> {

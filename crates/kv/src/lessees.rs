@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvWrite, Lessee};
 use meridian_types::{Gate, NodeId};
@@ -67,9 +67,12 @@ pub fn numbered(record: Bytes, found: Option<&[u8]>) -> Bytes {
 ///
 /// # Errors
 /// The system shard can't be written.
-#[boxed]
-pub async fn number_starts(gateway: &Gateway) -> Result<(), KvError> {
-    change(gateway, gateway.core.node, |record| _ = record.entry(STARTED).or_insert(1.into())).await.map(drop)
+pub fn number_starts(gateway: &Gateway) -> BoxFuture<'_, Result<(), KvError>> {
+    Box::pin(async move {
+        change(gateway, gateway.core.node, |record| _ = record.entry(STARTED).or_insert(1.into()))
+            .await
+            .map(drop)
+    })
 }
 
 /// Changes a node's record. Returns the number of its suspension afterwards, unless its lease has lapsed.
@@ -124,21 +127,22 @@ pub(crate) async fn suspend(gateway: &Gateway, node: NodeId, lease: Duration) ->
 ///
 /// # Errors
 /// The system shard can't be written, or the clock can't be read.
-#[boxed]
-pub async fn reinstate(gateway: &Gateway, told_ahead: Duration) -> Result<(), KvError> {
-    let core = &gateway.core;
-    let fresh = core.now()?.latest().as_nanos();
-    let enlist = |record: &mut Map<String, Value>| {
-        if record.remove(LAPSED).is_some() {
-            record.insert(SUSPENDED.into(), fresh.into());
-        }
-    };
-    let Some(number) = change(gateway, core.node, enlist).await? else { return Ok(()) };
-    core.wait_past(core.now()?.latest() + told_ahead.into()).await;
-    let resume = |record: &mut Map<String, Value>| {
-        if suspension(record) == Some(number) {
-            record.remove(SUSPENDED);
-        }
-    };
-    change(gateway, core.node, resume).await.map(drop)
+pub fn reinstate(gateway: &Gateway, told_ahead: Duration) -> BoxFuture<'_, Result<(), KvError>> {
+    Box::pin(async move {
+        let core = &gateway.core;
+        let fresh = core.now()?.latest().as_nanos();
+        let enlist = |record: &mut Map<String, Value>| {
+            if record.remove(LAPSED).is_some() {
+                record.insert(SUSPENDED.into(), fresh.into());
+            }
+        };
+        let Some(number) = change(gateway, core.node, enlist).await? else { return Ok(()) };
+        core.wait_past(core.now()?.latest() + told_ahead.into()).await;
+        let resume = |record: &mut Map<String, Value>| {
+            if suspension(record) == Some(number) {
+                record.remove(SUSPENDED);
+            }
+        };
+        change(gateway, core.node, resume).await.map(drop)
+    })
 }

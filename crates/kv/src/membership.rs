@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
@@ -70,10 +70,16 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where fewer would, and where the shard has no quorum.
-    #[boxed]
-    pub async fn remove_surplus(&self, group: u64, node: NodeId, votes_min: usize) -> Result<(), KvError> {
-        self.finish_move(group).await?;
-        self.change(group, (node, None), votes_min).await
+    pub fn remove_surplus(
+        &self,
+        group: u64,
+        node: NodeId,
+        votes_min: usize,
+    ) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            self.finish_move(group).await?;
+            self.change(group, (node, None), votes_min).await
+        })
     }
 
     pub(crate) async fn change_replica_of(
@@ -119,21 +125,22 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard has no quorum, or needs that vote.
-    #[boxed]
-    pub async fn pass_vote(
+    pub fn pass_vote(
         &self,
         group: u64,
         from: NodeId,
         to: Option<NodeId>,
         votes_min: usize,
-    ) -> Result<(), KvError> {
-        if let Some(to) = to {
-            if kind_of(&self.shard_of(group).await?.descriptor, to).is_none() {
-                self.change_replica_of(group, to, ReplicaChange::Add).await?;
+    ) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            if let Some(to) = to {
+                if kind_of(&self.shard_of(group).await?.descriptor, to).is_none() {
+                    self.change_replica_of(group, to, ReplicaChange::Add).await?;
+                }
+                self.change_replica_of(group, to, ReplicaChange::Promote).await?;
             }
-            self.change_replica_of(group, to, ReplicaChange::Promote).await?;
-        }
-        self.change(group, (from, Some(MemberKind::ReadOnly)), votes_min).await
+            self.change(group, (from, Some(MemberKind::ReadOnly)), votes_min).await
+        })
     }
 
     /// Makes a node a member of a kind, or none. It loses its vote only if `votes_min` others have one.

@@ -11,14 +11,15 @@
 
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
 use meridian_types::{GroupId, Key, NodeId, Span};
 
 use crate::admin::ClusterAdmin;
-use crate::annotations::{self, Annotation};
+use crate::annotations;
+use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
 use crate::membership::votes;
@@ -70,51 +71,53 @@ impl Gateway {
 
 impl ClusterAdmin {
     /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
-    #[boxed]
-    pub async fn merge(&self, key: &Key, urgency: Urgency) -> Result<(), KvError> {
-        let (core, mut tries) = (&self.gateway.core, Tries::new());
-        let (mut attempts, mut sealed) = (0, None);
-        loop {
-            let right = self.gateway.mapped_shard(key, &mut tries).await?;
-            if let Some(group) = sealed.filter(|group| *group != right.group()) {
-                return annotations::remove(&self.gateway, Annotation::Automatic, group).await;
-            }
-            if right.descriptor.span.start != *key {
-                return Ok(());
-            }
-            let before = core.route_before(Some(key), &mut tries).await?;
-            let left = self.gateway.mapped_shard(&before.span.start, &mut tries).await?.descriptor.clone();
-            if left.span.end.as_ref() != Some(key) {
-                tries.pause(core, "the shard before a key keeps moving").await?;
-                continue;
-            }
-            self.check_mergeable(&left, &right.descriptor)?;
-            if left.replicas != right.descriptor.replicas {
-                self.align(&right.descriptor, &left).await?;
-                tries.pause(core, "the members of two shards keep changing").await?;
-                continue;
-            }
-            if attempts == ATTEMPTS_MAX {
-                let (left, right) = (left.group, right.group());
-                return refuse(format!(
-                    "shards {left} and {right} can't be merged now: a replica lags, or a load is recent"
-                ));
-            }
-            let generation = right.descriptor.generation;
-            let make = || Request::Seal { left: left.clone(), generation };
-            match core.ask_when_quiet(&right, urgency, &mut tries, Resend::Always, &make).await {
-                Ok(_) => {
-                    (attempts, sealed) = (attempts + 1, Some(right.group()));
-                    self.await_decision(&right.descriptor).await?;
+    pub fn merge<'a>(&'a self, key: &'a Key, urgency: Urgency) -> BoxFuture<'a, Result<(), KvError>> {
+        Box::pin(async move {
+            let (core, mut tries) = (&self.gateway.core, Tries::new());
+            let (mut attempts, mut sealed) = (0, None);
+            loop {
+                let right = self.gateway.mapped_shard(key, &mut tries).await?;
+                if let Some(group) = sealed.filter(|group| *group != right.group()) {
+                    return annotations::remove(&self.gateway, Annotation::Automatic, group).await;
                 }
-                Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
-                    core.router.learn_all(ShardUpdate::of_refusal(&error).as_slice());
-                    tries.pause(core, "two shards can't be merged").await?;
+                if right.descriptor.span.start != *key {
+                    return Ok(());
                 }
-                Err(Failure::Moved) => tries.pause(core, "two shards can't be merged").await?,
-                Err(failure) => return Err(failure.into()),
+                let before = core.route_before(Some(key), &mut tries).await?;
+                let left =
+                    self.gateway.mapped_shard(&before.span.start, &mut tries).await?.descriptor.clone();
+                if left.span.end.as_ref() != Some(key) {
+                    tries.pause(core, "the shard before a key keeps moving").await?;
+                    continue;
+                }
+                self.check_mergeable(&left, &right.descriptor)?;
+                if left.replicas != right.descriptor.replicas {
+                    self.align(&right.descriptor, &left).await?;
+                    tries.pause(core, "the members of two shards keep changing").await?;
+                    continue;
+                }
+                if attempts == ATTEMPTS_MAX {
+                    let (left, right) = (left.group, right.group());
+                    return refuse(format!(
+                        "shards {left} and {right} can't be merged now: a replica lags, or a load is recent"
+                    ));
+                }
+                let generation = right.descriptor.generation;
+                let make = || Request::Seal { left: left.clone(), generation };
+                match core.ask_when_quiet(&right, urgency, &mut tries, Resend::Always, &make).await {
+                    Ok(_) => {
+                        (attempts, sealed) = (attempts + 1, Some(right.group()));
+                        self.await_decision(&right.descriptor).await?;
+                    }
+                    Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
+                        core.router.learn_all(ShardUpdate::of_refusal(&error).as_slice());
+                        tries.pause(core, "two shards can't be merged").await?;
+                    }
+                    Err(Failure::Moved) => tries.pause(core, "two shards can't be merged").await?,
+                    Err(failure) => return Err(failure.into()),
+                }
             }
-        }
+        })
     }
 
     fn check_mergeable(&self, left: &ShardDescriptor, right: &ShardDescriptor) -> Result<(), KvError> {
@@ -179,14 +182,15 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard or the shard map does not answer in time.
-    #[boxed]
-    pub async fn split_by_itself(&self, key: Key, urgency: Urgency) -> Result<(), KvError> {
-        let group = async {
-            let group = self.new_group().await?;
-            annotations::put(&self.gateway, Annotation::Automatic, group, &true.into()).await?;
-            Ok(group)
-        };
-        self.gateway.split_at(key, urgency, group).await.map(drop)
+    pub fn split_by_itself(&self, key: Key, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            let group = async {
+                let group = self.new_group().await?;
+                annotations::put(&self.gateway, Annotation::Automatic, group, &true.into()).await?;
+                Ok(group)
+            };
+            self.gateway.split_at(key, urgency, group).await.map(drop)
+        })
     }
 
     /// Splits a shard for a user. The border stays, also where the cluster had made it before.
@@ -214,8 +218,9 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
-    #[boxed]
-    pub async fn is_automatic(&self, group: GroupId) -> Result<bool, KvError> {
-        Ok(annotations::get(&self.gateway, Annotation::Automatic, group).await?.is_some())
+    pub fn is_automatic(&self, group: GroupId) -> BoxFuture<'_, Result<bool, KvError>> {
+        Box::pin(
+            async move { Ok(annotations::get(&self.gateway, Annotation::Automatic, group).await?.is_some()) },
+        )
     }
 }

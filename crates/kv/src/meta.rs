@@ -8,11 +8,13 @@
 
 use async_trait::boxed;
 use bytes::{BufMut, Bytes};
+use futures::future::BoxFuture;
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
 use meridian_kv_api::KvError;
 use meridian_paxos::MemberKind;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response, ShardDescriptor};
-use meridian_types::{GroupId, Key, NodeId, Span, Timestamp, limits::SCAN_PAGE_BYTES};
+use meridian_types::limits::SCAN_PAGE_BYTES;
+use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::{Core, Gateway};
@@ -288,27 +290,28 @@ impl Gateway {
     ///
     /// # Errors
     /// The node has no such replica, or it cannot read at that time.
-    #[boxed]
-    pub async fn local_map(&self, at: Timestamp) -> Result<Vec<ShardDescriptor>, KvError> {
-        let (mut all, mut rest) = (Vec::new(), (!self.core.has(Planted::ForgetMap)).then(meta_span));
-        while let Some(span) = rest {
-            let (limit_rows, limit_bytes) = (META_PAGE_ROWS * 16, SCAN_PAGE_BYTES);
-            let ops = vec![ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes }];
-            let read = Request::Read { mode: ReadMode::At(at), ops };
-            let answer = self.core.call_patiently(self.core.node, ROOT_GROUP, read).await;
-            let page = match answer.map_err(|error| KvError::Unavailable { detail: error.to_string() })? {
-                Response::Read { results, .. } => results.into_iter().next(),
-                other => return Err(unexpected("Read of the shard map", &other)),
-            };
-            let Some(ReadResult::Rows { rows, resume }) = page else {
-                return Err(unexpected("Read of the shard map", &page));
-            };
-            for (_, value) in rows.iter() {
-                all.push(decode_descriptor(value)?);
+    pub fn local_map(&self, at: Timestamp) -> BoxFuture<'_, Result<Vec<ShardDescriptor>, KvError>> {
+        Box::pin(async move {
+            let (mut all, mut rest) = (Vec::new(), (!self.core.has(Planted::ForgetMap)).then(meta_span));
+            while let Some(span) = rest {
+                let (limit_rows, limit_bytes) = (META_PAGE_ROWS * 16, SCAN_PAGE_BYTES);
+                let ops = vec![ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes }];
+                let read = Request::Read { mode: ReadMode::At(at), ops };
+                let answer = self.core.call_patiently(self.core.node, ROOT_GROUP, read).await;
+                let page = match answer.map_err(|error| KvError::Unavailable { detail: error.to_string() })? {
+                    Response::Read { results, .. } => results.into_iter().next(),
+                    other => return Err(unexpected("Read of the shard map", &other)),
+                };
+                let Some(ReadResult::Rows { rows, resume }) = page else {
+                    return Err(unexpected("Read of the shard map", &page));
+                };
+                for (_, value) in rows.iter() {
+                    all.push(decode_descriptor(value)?);
+                }
+                rest = resume;
             }
-            rest = resume;
-        }
-        Ok(all)
+            Ok(all)
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! The moves of replicas that the cluster begins by itself: a row that says which are under way, so that the next
 //! placer finishes them, and which ended lately, so that operators see what went on.
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, MoveInfo, ReadBound, ReadOnlyOptions};
 use meridian_types::{NodeId, Timestamp};
@@ -52,35 +52,37 @@ fn decode(stored: Option<&Bytes>) -> Vec<MoveInfo> {
 ///
 /// # Errors
 /// The system shard can't be read.
-#[boxed]
-pub async fn recorded(gateway: &Gateway) -> Result<Vec<MoveInfo>, KvError> {
-    let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-    let stored = gateway.begin_read_only(options).get(key(), Locking::SHARED).await?;
-    Ok(decode(stored.as_ref()))
+pub fn recorded(gateway: &Gateway) -> BoxFuture<'_, Result<Vec<MoveInfo>, KvError>> {
+    Box::pin(async move {
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+        let stored = gateway.begin_read_only(options).get(key(), Locking::SHARED).await?;
+        Ok(decode(stored.as_ref()))
+    })
 }
 
 /// Records a move, in the place of what was recorded of it before.
 ///
 /// # Errors
 /// The system shard can't be written.
-#[boxed]
-pub async fn record(gateway: &Gateway, step: &MoveInfo) -> Result<(), KvError> {
-    let change = |stored: Vec<Option<Bytes>>| {
-        let mut moves = decode(stored.first().and_then(Option::as_ref));
-        match moves.iter_mut().find(|m| (m.group, m.begun) == (step.group, step.begun)) {
-            Some(known) => *known = step.clone(),
-            None => moves.push(step.clone()),
-        }
-        let too_many = moves.len().saturating_sub(KEPT);
-        let mut over = 0;
-        moves.retain(|m| {
-            let goes = m.ended.is_some() && over < too_many;
-            over += usize::from(goes);
-            !goes
-        });
-        Ok(vec![KvWrite { key: key(), value: Some(encode(&moves)) }])
-    };
-    gateway.update(vec![key()], change).await
+pub fn record<'a>(gateway: &'a Gateway, step: &'a MoveInfo) -> BoxFuture<'a, Result<(), KvError>> {
+    Box::pin(async move {
+        let change = |stored: Vec<Option<Bytes>>| {
+            let mut moves = decode(stored.first().and_then(Option::as_ref));
+            match moves.iter_mut().find(|m| (m.group, m.begun) == (step.group, step.begun)) {
+                Some(known) => *known = step.clone(),
+                None => moves.push(step.clone()),
+            }
+            let too_many = moves.len().saturating_sub(KEPT);
+            let mut over = 0;
+            moves.retain(|m| {
+                let goes = m.ended.is_some() && over < too_many;
+                over += usize::from(goes);
+                !goes
+            });
+            Ok(vec![KvWrite { key: key(), value: Some(encode(&moves)) }])
+        };
+        gateway.update(vec![key()], change).await
+    })
 }
 
 #[cfg(test)]

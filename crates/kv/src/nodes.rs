@@ -22,8 +22,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_rpc::admin::NodeAddress;
@@ -71,10 +71,11 @@ pub fn may_plan(record: Option<&[u8]>) -> bool {
 }
 
 /// Every record, in the order of ids.
-#[boxed]
-pub async fn records(gateway: &Gateway) -> Result<Vec<(NodeId, Value)>, KvError> {
-    let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-    records_in(&*gateway.begin_read_only(options), Locking::SHARED).await
+pub fn records(gateway: &Gateway) -> BoxFuture<'_, Result<Vec<(NodeId, Value)>, KvError>> {
+    Box::pin(async move {
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+        records_in(&*gateway.begin_read_only(options), Locking::SHARED).await
+    })
 }
 
 /// Every record as a transaction reads it.
@@ -89,17 +90,19 @@ pub(crate) async fn records_in(txn: &dyn KvTxn, locking: Locking) -> Result<Vec<
 }
 
 /// The nodes that may have planned something which they have not yet committed.
-#[boxed]
-pub async fn planners(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
-    let all = records(gateway).await?;
-    Ok(all.into_iter().filter(|(_, record)| record[SILENT] != true).map(|(node, _)| node).collect())
+pub fn planners(gateway: &Gateway) -> BoxFuture<'_, Result<Vec<NodeId>, KvError>> {
+    Box::pin(async move {
+        let all = records(gateway).await?;
+        Ok(all.into_iter().filter(|(_, record)| record[SILENT] != true).map(|(node, _)| node).collect())
+    })
 }
 
 /// The nodes that are to be no more.
-#[boxed]
-pub async fn gone(gateway: &Gateway) -> Result<BTreeSet<NodeId>, KvError> {
-    let all = records(gateway).await?;
-    Ok(all.into_iter().filter(|(_, record)| record[MARK] == true).map(|(node, _)| node).collect())
+pub fn gone(gateway: &Gateway) -> BoxFuture<'_, Result<BTreeSet<NodeId>, KvError>> {
+    Box::pin(async move {
+        let all = records(gateway).await?;
+        Ok(all.into_iter().filter(|(_, record)| record[MARK] == true).map(|(node, _)| node).collect())
+    })
 }
 
 /// Sets a name in a node's record to true.
@@ -120,25 +123,25 @@ async fn set(gateway: &Gateway, node: NodeId, name: &str) -> Result<(), KvError>
 }
 
 /// Marks a node as one that is to be no more.
-#[boxed]
-pub async fn mark(gateway: &Gateway, node: NodeId) -> Result<(), KvError> {
-    set(gateway, node, MARK).await
+pub fn mark(gateway: &Gateway, node: NodeId) -> BoxFuture<'_, Result<(), KvError>> {
+    Box::pin(async move { set(gateway, node, MARK).await })
 }
 
 /// Waits until those that are marked can't plan any more, and writes it down. Any node may do so, and again.
-#[boxed]
-pub async fn silence(gateway: &Gateway, schema_lease: Duration) -> Result<(), KvError> {
-    let all = records(gateway).await?;
-    let is_over = |record: &Value| record[MARK] == true && record[SILENT] != true;
-    let over: Vec<NodeId> = all.into_iter().filter(|(_, r)| is_over(r)).map(|(node, _)| node).collect();
-    if over.is_empty() {
-        return Ok(());
-    }
-    gateway.core.wait_past(gateway.core.now()?.latest() + schema_lease.into()).await;
-    for node in over {
-        set(gateway, node, SILENT).await?;
-    }
-    Ok(())
+pub fn silence(gateway: &Gateway, schema_lease: Duration) -> BoxFuture<'_, Result<(), KvError>> {
+    Box::pin(async move {
+        let all = records(gateway).await?;
+        let is_over = |record: &Value| record[MARK] == true && record[SILENT] != true;
+        let over: Vec<NodeId> = all.into_iter().filter(|(_, r)| is_over(r)).map(|(node, _)| node).collect();
+        if over.is_empty() {
+            return Ok(());
+        }
+        gateway.core.wait_past(gateway.core.now()?.latest() + schema_lease.into()).await;
+        for node in over {
+            set(gateway, node, SILENT).await?;
+        }
+        Ok(())
+    })
 }
 
 #[cfg(test)]

@@ -7,9 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::boxed;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_keys::{SystemKey, meta_lookup_span, meta_span};
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanRequest};
 use meridian_shard::ShardDescriptor;
@@ -163,31 +162,35 @@ impl Gateway {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where the shard of the map does not answer in time.
-    #[boxed]
-    pub async fn begin_map(&self, first: &[ShardDescriptor]) -> Result<(), KvError> {
-        let mut attempts = Attempts::of(self);
-        loop {
-            let txn = attempts.begin();
-            let begun = async {
-                let any =
-                    ScanRequest { span: meta_span(), reverse: false, limit: 1, locking: Locking::SHARED };
-                if !txn.scan(any).await?.rows.is_empty() {
+    pub fn begin_map<'call>(
+        &'call self,
+        first: &'call [ShardDescriptor],
+    ) -> BoxFuture<'call, Result<(), KvError>> {
+        Box::pin(async move {
+            let mut attempts = Attempts::of(self);
+            loop {
+                let txn = attempts.begin();
+                let begun = async {
+                    let any =
+                        ScanRequest { span: meta_span(), reverse: false, limit: 1, locking: Locking::SHARED };
+                    if !txn.scan(any).await?.rows.is_empty() {
+                        return Ok(());
+                    }
+                    let record = |d: &ShardDescriptor| KvWrite {
+                        key: SystemKey::Meta { end: d.span.end.clone() }.encode(),
+                        value: Some(encode_descriptor(d)),
+                    };
+                    txn.write(first.iter().map(record).collect()).await
+                };
+                let begun = begun.await;
+                if attempts.end(&*txn, begun).await? {
+                    if self.core.has(Planted::LearnRefused) {
+                        first.iter().for_each(|descriptor| self.core.router.mislearn(descriptor));
+                    }
                     return Ok(());
                 }
-                let record = |d: &ShardDescriptor| KvWrite {
-                    key: SystemKey::Meta { end: d.span.end.clone() }.encode(),
-                    value: Some(encode_descriptor(d)),
-                };
-                txn.write(first.iter().map(record).collect()).await
-            };
-            let begun = begun.await;
-            if attempts.end(&*txn, begun).await? {
-                if self.core.has(Planted::LearnRefused) {
-                    first.iter().for_each(|descriptor| self.core.router.mislearn(descriptor));
-                }
-                return Ok(());
             }
-        }
+        })
     }
 
     /// Reads keys and writes what `change` makes of them, in one transaction that is tried until it succeeds. An

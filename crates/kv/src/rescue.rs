@@ -11,9 +11,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::Bytes;
-use futures::future::{try_join, try_join_all};
+use futures::future::{BoxFuture, try_join, try_join_all};
 use meridian_keys::{Counter, Pretty, SystemKey, system_span};
 use meridian_kv_api::{KvError, KvWrite, ReplicaChange};
 use meridian_paxos::{MemberKind, Membership};
@@ -21,12 +20,12 @@ use meridian_shard::{ReplicaStatus, Request, ShardDescriptor};
 use meridian_types::{GroupId, Key, NodeId, Slot, Span, Timestamp};
 
 use crate::admin::{ClusterAdmin, decode_counter};
-use crate::annotations::{self, Annotation};
+use crate::annotations::Annotation;
 use crate::call::Tries;
 use crate::departure::destination;
 use crate::meta::ROOT_GROUP;
-use crate::nodes;
 use crate::shard_update::ShardUpdate;
+use crate::{annotations, nodes};
 
 /// The lost nodes may have given out generations and groups that no survivor has heard of. Both go on so much further.
 const LEAP: u64 = 10_000;
@@ -145,30 +144,37 @@ impl ClusterAdmin {
     /// # Errors
     /// [`KvError::Unavailable`] where one of `lost` answers, another node does not, no shard needs it, or the shard map is
     /// beyond help. Nothing is changed then.
-    #[boxed]
-    pub async fn recover_from(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, KvError> {
-        let plan = plan(&self.survivors(lost).await?, lost);
-        if plan.gone.iter().any(|span| span.start == Key::MIN) {
-            return refuse("no voter of the shard map is left: restore a backup into a new cluster".into());
-        }
-        let is_unfinished = async || {
-            Ok::<_, KvError>(
-                annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some(),
-            )
-        };
-        if plan.rescues.is_empty() && !is_unfinished().await? {
-            let mut lines = plan.words(Timestamp::ZERO);
-            lines.push(
+    pub fn recover_from<'a>(
+        &'a self,
+        lost: &'a [NodeId],
+        is_confirmed: bool,
+    ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
+        Box::pin(async move {
+            let plan = plan(&self.survivors(lost).await?, lost);
+            if plan.gone.iter().any(|span| span.start == Key::MIN) {
+                return refuse(
+                    "no voter of the shard map is left: restore a backup into a new cluster".into(),
+                );
+            }
+            let is_unfinished = async || {
+                Ok::<_, KvError>(
+                    annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some(),
+                )
+            };
+            if plan.rescues.is_empty() && !is_unfinished().await? {
+                let mut lines = plan.words(Timestamp::ZERO);
+                lines.push(
                 "no shard can be brought back this way; `meridian node decommission` replaces a dead node"
                     .into(),
             );
-            return refuse(lines.join("\n"));
-        }
-        let words = plan.words(self.gateway.core.now()?.latest());
-        if is_confirmed {
-            self.carry_out(&plan, lost).await?;
-        }
-        Ok(words)
+                return refuse(lines.join("\n"));
+            }
+            let words = plan.words(self.gateway.core.now()?.latest());
+            if is_confirmed {
+                self.carry_out(&plan, lost).await?;
+            }
+            Ok(words)
+        })
     }
 
     /// The replicas on all other nodes. A node that is left out could have more than those that go on.
@@ -279,49 +285,51 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
-    #[boxed]
-    pub async fn is_recovering(&self) -> Result<bool, KvError> {
-        Ok(annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some())
+    pub fn is_recovering(&self) -> BoxFuture<'_, Result<bool, KvError>> {
+        Box::pin(async move {
+            Ok(annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some())
+        })
     }
 
     /// After a recovery, gives shards with fewer than [`VOTERS`] voters more of them, as far as there are nodes.
     ///
     /// # Errors
     /// A shard, or the shard map, does not answer in time.
-    #[boxed]
-    pub async fn restore_voters(&self) -> Result<(), KvError> {
-        if !self.is_recovering().await? {
-            return Ok(());
-        }
-        let (nodes, mut shards) = (self.nodes.nodes().await?, self.whole_map().await?);
-        let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
-        shards
-            .iter()
-            .flat_map(|shard| &shard.replicas)
-            .for_each(|(node, _)| *loads.entry(*node).or_default() += 1);
-        // Those that still name a lost node are out of reach.
-        shards.retain(|shard| {
-            shard.replicas.iter().all(|(node, _)| nodes.iter().any(|info| info.node == *node))
-        });
-        let mut is_done = true;
-        for mut shard in shards {
-            shard.replicas.retain(|(_, kind)| *kind != MemberKind::ReadOnly);
-            while shard.replicas.iter().filter(|(_, kind)| kind.votes()).count() < VOTERS {
-                let Some(to) = destination(&shard, shard.replicas[0].0, &nodes, &loads) else {
-                    is_done = false;
-                    break;
-                };
-                self.change_replica_of(shard.group.get(), to, ReplicaChange::Add).await?;
-                self.change_replica_of(shard.group.get(), to, ReplicaChange::Promote).await?;
-                shard.replicas.push((to, MemberKind::Voter));
-                *loads.entry(to).or_default() += 1;
+    pub fn restore_voters(&self) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            if !self.is_recovering().await? {
+                return Ok(());
             }
-        }
-        if is_done {
-            annotations::remove(&self.gateway, Annotation::Recovered, ROOT_GROUP).await
-        } else {
-            Ok(())
-        }
+            let (nodes, mut shards) = (self.nodes.nodes().await?, self.whole_map().await?);
+            let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
+            shards
+                .iter()
+                .flat_map(|shard| &shard.replicas)
+                .for_each(|(node, _)| *loads.entry(*node).or_default() += 1);
+            // Those that still name a lost node are out of reach.
+            shards.retain(|shard| {
+                shard.replicas.iter().all(|(node, _)| nodes.iter().any(|info| info.node == *node))
+            });
+            let mut is_done = true;
+            for mut shard in shards {
+                shard.replicas.retain(|(_, kind)| *kind != MemberKind::ReadOnly);
+                while shard.replicas.iter().filter(|(_, kind)| kind.votes()).count() < VOTERS {
+                    let Some(to) = destination(&shard, shard.replicas[0].0, &nodes, &loads) else {
+                        is_done = false;
+                        break;
+                    };
+                    self.change_replica_of(shard.group.get(), to, ReplicaChange::Add).await?;
+                    self.change_replica_of(shard.group.get(), to, ReplicaChange::Promote).await?;
+                    shard.replicas.push((to, MemberKind::Voter));
+                    *loads.entry(to).or_default() += 1;
+                }
+            }
+            if is_done {
+                annotations::remove(&self.gateway, Annotation::Recovered, ROOT_GROUP).await
+            } else {
+                Ok(())
+            }
+        })
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! Invariant: no voter leaves before the map names all voters. Otherwise a search could miss the shard.
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_keys::root_row;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_paxos::MemberKind;
@@ -71,9 +71,8 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard has no leader.
-    #[boxed]
-    pub async fn current(&self, key: &Key) -> Result<ShardDescriptor, KvError> {
-        self.ask_leader(key).await.map(|update| update.descriptor().clone())
+    pub fn current<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<ShardDescriptor, KvError>> {
+        Box::pin(async move { self.ask_leader(key).await.map(|update| update.descriptor().clone()) })
     }
 
     async fn ask_leader(&self, key: &Key) -> Result<ShardUpdate, KvError> {
@@ -118,42 +117,43 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// One of its shards has no leader.
-    #[boxed]
-    pub async fn is_empty(&self, span: &Span) -> Result<bool, KvError> {
-        Ok(self.outermost(span, false).await?.is_none())
+    pub fn is_empty<'a>(&'a self, span: &'a Span) -> BoxFuture<'a, Result<bool, KvError>> {
+        Box::pin(async move { Ok(self.outermost(span, false).await?.is_none()) })
     }
 
     /// Splits a shard near a row. The shard map is stored in every region, so a key that has a home is cut short.
     ///
     /// # Errors
     /// As for [`ClusterAdmin::split_by_itself`].
-    #[boxed]
-    pub async fn split_near(&self, key: Key, urgency: Urgency) -> Result<(), KvError> {
-        if !self.gateway.core.has_home(&key) {
-            return self.split_by_itself(key, urgency).await;
-        }
-        let span = self.current(&key).await?.span;
-        let (Some(first), Some(last)) =
-            (self.outermost(&span, false).await?, self.outermost(&span, true).await?)
-        else {
-            return refuse("a shard without rows is not split".into());
-        };
-        let root = root_row(key.as_bytes()).unwrap_or(key);
-        self.split_by_itself(blurred(&root, first.as_bytes(), last.as_bytes()), urgency).await
+    pub fn split_near(&self, key: Key, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            if !self.gateway.core.has_home(&key) {
+                return self.split_by_itself(key, urgency).await;
+            }
+            let span = self.current(&key).await?.span;
+            let (Some(first), Some(last)) =
+                (self.outermost(&span, false).await?, self.outermost(&span, true).await?)
+            else {
+                return refuse("a shard without rows is not split".into());
+            };
+            let root = root_row(key.as_bytes()).unwrap_or(key);
+            self.split_by_itself(blurred(&root, first.as_bytes(), last.as_bytes()), urgency).await
+        })
     }
 
     /// Makes each key the first of a shard. The shard map and the notes that allow merges follow in the background.
     ///
     /// # Errors
     /// A shard has no leader, or transactions are in the way. The borders above stay.
-    #[boxed]
-    pub async fn split_all(&self, mut keys: Vec<Key>, urgency: Urgency) -> Result<(), KvError> {
-        // From the right, so that no split waits for the election of a new group.
-        keys.sort_by(|a, b| b.cmp(a));
-        for key in &keys {
-            self.split_unmapped(key, urgency).await?;
-        }
-        Ok(())
+    pub fn split_all(&self, mut keys: Vec<Key>, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            // From the right, so that no split waits for the election of a new group.
+            keys.sort_by(|a, b| b.cmp(a));
+            for key in &keys {
+                self.split_unmapped(key, urgency).await?;
+            }
+            Ok(())
+        })
     }
 
     async fn split_unmapped(&self, key: &Key, urgency: Urgency) -> Result<(), KvError> {
@@ -199,56 +199,59 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The shard or the shard map has no leader, or a new member does not catch up.
-    #[boxed]
-    pub async fn resettle(&self, key: &Key, choose: Chooser<'_>) -> Result<(), KvError> {
-        let (core, mut tries) = (&self.gateway.core, Tries::new());
-        let mut known = self.ask_leader(key).await?;
-        let (mut mapped, mut leader) = (Vec::<Member>::new(), None);
-        for steps in 0..STEPS_MAX {
-            let shard = known.descriptor().clone();
-            let next =
-                choose(&shard).and_then(|target| Some((next_change(&shard, &target)?, target.first()?.0)));
-            let Some(((node, kind), first)) = next else {
-                if steps > 0 {
-                    self.gateway.publish_later(vec![known], None);
-                }
-                return Ok(());
-            };
-            if kind_of(&shard, node).is_some_and(MemberKind::votes) {
-                let is_mapped =
-                    shard.replicas.iter().all(|member| !member.1.votes() || mapped.contains(member));
-                let is_due = leader != Some(first) && kind_of(&shard, first) == Some(MemberKind::Voter);
-                let publish = async {
-                    if is_mapped { Ok(()) } else { self.gateway.publish_together(known.clone()).await }
+    pub fn resettle<'a>(&'a self, key: &'a Key, choose: Chooser<'a>) -> BoxFuture<'a, Result<(), KvError>> {
+        Box::pin(async move {
+            let (core, mut tries) = (&self.gateway.core, Tries::new());
+            let mut known = self.ask_leader(key).await?;
+            let (mut mapped, mut leader) = (Vec::<Member>::new(), None);
+            for steps in 0..STEPS_MAX {
+                let shard = known.descriptor().clone();
+                let next = choose(&shard)
+                    .and_then(|target| Some((next_change(&shard, &target)?, target.first()?.0)));
+                let Some(((node, kind), first)) = next else {
+                    if steps > 0 {
+                        self.gateway.publish_later(vec![known], None);
+                    }
+                    return Ok(());
                 };
-                let hand_over = async { if is_due { self.hand_over(key, first).await } else { Ok(()) } };
-                futures::try_join!(publish, hand_over)?;
-                if is_due {
-                    leader = Some(first);
+                if kind_of(&shard, node).is_some_and(MemberKind::votes) {
+                    let is_mapped =
+                        shard.replicas.iter().all(|member| !member.1.votes() || mapped.contains(member));
+                    let is_due = leader != Some(first) && kind_of(&shard, first) == Some(MemberKind::Voter);
+                    let publish = async {
+                        if is_mapped { Ok(()) } else { self.gateway.publish_together(known.clone()).await }
+                    };
+                    let hand_over = async { if is_due { self.hand_over(key, first).await } else { Ok(()) } };
+                    futures::try_join!(publish, hand_over)?;
+                    if is_due {
+                        leader = Some(first);
+                    }
+                    if !is_mapped {
+                        mapped.clone_from(&shard.replicas);
+                    }
                 }
-                if !is_mapped {
-                    mapped.clone_from(&shard.replicas);
-                }
+                let make = || Request::ChangeReplica { node, kind, generation: Some(shard.generation) };
+                let update = match core.ask_key(key, &mut tries, Resend::Always, &make).await {
+                    Ok(response) => ShardUpdate::of_response(response).pop(),
+                    Err(Failure::Refused(error @ ShardError::Outdated { .. })) => {
+                        ShardUpdate::of_refusal(&error)
+                    }
+                    // The leader would lose its own vote, or has changed meanwhile.
+                    Err(Failure::Refused(ShardError::UnsoundChange | ShardError::OutcomeUnknown)) => {
+                        leader = None;
+                        tries.pause(core, "the members of a shard can't be changed").await?;
+                        None
+                    }
+                    Err(failure) => return Err(failure.into()),
+                };
+                core.router.learn_all(update.as_slice());
+                known = match update.filter(|update| update.descriptor().span.contains(key.as_bytes())) {
+                    Some(update) => update,
+                    None => self.ask_leader(key).await?,
+                };
             }
-            let make = || Request::ChangeReplica { node, kind, generation: Some(shard.generation) };
-            let update = match core.ask_key(key, &mut tries, Resend::Always, &make).await {
-                Ok(response) => ShardUpdate::of_response(response).pop(),
-                Err(Failure::Refused(error @ ShardError::Outdated { .. })) => ShardUpdate::of_refusal(&error),
-                // The leader would lose its own vote, or has changed meanwhile.
-                Err(Failure::Refused(ShardError::UnsoundChange | ShardError::OutcomeUnknown)) => {
-                    leader = None;
-                    tries.pause(core, "the members of a shard can't be changed").await?;
-                    None
-                }
-                Err(failure) => return Err(failure.into()),
-            };
-            core.router.learn_all(update.as_slice());
-            known = match update.filter(|update| update.descriptor().span.contains(key.as_bytes())) {
-                Some(update) => update,
-                None => self.ask_leader(key).await?,
-            };
-        }
-        refuse("the members of a new shard keep changing".into())
+            refuse("the members of a new shard keep changing".into())
+        })
     }
 
     /// A shard that has moved meanwhile is left alone.

@@ -11,8 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::boxed;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use meridian_kv_api::{KvError, ScrubInfo};
 use meridian_paxos::MemberKind;
 use meridian_rpc::CallError;
@@ -21,7 +20,8 @@ use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
 use serde_json::{Value, json};
 
 use crate::admin::ClusterAdmin;
-use crate::annotations::{self, Annotation};
+use crate::annotations;
+use crate::annotations::Annotation;
 use crate::call::{Tries, error_of, unexpected};
 use crate::meta::Wanted;
 
@@ -218,9 +218,12 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where a replica does not answer, or the shard changes meanwhile.
-    #[boxed]
-    pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<(), KvError> {
-        self.compare_and_mend(shard, rate, &mut false).await
+    pub fn scrub_shard<'a>(
+        &'a self,
+        shard: &'a ShardDescriptor,
+        rate: u64,
+    ) -> BoxFuture<'a, Result<(), KvError>> {
+        Box::pin(async move { self.compare_and_mend(shard, rate, &mut false).await })
     }
 
     /// Sets `has_differed` at the first difference, so that the caller learns of it even if the scrub fails later.
@@ -287,10 +290,11 @@ impl ClusterAdmin {
     ///
     /// # Errors
     /// The system shard can't be read.
-    #[boxed]
-    pub async fn scrub_notes(&self) -> Result<BTreeMap<GroupId, ScrubInfo>, KvError> {
-        let all = annotations::all(&self.gateway, Annotation::Scrub).await?;
-        Ok(all.into_iter().map(|(group, note)| (group, decode(group, &note))).collect())
+    pub fn scrub_notes(&self) -> BoxFuture<'_, Result<BTreeMap<GroupId, ScrubInfo>, KvError>> {
+        Box::pin(async move {
+            let all = annotations::all(&self.gateway, Annotation::Scrub).await?;
+            Ok(all.into_iter().map(|(group, note)| (group, decode(group, &note))).collect())
+        })
     }
 
     /// One entry for each shard in the map.

@@ -3,13 +3,13 @@
 //! Nodes shift the timestamps of versions, and know nothing of values. Before any node serves again, one transaction
 //! clamps the timestamps inside records to the present, begins a new history, and notes that the past is given up.
 
-use async_trait::boxed;
 use bytes::{Buf, Bytes};
+use futures::future::BoxFuture;
 use meridian_keys::{SystemKey, change_log, system_span};
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, Runs, ScanRequest};
 use meridian_standby::frontier::IngestLease;
-use meridian_standby::view::{self, View};
-use meridian_standby::{FrontierRecord, History, SiteState};
+use meridian_standby::view::View;
+use meridian_standby::{FrontierRecord, History, SiteState, view};
 use meridian_types::{Duration, Key, Timestamp};
 
 use crate::gateway::{Core, Gateway};
@@ -120,61 +120,66 @@ impl Gateway {
     ///
     /// # Errors
     /// The system keyspace cannot be read or written, or another node was quicker. Call it again.
-    #[boxed]
-    pub async fn complete_shift(&self, total: Duration, clamp_record: ClampRecord) -> Result<(), KvError> {
-        let gateway = self.ungated();
-        let snapshot =
-            gateway.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-        let keys = [&[Completed::key()][..], &StoredRuns::keys()].concat();
-        let stored = snapshot.multi_get(keys.clone(), Locking::PLAIN).await?;
-        let mut completed = stored[0].as_deref().and_then(Completed::decode).unwrap_or_default();
-        if completed.total < total {
-            let (now, by) = (self.core.now()?.earliest(), total.saturating_sub(completed.total));
-            completed = Completed { total, past_begins: now };
-            let mut writes = vec![
-                KvWrite { key: Completed::key(), value: Some(completed.encode()) },
-                KvWrite { key: change_log::last_trim(), value: None },
-            ];
-            if !self.core.has(Planted::ShiftKeepsRuns) {
-                let runs = Runs::first(self.new_run_id(), Timestamp::ZERO).cut(
-                    Timestamp::ZERO,
-                    now,
-                    self.new_run_id(),
-                );
-                writes.extend(StoredRuns::writes(&stored[1..], Some(&runs)));
-            }
-            let mut rest = Some(system_span()).filter(|_| !self.core.has(Planted::ShiftSkipsRecords));
-            while let Some(span) = rest {
-                let request =
-                    ScanRequest { span, reverse: false, limit: usize::MAX, locking: Locking::PLAIN };
-                let page = snapshot.scan(request).await?;
-                for (key, value) in page.rows {
-                    // A key that this build does not know has no timestamps that it could clamp.
-                    let Ok(name) = SystemKey::decode(key.as_bytes()) else { continue };
-                    let clamped = clamp_own(&name, value.clone(), now).ok_or_else(|| malformed(&name))?;
-                    let clamped =
-                        clamped.map(|value| clamp_record(&name, value, now, by)).transpose()?.flatten();
-                    writes.extend(
-                        (clamped.as_ref() != Some(&value)).then_some(KvWrite { key, value: clamped }),
+    pub fn complete_shift(
+        &self,
+        total: Duration,
+        clamp_record: ClampRecord,
+    ) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            let gateway = self.ungated();
+            let snapshot = gateway
+                .begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+            let keys = [&[Completed::key()][..], &StoredRuns::keys()].concat();
+            let stored = snapshot.multi_get(keys.clone(), Locking::PLAIN).await?;
+            let mut completed = stored[0].as_deref().and_then(Completed::decode).unwrap_or_default();
+            if completed.total < total {
+                let (now, by) = (self.core.now()?.earliest(), total.saturating_sub(completed.total));
+                completed = Completed { total, past_begins: now };
+                let mut writes = vec![
+                    KvWrite { key: Completed::key(), value: Some(completed.encode()) },
+                    KvWrite { key: change_log::last_trim(), value: None },
+                ];
+                if !self.core.has(Planted::ShiftKeepsRuns) {
+                    let runs = Runs::first(self.new_run_id(), Timestamp::ZERO).cut(
+                        Timestamp::ZERO,
+                        now,
+                        self.new_run_id(),
                     );
+                    writes.extend(StoredRuns::writes(&stored[1..], Some(&runs)));
                 }
-                rest = page.resume;
+                let mut rest = Some(system_span()).filter(|_| !self.core.has(Planted::ShiftSkipsRecords));
+                while let Some(span) = rest {
+                    let request =
+                        ScanRequest { span, reverse: false, limit: usize::MAX, locking: Locking::PLAIN };
+                    let page = snapshot.scan(request).await?;
+                    for (key, value) in page.rows {
+                        // A key that this build does not know has no timestamps that it could clamp.
+                        let Ok(name) = SystemKey::decode(key.as_bytes()) else { continue };
+                        let clamped = clamp_own(&name, value.clone(), now).ok_or_else(|| malformed(&name))?;
+                        let clamped =
+                            clamped.map(|value| clamp_record(&name, value, now, by)).transpose()?.flatten();
+                        writes.extend(
+                            (clamped.as_ref() != Some(&value)).then_some(KvWrite { key, value: clamped }),
+                        );
+                    }
+                    rest = page.resume;
+                }
+                // No node writes records before the shift is complete, so the snapshot holds while these three are unchanged.
+                let overtaken =
+                    || KvError::Unavailable { detail: "another node has completed the time shift".into() };
+                gateway
+                    .update(keys, |found| if found == stored { Ok(writes.clone()) } else { Err(overtaken()) })
+                    .await?;
+                tracing::warn!(
+                    ?by,
+                    "the time shift is complete: a new history begins, and the past before it is given up"
+                );
             }
-            // No node writes records before the shift is complete, so the snapshot holds while these three are unchanged.
-            let overtaken =
-                || KvError::Unavailable { detail: "another node has completed the time shift".into() };
-            gateway
-                .update(keys, |found| if found == stored { Ok(writes.clone()) } else { Err(overtaken()) })
-                .await?;
-            tracing::warn!(
-                ?by,
-                "the time shift is complete: a new history begins, and the past before it is given up"
-            );
-        }
-        self.core.wait_past(completed.past_begins).await;
-        if !self.core.has(Planted::ShiftKeepsPast) {
-            self.core.past_begins.get_or_init(|| completed.past_begins);
-        }
-        Ok(())
+            self.core.wait_past(completed.past_begins).await;
+            if !self.core.has(Planted::ShiftKeepsPast) {
+                self.core.past_begins.get_or_init(|| completed.past_begins);
+            }
+            Ok(())
+        })
     }
 }

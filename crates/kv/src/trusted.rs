@@ -8,8 +8,8 @@
 
 use std::time::Duration as StdDuration;
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Key, Timestamp, TtInterval};
@@ -129,18 +129,19 @@ impl Gateway {
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
-    #[boxed]
-    pub async fn load_trusted_time(&self) -> Result<(), KvError> {
-        let stored = self.stored_trusted_time().await?.filter(|_| !self.core.has(Planted::TrustAtStart));
-        let clock = self.core.now()?.earliest();
-        *self.core.trusted.anchor.lock() = Some(Anchor {
-            trusted: stored.map_or(clock, |stored| stored.min(clock)),
-            clock,
-            taken: Instant::now(),
-            stored: stored.unwrap_or_default(),
-            leapt: None,
-        });
-        Ok(())
+    pub fn load_trusted_time(&self) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            let stored = self.stored_trusted_time().await?.filter(|_| !self.core.has(Planted::TrustAtStart));
+            let clock = self.core.now()?.earliest();
+            *self.core.trusted.anchor.lock() = Some(Anchor {
+                trusted: stored.map_or(clock, |stored| stored.min(clock)),
+                clock,
+                taken: Instant::now(),
+                stored: stored.unwrap_or_default(),
+                leapt: None,
+            });
+            Ok(())
+        })
     }
 
     /// Lets the trusted time leap to `time`, which an operator has found right. It is stored within a second.
@@ -149,37 +150,38 @@ impl Gateway {
     }
 
     /// Advances and stores the trusted time for ever.
-    #[boxed]
-    pub async fn keep_trusted_time(self) {
-        let mut was_lagging = false;
-        loop {
-            let now = self.core.now().ok().map(TtInterval::earliest);
-            let advanced = self.core.trusted.change(|anchor| {
-                *anchor = anchor.advanced(now);
-                let accepted = self.core.trusted.accepted.lock().take_if(|_| now.is_some());
-                anchor.trusted = anchor.trusted.max(accepted.unwrap_or_default().min(anchor.clock));
-            });
-            if let Some(Anchor { trusted, clock, stored, .. }) = advanced.filter(|_| now.is_some()) {
-                let lag = clock.since(trusted);
-                match (std::mem::replace(&mut was_lagging, lag > GRACE), lag > GRACE) {
-                    (false, true) => tracing::warn!(
-                        ?lag,
-                        "the clock has leapt, or the cluster has paused: expiry and garbage collection catch up \
+    pub fn keep_trusted_time(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut was_lagging = false;
+            loop {
+                let now = self.core.now().ok().map(TtInterval::earliest);
+                let advanced = self.core.trusted.change(|anchor| {
+                    *anchor = anchor.advanced(now);
+                    let accepted = self.core.trusted.accepted.lock().take_if(|_| now.is_some());
+                    anchor.trusted = anchor.trusted.max(accepted.unwrap_or_default().min(anchor.clock));
+                });
+                if let Some(Anchor { trusted, clock, stored, .. }) = advanced.filter(|_| now.is_some()) {
+                    let lag = clock.since(trusted);
+                    match (std::mem::replace(&mut was_lagging, lag > GRACE), lag > GRACE) {
+                        (false, true) => tracing::warn!(
+                            ?lag,
+                            "the clock has leapt, or the cluster has paused: expiry and garbage collection catch up \
                          gradually, or at once after `meridian clock accept`"
-                    ),
-                    (true, false) => {
-                        tracing::info!("expiry and garbage collection have caught up with the clock")
+                        ),
+                        (true, false) => {
+                            tracing::info!("expiry and garbage collection have caught up with the clock")
+                        }
+                        _ => {}
                     }
-                    _ => {}
+                    if trusted >= stored + STORE_EVERY
+                        && let Err(error) = self.exchange_trusted_time(trusted).await
+                    {
+                        tracing::debug!(%error, "the trusted time could not be stored");
+                    }
                 }
-                if trusted >= stored + STORE_EVERY
-                    && let Err(error) = self.exchange_trusted_time(trusted).await
-                {
-                    tracing::debug!(%error, "the trusted time could not be stored");
-                }
+                tokio::time::sleep(ADVANCE_EVERY).await;
             }
-            tokio::time::sleep(ADVANCE_EVERY).await;
-        }
+        })
     }
 
     /// Raises the record to `trusted` unless another node has just done so, and adopts a greater one.

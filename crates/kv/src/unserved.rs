@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::boxed;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use meridian_rpc::CallError;
 use meridian_rpc::admin::UnservedShard;
 use meridian_shard::{Request, Response, ShardError};
-use meridian_types::{GroupId, Key, limits::LEASE};
+use meridian_types::limits::LEASE;
+use meridian_types::{GroupId, Key};
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
@@ -137,20 +138,23 @@ impl Gateway {
     }
 
     /// Probes the suspects for ever, and logs when shards become unserved and when all serve again.
-    #[boxed]
-    pub async fn probe_suspects(self) {
-        let mut logged = BTreeSet::new();
-        loop {
-            tokio::time::sleep(LOOK_EVERY).await;
-            let probe = |(group, start)| self.core.probe_suspect(group, start);
-            futures::stream::iter(self.core.suspects.due()).for_each_concurrent(PROBES_AT_ONCE, probe).await;
-            let unserved: BTreeSet<u64> = self.unserved().iter().map(|shard| shard.group.get()).collect();
-            if let Some(shard) = unserved.difference(&logged).next() {
-                tracing::warn!(shard, in_all = unserved.len(), "calls to a shard fail through this node");
-            } else if unserved.is_empty() && !logged.is_empty() {
-                tracing::info!("all shards answer this node again");
+    pub fn probe_suspects(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut logged = BTreeSet::new();
+            loop {
+                tokio::time::sleep(LOOK_EVERY).await;
+                let probe = |(group, start)| self.core.probe_suspect(group, start);
+                futures::stream::iter(self.core.suspects.due())
+                    .for_each_concurrent(PROBES_AT_ONCE, probe)
+                    .await;
+                let unserved: BTreeSet<u64> = self.unserved().iter().map(|shard| shard.group.get()).collect();
+                if let Some(shard) = unserved.difference(&logged).next() {
+                    tracing::warn!(shard, in_all = unserved.len(), "calls to a shard fail through this node");
+                } else if unserved.is_empty() && !logged.is_empty() {
+                    tracing::info!("all shards answer this node again");
+                }
+                logged = unserved;
             }
-            logged = unserved;
-        }
+        })
     }
 }

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use async_trait::boxed;
-use meridian_catalog::CatalogCache;
-use meridian_catalog::{Licence, Reinstate};
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogCache, Licence, Reinstate};
 use meridian_keys::SystemKey;
-use meridian_kv::{ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
-use meridian_kv::{lessees, nodes};
+use meridian_kv::{
+    ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency, lessees, nodes,
+};
 use meridian_kv_api::{CopyHost, KvError};
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::ShardClient;
@@ -24,14 +24,14 @@ use meridian_types::{ClusterVersion, Duration, GroupId, NodeId, TtInterval};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::copies::{self, Copies};
+use crate::copies::Copies;
 use crate::leaders::Leading;
 use crate::placement::Placing;
 use crate::roles::Host;
 use crate::shard_map::ShardMap;
 use crate::site::StoredSql;
 use crate::versions::Versions;
-use crate::{Refused, placement, records, scrubs, succession};
+use crate::{Refused, copies, placement, records, scrubs, succession};
 
 /// How long a node plans on a catalog without having verified it; see decision 6.
 const SCHEMA_LEASE: Duration = Duration::from_secs(3);
@@ -254,17 +254,18 @@ impl Member {
     ///
     /// # Errors
     /// The catalog or the clock cannot be read.
-    #[boxed]
-    pub async fn hear(&self, news: CatalogNews) -> Result<(), meridian_catalog::CatalogError> {
-        match news {
-            CatalogNews::Version(version) => self.catalog.publish(version).await,
-            CatalogNews::Fence(at) => self.catalog.heed_fence(at).await,
-            CatalogNews::Records { version, records } => self.catalog.adopt(version, &records).await,
-            CatalogNews::Withdrawn(at) => {
-                self.catalog.withdraw_fence(at);
-                Ok(())
+    pub fn hear(&self, news: CatalogNews) -> BoxFuture<'_, Result<(), meridian_catalog::CatalogError>> {
+        Box::pin(async move {
+            match news {
+                CatalogNews::Version(version) => self.catalog.publish(version).await,
+                CatalogNews::Fence(at) => self.catalog.heed_fence(at).await,
+                CatalogNews::Records { version, records } => self.catalog.adopt(version, &records).await,
+                CatalogNews::Withdrawn(at) => {
+                    self.catalog.withdraw_fence(at);
+                    Ok(())
+                }
             }
-        }
+        })
     }
 
     /// Creates the replicas that a new cluster begins with, where they are not here yet.
@@ -285,46 +286,50 @@ impl Member {
     ///
     /// # Errors
     /// The node was decommissioned, or its build is too old.
-    #[boxed]
-    pub async fn serve(
-        self: &Arc<Self>,
+    pub fn serve<'a>(
+        self: &'a Arc<Self>,
         first: Option<Vec<NodeId>>,
-        shutdown: &CancellationToken,
-    ) -> Result<SessionFactory, Refused> {
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.gateway.clone().probe_suspects()));
-        let following = self.shard_map.clone().follow(self.node.clone(), self.gateway.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
-        if self.recall().await {
-            self.catalog.hold_until_start();
-            let (this, ending) = (self.clone(), shutdown.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
-                let joined = this.join(first, &ending).await;
-                this.joined.send_replace(Some(joined));
-            }));
-            match tokio::time::timeout(ALONE_AFTER.into(), self.joined()).await {
-                Ok(joined) => joined?,
-                Err(_) => {
-                    tracing::info!("the cluster is not reached yet: only available transactions are served")
+        shutdown: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<SessionFactory, Refused>> {
+        Box::pin(async move {
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.gateway.clone().probe_suspects()));
+            let following = self.shard_map.clone().follow(self.node.clone(), self.gateway.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
+            if self.recall().await {
+                self.catalog.hold_until_start();
+                let (this, ending) = (self.clone(), shutdown.clone());
+                tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                    let joined = this.join(first, &ending).await;
+                    this.joined.send_replace(Some(joined));
+                }));
+                match tokio::time::timeout(ALONE_AFTER.into(), self.joined()).await {
+                    Ok(joined) => joined?,
+                    Err(_) => {
+                        tracing::info!(
+                            "the cluster is not reached yet: only available transactions are served"
+                        )
+                    }
                 }
+            } else {
+                self.join(first, shutdown).await?;
+                self.joined.send_replace(Some(Ok(())));
             }
-        } else {
-            self.join(first, shutdown).await?;
-            self.joined.send_replace(Some(Ok(())));
-        }
-        Ok(self.open_sessions(shutdown))
+            Ok(self.open_sessions(shutdown))
+        })
     }
 
     /// Returns once the node serves strict transactions too.
     ///
     /// # Errors
     /// As for [`Member::serve`].
-    #[boxed]
-    pub async fn joined(&self) -> Result<(), Refused> {
-        let mut outcome = self.joined.subscribe();
-        let outcome = *outcome.wait_for(Option::is_some).await.expect("the member holds the sender");
-        outcome.unwrap_or(Ok(()))
+    pub fn joined(&self) -> BoxFuture<'_, Result<(), Refused>> {
+        Box::pin(async move {
+            let mut outcome = self.joined.subscribe();
+            let outcome = *outcome.wait_for(Option::is_some).await.expect("the member holds the sender");
+            outcome.unwrap_or(Ok(()))
+        })
     }
 
     /// Takes the settings and the site's view from the newest base. `false` if there is none that can be read.
@@ -461,9 +466,8 @@ impl Member {
     ///
     /// # Errors
     /// The system shard can't be read.
-    #[boxed]
-    pub async fn gone(&self) -> Result<BTreeSet<NodeId>, KvError> {
-        nodes::gone(&self.gateway).await
+    pub fn gone(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, KvError>> {
+        Box::pin(async move { nodes::gone(&self.gateway).await })
     }
 
     /// Sees to it that schema changes need not wait for nodes that were decommissioned: waits until their schema leases are
@@ -471,9 +475,8 @@ impl Member {
     ///
     /// # Errors
     /// The system shard can't be read or written.
-    #[boxed]
-    pub async fn silence_the_gone(&self) -> Result<(), KvError> {
-        nodes::silence(&self.gateway, SCHEMA_LEASE.into()).await
+    pub fn silence_the_gone(&self) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move { nodes::silence(&self.gateway, SCHEMA_LEASE.into()).await })
     }
 
     /// Moves a replica away from `node`, if it has any, and else marks it as one that is to be no more. How many are left:
@@ -481,22 +484,23 @@ impl Member {
     ///
     /// # Errors
     /// As for [`ClusterAdmin::move_one_away`].
-    #[boxed]
-    pub async fn decommission(&self, node: NodeId) -> Result<Option<usize>, KvError> {
-        let is_vacated = self.cluster.is_vacated(node).await?;
-        // A base must not lose its replicas, nor a tentative write its only log.
-        if !self.copies.has_handed_off(node).await? {
-            tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
-            let shards = self.cluster.descriptors().await?;
-            return Ok(Some(
-                shards.iter().flat_map(|shard| &shard.replicas).filter(|(at, _)| *at == node).count(),
-            ));
-        }
-        if !is_vacated {
-            return self.cluster.move_one_away(node).await.map(Some);
-        }
-        nodes::mark(&self.gateway, node).await?;
-        Ok(None)
+    pub fn decommission(&self, node: NodeId) -> BoxFuture<'_, Result<Option<usize>, KvError>> {
+        Box::pin(async move {
+            let is_vacated = self.cluster.is_vacated(node).await?;
+            // A base must not lose its replicas, nor a tentative write its only log.
+            if !self.copies.has_handed_off(node).await? {
+                tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
+                let shards = self.cluster.descriptors().await?;
+                return Ok(Some(
+                    shards.iter().flat_map(|shard| &shard.replicas).filter(|(at, _)| *at == node).count(),
+                ));
+            }
+            if !is_vacated {
+                return self.cluster.move_one_away(node).await.map(Some);
+            }
+            nodes::mark(&self.gateway, node).await?;
+            Ok(None)
+        })
     }
 
     /// An operator says that the node's time source is right: the clock follows it, and retentions count from it.
@@ -544,21 +548,26 @@ impl Member {
 
     /// Hands every shard that this node leads to another replica of it, and says how many are left. Shards do not follow
     /// their clients to this node any more, until it starts again.
-    #[boxed]
-    pub async fn drain(&self) -> u64 {
-        self.drained.store(true, Ordering::Release);
-        let urgency = Urgency::commanded();
-        let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
-        for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
-            let mut successors: Vec<_> =
-                descriptor.replicas.iter().map(|(node, _)| *node).filter(|n| *n != self.me.node).collect();
-            successors.sort_by_key(|node| self.node.is_lossy(*node));
-            for successor in successors {
-                if self.cluster.transfer(descriptor.group.get(), successor, urgency).await.is_ok() {
-                    break;
+    pub fn drain(&self) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            self.drained.store(true, Ordering::Release);
+            let urgency = Urgency::commanded();
+            let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
+            for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
+                let mut successors: Vec<_> = descriptor
+                    .replicas
+                    .iter()
+                    .map(|(node, _)| *node)
+                    .filter(|n| *n != self.me.node)
+                    .collect();
+                successors.sort_by_key(|node| self.node.is_lossy(*node));
+                for successor in successors {
+                    if self.cluster.transfer(descriptor.group.get(), successor, urgency).await.is_ok() {
+                        break;
+                    }
                 }
             }
-        }
-        self.node.led_groups().len() as u64
+            self.node.led_groups().len() as u64
+        })
     }
 }

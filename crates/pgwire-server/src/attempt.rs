@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use async_trait::boxed;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
 use meridian_login::{AccessRules, Cause, Client, Demand, Refusal};
 use meridian_session::{LoginEvent, LoginOutcome, LoginPort, SessionFactory};
@@ -92,23 +92,28 @@ impl Attempt {
     ///
     /// # Errors
     /// The rules refuse the client, or the role of its certificate does not exist.
-    #[boxed]
-    pub async fn demand(&mut self, client: &Client<'_>, role_exists: bool) -> Result<Demand, SqlError> {
-        let demand = self.rules.demand(client).await;
-        let demand = match demand {
-            Ok(demand) => demand,
-            Err(refusal) => return Err(self.turn_down(refusal).await),
-        };
-        self.method = demand.method();
-        if let Demand::Certificate { system_user } = &demand {
-            self.system_user = Some(system_user.clone());
-            if !role_exists {
-                let message = format!("role \"{}\" does not exist", client.user);
-                let error = SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message);
-                return Err(self.refuse(error).await);
+    pub fn demand<'a>(
+        &'a mut self,
+        client: &'a Client<'_>,
+        role_exists: bool,
+    ) -> BoxFuture<'a, Result<Demand, SqlError>> {
+        Box::pin(async move {
+            let demand = self.rules.demand(client).await;
+            let demand = match demand {
+                Ok(demand) => demand,
+                Err(refusal) => return Err(self.turn_down(refusal).await),
+            };
+            self.method = demand.method();
+            if let Demand::Certificate { system_user } = &demand {
+                self.system_user = Some(system_user.clone());
+                if !role_exists {
+                    let message = format!("role \"{}\" does not exist", client.user);
+                    let error = SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message);
+                    return Err(self.refuse(error).await);
+                }
             }
-        }
-        Ok(demand)
+            Ok(demand)
+        })
     }
 
     /// Runs the check of a password or a token, which yields `SYSTEM_USER`, and then waits as recent wrong passwords
@@ -144,18 +149,18 @@ impl Attempt {
     ///
     /// # Errors
     /// The audit log is stalled, and the client must be refused.
-    #[boxed]
-    pub async fn log_in(&mut self, pid: i32) -> Result<(), SqlError> {
-        self.pid = pid;
-        self.log(LoginOutcome::Login).await?;
-        self.state = State::LoggedIn;
-        Ok(())
+    pub fn log_in(&mut self, pid: i32) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async move {
+            self.pid = pid;
+            self.log(LoginOutcome::Login).await?;
+            self.state = State::LoggedIn;
+            Ok(())
+        })
     }
 
     /// Logs a refusal, and returns the error that the client gets.
-    #[boxed]
-    pub async fn refuse(&mut self, error: SqlError) -> SqlError {
-        self.log_refusal(&error).await.err().unwrap_or(error)
+    pub fn refuse(&mut self, error: SqlError) -> BoxFuture<'_, SqlError> {
+        Box::pin(async move { self.log_refusal(&error).await.err().unwrap_or(error) })
     }
 
     /// The same, with a reason that only the log gets.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
 use meridian_login::AccessRules;
 use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
@@ -156,9 +156,10 @@ impl PgService {
     }
 
     /// Serves one client until it leaves or the service shuts down.
-    #[boxed]
-    pub async fn serve(&self, stream: DuplexStream, peer: SocketAddr) {
-        self.shared.connection(stream, peer, None).await;
+    pub fn serve(&self, stream: DuplexStream, peer: SocketAddr) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.shared.connection(stream, peer, None).await;
+        })
     }
 }
 
@@ -240,48 +241,49 @@ impl PgServer {
 
     /// Serves until `shutdown` is cancelled. Then sessions end between two transactions; those that are busy longer than
     /// [`GRACE`] are ended in the middle. Each connection is a task that owns its session and ends with its client.
-    #[boxed]
-    pub async fn serve(
+    pub fn serve(
         self,
         sessions: SessionFactory,
         elsewhere: CancelElsewhere,
         shutdown: CancellationToken,
-    ) {
-        sessions.services().list_rules_by(Box::new(Listing(self.rules.clone())));
-        let shared = Arc::new(Shared {
-            sessions,
-            cancels: self.cancels,
-            elsewhere,
-            open: self.open,
-            max_connections: self.max_connections,
-            security: self.security,
-            rules: self.rules,
-            shutdown: shutdown.clone(),
-        });
-        info!(address = ?self.listener.local_addr().ok(), "accepting SQL connections");
-        let connections = TaskTracker::new();
-        loop {
-            let (stream, peer, slot) = tokio::select! {
-                accepted = self.listener.accept() => accepted,
-                () = shutdown.cancelled() => break,
-            };
-            match ClientSocket::new(stream) {
-                Ok(stream) => {
-                    meridian_loops::spawn(connections.track_future(shared.clone().client(stream, peer, slot)))
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            sessions.services().list_rules_by(Box::new(Listing(self.rules.clone())));
+            let shared = Arc::new(Shared {
+                sessions,
+                cancels: self.cancels,
+                elsewhere,
+                open: self.open,
+                max_connections: self.max_connections,
+                security: self.security,
+                rules: self.rules,
+                shutdown: shutdown.clone(),
+            });
+            info!(address = ?self.listener.local_addr().ok(), "accepting SQL connections");
+            let connections = TaskTracker::new();
+            loop {
+                let (stream, peer, slot) = tokio::select! {
+                    accepted = self.listener.accept() => accepted,
+                    () = shutdown.cancelled() => break,
+                };
+                match ClientSocket::new(stream) {
+                    Ok(stream) => meridian_loops::spawn(
+                        connections.track_future(shared.clone().client(stream, peer, slot)),
+                    ),
+                    Err(error) => debug!(%error, %peer, "client left at once"),
                 }
-                Err(error) => debug!(%error, %peer, "client left at once"),
             }
-        }
-        // Clients that connect now are refused at once.
-        drop(self.listener);
-        connections.close();
-        if tokio::time::timeout(GRACE, connections.wait()).await.is_err() {
-            info!(sessions = connections.len(), "ending sessions that are still busy");
-            shared.cancels.terminate_all();
-            if tokio::time::timeout(END_WITHIN, connections.wait()).await.is_err() {
-                warn!(sessions = connections.len(), "sessions did not end in time");
+            // Clients that connect now are refused at once.
+            drop(self.listener);
+            connections.close();
+            if tokio::time::timeout(GRACE, connections.wait()).await.is_err() {
+                info!(sessions = connections.len(), "ending sessions that are still busy");
+                shared.cancels.terminate_all();
+                if tokio::time::timeout(END_WITHIN, connections.wait()).await.is_err() {
+                    warn!(sessions = connections.len(), "sessions did not end in time");
+                }
             }
-        }
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests that other nodes send here for their clients. Their answers are messages of the protocol too.
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_datum::SqlError;
 use meridian_session::{SessionFactory, VisitHost};
 
@@ -11,9 +11,12 @@ use crate::sink::WireSink;
 ///
 /// # Errors
 /// The message is malformed.
-#[boxed]
-pub async fn serve_peer(sessions: &SessionFactory, message: Bytes) -> Result<Bytes, SqlError> {
-    let host =
-        VisitHost { new_sink: || Box::new(WireSink::new(tokio::io::sink())), spawn: meridian_loops::spawn };
-    meridian_session::serve_peer(sessions, host, message).await
+pub fn serve_peer(sessions: &SessionFactory, message: Bytes) -> BoxFuture<'_, Result<Bytes, SqlError>> {
+    Box::pin(async move {
+        let host = VisitHost {
+            new_sink: || Box::new(WireSink::new(tokio::io::sink())),
+            spawn: meridian_loops::spawn,
+        };
+        meridian_session::serve_peer(sessions, host, message).await
+    })
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_revocation::Revocable;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use tokio::net::TcpStream;
@@ -19,16 +19,17 @@ impl PgSecurity {
     ///
     /// # Errors
     /// It does not speak TLS, or does not accept this node's certificate.
-    #[boxed]
-    pub async fn accept_browser(
+    pub fn accept_browser(
         &self,
         stream: TcpStream,
-    ) -> std::io::Result<(EncryptedStream, Option<String>)> {
-        let keys = self.keys();
-        let stream = keys.browsers.accept(stream).await?;
-        let user = certified_user(&stream);
-        let watch = keys.revocations.watch(stream.get_ref().1.peer_certificates());
-        Ok((Revocable::new(stream, watch), user))
+    ) -> BoxFuture<'_, std::io::Result<(EncryptedStream, Option<String>)>> {
+        Box::pin(async move {
+            let keys = self.keys();
+            let stream = keys.browsers.accept(stream).await?;
+            let user = certified_user(&stream);
+            let watch = keys.revocations.watch(stream.get_ref().1.peer_certificates());
+            Ok((Revocable::new(stream, watch), user))
+        })
     }
 
     /// Whether `password` is what a role's verifier is made of. Takes the same time for a role that there is not, and some

@@ -1,6 +1,6 @@
 //! Adds each schema change to the history that `meridian.schema_changes` shows, and trims that history.
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
@@ -98,13 +98,15 @@ fn changes_schema(change: &CatalogChange) -> bool {
 ///
 /// # Errors
 /// Those of the store.
-#[boxed]
-pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
-    let now = kv.trusted_time().map_err(sql_error)?;
-    let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-    let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
-    for some in expired.chunks(TRIMMED_ROWS) {
-        write_blindly(kv, some).await.map_err(sql_error)?;
-    }
-    Ok(())
+pub fn trim_history(kv: &dyn Kv) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let now = kv.trusted_time().map_err(sql_error)?;
+        let snapshot =
+            kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
+        for some in expired.chunks(TRIMMED_ROWS) {
+            write_blindly(kv, some).await.map_err(sql_error)?;
+        }
+        Ok(())
+    })
 }

@@ -89,7 +89,6 @@ pub use upkeep::RegionalUpkeep;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
@@ -322,12 +321,13 @@ impl DdlServices {
     ///
     /// # Errors
     /// A shard cannot be split now. The table is usable all the same.
-    #[boxed]
-    pub async fn split(&self, storage: Unsplit) -> Result<()> {
-        match storage {
-            Unsplit::Table(table) => create::split(self, &table).await,
-            Unsplit::At(key) => self.cancel.guard(self.cluster.split_at(key)).await?.map_err(sql_error),
-        }
+    pub fn split(&self, storage: Unsplit) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            match storage {
+                Unsplit::Table(table) => create::split(self, &table).await,
+                Unsplit::At(key) => self.cancel.guard(self.cluster.split_at(key)).await?.map_err(sql_error),
+            }
+        })
     }
 
     /// Runs a change outside of transaction blocks.
@@ -411,9 +411,8 @@ impl DdlServices {
     ///
     /// # Errors
     /// 40001 if it had to wait, because the statement must then be planned again.
-    #[boxed]
-    pub async fn wait_for(&self, ddl: &Ddl) -> Result<()> {
-        self.wait_turn(&self.tables_of(ddl).await?).await
+    pub fn wait_for<'a>(&'a self, ddl: &'a Ddl) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.wait_turn(&self.tables_of(ddl).await?).await })
     }
 
     /// The tables on which no job may be running when the change starts.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use async_trait::boxed;
 use chrono::{DateTime, SecondsFormat};
+use futures::future::BoxFuture;
 use meridian_rpc::admin::{AdminError, ClockStatus};
 use meridian_truetime::Offset;
 
@@ -20,29 +20,30 @@ const WARNING: &str =
 ///
 /// # Errors
 /// The answer is not yes, or some node was not reached. The others have accepted then.
-#[boxed]
-pub async fn clock_accept(target: &Target, is_confirmed: bool) -> Result<(), ServerError> {
-    let nodes = ask_all(target).await?;
-    for seen in &nodes {
-        let time =
-            seen.status.as_ref().map_or("does not answer".to_owned(), |status| describe(&status.clock));
-        println!("n{}: {time}", seen.address.node);
-    }
-    println!("{WARNING}");
-    if !is_confirmed && !crate::recover::ask() {
-        return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
-    }
-    let accepting = nodes.iter().map(|seen| async move {
-        let node = seen.address.node;
-        // The operator has not seen this node's time, and another node may have its address by now.
-        if seen.status.is_none() {
-            return Some(format!("node {node} does not answer"));
+pub fn clock_accept(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let nodes = ask_all(target).await?;
+        for seen in &nodes {
+            let time =
+                seen.status.as_ref().map_or("does not answer".to_owned(), |status| describe(&status.clock));
+            println!("n{}: {time}", seen.address.node);
         }
-        accept_at(target, &seen.address.address).await.err().map(|error| format!("node {node}: {error}"))
-    });
-    let missed: Vec<String> = futures::future::join_all(accepting).await.into_iter().flatten().collect();
-    println!("accepted at {} of {} nodes", nodes.len() - missed.len(), nodes.len());
-    if missed.is_empty() { Ok(()) } else { Err(AdminError::Failed { detail: missed.join("; ") }.into()) }
+        println!("{WARNING}");
+        if !is_confirmed && !crate::recover::ask() {
+            return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
+        }
+        let accepting = nodes.iter().map(|seen| async move {
+            let node = seen.address.node;
+            // The operator has not seen this node's time, and another node may have its address by now.
+            if seen.status.is_none() {
+                return Some(format!("node {node} does not answer"));
+            }
+            accept_at(target, &seen.address.address).await.err().map(|error| format!("node {node}: {error}"))
+        });
+        let missed: Vec<String> = futures::future::join_all(accepting).await.into_iter().flatten().collect();
+        println!("accepted at {} of {} nodes", nodes.len() - missed.len(), nodes.len());
+        if missed.is_empty() { Ok(()) } else { Err(AdminError::Failed { detail: missed.join("; ") }.into()) }
+    })
 }
 
 async fn accept_at(target: &Target, address: &str) -> Result<(), ServerError> {

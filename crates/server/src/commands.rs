@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
 use hyper::client::conn::http1;
@@ -62,33 +62,34 @@ impl Target {
 ///
 /// # Errors
 /// The node is not there, is a member already, or lacks peers.
-#[boxed]
-pub async fn init(
-    target: &Target,
-    isolation: Option<&str>,
-    postgres_version: Option<&str>,
-) -> Result<(), ServerError> {
-    let client = target.client(INIT_TIMEOUT)?;
-    let until = Instant::now() + START_WITHIN;
-    // Asked again, a node goes on where it was interrupted.
-    let reply = loop {
-        match client.init().await {
-            Err(AdminError::Unreachable { .. }) if Instant::now() < until => {
-                tokio::time::sleep(ASK_AGAIN).await
+pub fn init<'a>(
+    target: &'a Target,
+    isolation: Option<&'a str>,
+    postgres_version: Option<&'a str>,
+) -> BoxFuture<'a, Result<(), ServerError>> {
+    Box::pin(async move {
+        let client = target.client(INIT_TIMEOUT)?;
+        let until = Instant::now() + START_WITHIN;
+        // Asked again, a node goes on where it was interrupted.
+        let reply = loop {
+            match client.init().await {
+                Err(AdminError::Unreachable { .. }) if Instant::now() < until => {
+                    tokio::time::sleep(ASK_AGAIN).await
+                }
+                reply => break reply?,
             }
-            reply => break reply?,
+        };
+        println!("cluster {:032x} with {} nodes", reply.cluster.get(), reply.nodes.len());
+        if let Some(level) = isolation {
+            set_default(|| client.set_isolation(level)).await?;
+            println!("default isolation level: {level}");
         }
-    };
-    println!("cluster {:032x} with {} nodes", reply.cluster.get(), reply.nodes.len());
-    if let Some(level) = isolation {
-        set_default(|| client.set_isolation(level)).await?;
-        println!("default isolation level: {level}");
-    }
-    if let Some(version) = postgres_version {
-        set_default(|| client.set_postgres_version(version)).await?;
-        println!("default version of PostgreSQL: {version}");
-    }
-    Ok(())
+        if let Some(version) = postgres_version {
+            set_default(|| client.set_postgres_version(version)).await?;
+            println!("default version of PostgreSQL: {version}");
+        }
+        Ok(())
+    })
 }
 
 /// Sets a default as soon as the node serves SQL, and gives the other nodes time to read it.
@@ -110,74 +111,77 @@ async fn set_default<F: Future<Output = Result<(), AdminError>>>(
 ///
 /// # Errors
 /// The port is taken.
-#[boxed]
-pub async fn time_master(options: MasterOptions) -> Result<(), ServerError> {
-    let certificates = certificates::of_node(options.certs.as_deref())?;
-    let (security, certs) = (certificates.peers.clone(), options.certs.clone());
-    shutdown::reload_on_hangup(move || [certificates.reload(certs.as_deref())]);
-    let address = options.listen;
-    let listener = TcpListener::bind(address).await.map_err(|error| ServerError::Listen {
-        what: "time",
-        address,
-        error,
-    })?;
-    tracing::info!(%address, "serving time");
-    let listener = Listener::new(listener, crate::open_files::of_time_master());
-    run_master(listener, &options, &security, shutdown::on_signal()).await
+pub fn time_master(options: MasterOptions) -> BoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(async move {
+        let certificates = certificates::of_node(options.certs.as_deref())?;
+        let (security, certs) = (certificates.peers.clone(), options.certs.clone());
+        shutdown::reload_on_hangup(move || [certificates.reload(certs.as_deref())]);
+        let address = options.listen;
+        let listener = TcpListener::bind(address).await.map_err(|error| ServerError::Listen {
+            what: "time",
+            address,
+            error,
+        })?;
+        tracing::info!(%address, "serving time");
+        let listener = Listener::new(listener, crate::open_files::of_time_master());
+        run_master(listener, &options, &security, shutdown::on_signal()).await
+    })
 }
 
 /// `meridian status`: what the cluster looks like from a host, the address of a node for other nodes or for HTTP.
 ///
 /// # Errors
 /// The node does not answer.
-#[boxed]
-pub async fn status(target: &Target, as_json: bool) -> Result<(), ServerError> {
-    let view = cluster_view(target).await?;
-    if as_json {
-        println!("{view:#}");
-        return Ok(());
-    }
-    print_nodes(&view);
-    println!();
-    println!(
-        "{:<7} {:<24} {:<7} {:<12} {:>10} {:>10}",
-        "shard", "keys from", "leader", "replicas", "committed", "applied"
-    );
-    for shard in rows(&view, "shards") {
-        let kinds = rows(shard, "kinds").map(|kind| kind.as_str().unwrap_or_default());
-        let replica = |(n, kind): (&Value, &str)| match kind {
-            "" | "voter" => format!("n{n}"),
-            kind => format!("n{n}:{kind}"),
-        };
-        let replicas: Vec<String> = rows(shard, "replicas").zip(kinds).map(replica).collect();
-        let leader = shard["leader"].as_u64().map_or("none".to_string(), |n| format!("n{n}"));
+pub fn status(target: &Target, as_json: bool) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let view = cluster_view(target).await?;
+        if as_json {
+            println!("{view:#}");
+            return Ok(());
+        }
+        print_nodes(&view);
+        println!();
         println!(
             "{:<7} {:<24} {:<7} {:<12} {:>10} {:>10}",
-            format!("g{}", shard["group"]),
-            text(shard, "start"),
-            leader,
-            replicas.join(" "),
-            number(shard, "committed"),
-            number(shard, "applied"),
+            "shard", "keys from", "leader", "replicas", "committed", "applied"
         );
-    }
-    if let Ok(Some(site)) = timeout(STATUS_TIMEOUT, crate::standby::summary(target)).await {
-        println!("\n{site}");
-    }
-    for alert in rows(&view, "alerts") {
-        println!("\nalert: {}", alert.as_str().unwrap_or_default());
-    }
-    Ok(())
+        for shard in rows(&view, "shards") {
+            let kinds = rows(shard, "kinds").map(|kind| kind.as_str().unwrap_or_default());
+            let replica = |(n, kind): (&Value, &str)| match kind {
+                "" | "voter" => format!("n{n}"),
+                kind => format!("n{n}:{kind}"),
+            };
+            let replicas: Vec<String> = rows(shard, "replicas").zip(kinds).map(replica).collect();
+            let leader = shard["leader"].as_u64().map_or("none".to_string(), |n| format!("n{n}"));
+            println!(
+                "{:<7} {:<24} {:<7} {:<12} {:>10} {:>10}",
+                format!("g{}", shard["group"]),
+                text(shard, "start"),
+                leader,
+                replicas.join(" "),
+                number(shard, "committed"),
+                number(shard, "applied"),
+            );
+        }
+        if let Ok(Some(site)) = timeout(STATUS_TIMEOUT, crate::standby::summary(target)).await {
+            println!("\n{site}");
+        }
+        for alert in rows(&view, "alerts") {
+            println!("\nalert: {}", alert.as_str().unwrap_or_default());
+        }
+        Ok(())
+    })
 }
 
 /// `meridian node list`: the members of the cluster as a host knows them.
 ///
 /// # Errors
 /// The node does not answer.
-#[boxed]
-pub async fn node_list(target: &Target) -> Result<(), ServerError> {
-    print_nodes(&cluster_view(target).await?);
-    Ok(())
+pub fn node_list(target: &Target) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        print_nodes(&cluster_view(target).await?);
+        Ok(())
+    })
 }
 
 /// `meridian node drain`: the node at a host hands over every shard that it leads, so that it can be stopped without
@@ -185,18 +189,19 @@ pub async fn node_list(target: &Target) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The node does not answer, or leads shards still, for which no other replica was ready.
-#[boxed]
-pub async fn node_drain(target: &Target) -> Result<(), ServerError> {
-    match target.client(DRAIN_TIMEOUT)?.drain().await? {
-        0 => {
-            println!("drained: leads no shard");
-            Ok(())
+pub fn node_drain(target: &Target) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        match target.client(DRAIN_TIMEOUT)?.drain().await? {
+            0 => {
+                println!("drained: leads no shard");
+                Ok(())
+            }
+            left => {
+                let detail = format!("{left} shards are led here still; no other replica of theirs is ready");
+                Err(AdminError::Failed { detail }.into())
+            }
         }
-        left => {
-            let detail = format!("{left} shards are led here still; no other replica of theirs is ready");
-            Err(AdminError::Failed { detail }.into())
-        }
-    }
+    })
 }
 
 /// `meridian node decommission`: moves every replica away from a node, the one at the host or another, which may be dead;
@@ -204,37 +209,40 @@ pub async fn node_drain(target: &Target) -> Result<(), ServerError> {
 ///
 /// # Errors
 /// The host does not answer; no other node can take a replica; tentative writes may be lost, and the answer is not yes.
-#[boxed]
-pub async fn node_decommission(
+pub fn node_decommission(
     target: &Target,
     node: Option<u32>,
     is_confirmed: bool,
-) -> Result<(), ServerError> {
-    let client = target.client(DEPARTURE_TIMEOUT)?;
-    let (mut told, mut has_warned) = (None, false);
-    loop {
-        // The node may die while its replicas are moved.
-        let losses =
-            if has_warned { Vec::new() } else { client.departure_losses(node.map(NodeId::new)).await? };
-        if !losses.is_empty() {
-            println!("{}", losses.join("\n"));
-            if !is_confirmed && !crate::recover::ask() {
-                let detail =
-                    "the node is still a member: start it, so that it hands its writes off, or pass --yes";
-                return Err(AdminError::Failed { detail: detail.into() }.into());
+) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let client = target.client(DEPARTURE_TIMEOUT)?;
+        let (mut told, mut has_warned) = (None, false);
+        loop {
+            // The node may die while its replicas are moved.
+            let losses =
+                if has_warned { Vec::new() } else { client.departure_losses(node.map(NodeId::new)).await? };
+            if !losses.is_empty() {
+                println!("{}", losses.join("\n"));
+                if !is_confirmed && !crate::recover::ask() {
+                    let detail = "the node is still a member: start it, so that it hands its writes off, or pass --yes";
+                    return Err(AdminError::Failed { detail: detail.into() }.into());
+                }
+                has_warned = true;
             }
-            has_warned = true;
+            let departure = client.decommission(node.map(NodeId::new)).await?;
+            if departure.is_out {
+                println!("decommissioned: node {} is no member any more", departure.node);
+                return Ok(());
+            }
+            if told != Some(departure.replicas_left) {
+                println!(
+                    "node {}: {} replicas are to be moved still",
+                    departure.node, departure.replicas_left
+                );
+                told = Some(departure.replicas_left);
+            }
         }
-        let departure = client.decommission(node.map(NodeId::new)).await?;
-        if departure.is_out {
-            println!("decommissioned: node {} is no member any more", departure.node);
-            return Ok(());
-        }
-        if told != Some(departure.replicas_left) {
-            println!("node {}: {} replicas are to be moved still", departure.node, departure.replicas_left);
-            told = Some(departure.replicas_left);
-        }
-    }
+    })
 }
 
 fn rows<'a>(of: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {

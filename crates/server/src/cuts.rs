@@ -12,12 +12,12 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::boxed;
 use axum::extract::State;
 use axum::http::{Method, Request, StatusCode};
 use axum::routing::put;
 use axum::{Json, Router};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use meridian_node::LocalNetwork;
@@ -116,18 +116,16 @@ async fn heal(State(cuts): State<Arc<Cuts>>) -> Json<Regions> {
 ///
 /// # Errors
 /// No demo serves HTTP at the port, or it has no such region.
-#[boxed]
-pub async fn demo_cut(http_port: u16, region: String) -> Result<(), ServerError> {
-    command(http_port, Method::PUT, region).await
+pub fn demo_cut(http_port: u16, region: String) -> BoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(async move { command(http_port, Method::PUT, region).await })
 }
 
 /// `meridian demo heal`.
 ///
 /// # Errors
 /// No demo serves HTTP at the port.
-#[boxed]
-pub async fn demo_heal(http_port: u16) -> Result<(), ServerError> {
-    command(http_port, Method::DELETE, String::new()).await
+pub fn demo_heal(http_port: u16) -> BoxFuture<'static, Result<(), ServerError>> {
+    Box::pin(async move { command(http_port, Method::DELETE, String::new()).await })
 }
 
 async fn command(port: u16, method: Method, body: String) -> Result<(), ServerError> {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_kv_api::Kv;
 use meridian_loops::listener::Listener;
 use meridian_node::{LocalNetwork, Oscillator, TimeMaster};
@@ -23,15 +23,17 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::Admin;
-use crate::assembly::{self, Member, Parts};
+use crate::assembly::{Member, Parts};
 use crate::clocks::{discipline, run_master};
 use crate::cuts::{Cuts, Endpoint};
-use crate::http::{self, Logins, Pages};
+use crate::http::{Logins, Pages};
 use crate::identity::Folder;
 use crate::peers::{Delays, Peers};
 use crate::site::SiteHost;
 use crate::start::bind_pg;
-use crate::{DemoOptions, MasterOptions, MasterReference, Runtimes, ServerError, open_files, shutdown};
+use crate::{
+    DemoOptions, MasterOptions, MasterReference, Runtimes, ServerError, assembly, http, open_files, shutdown,
+};
 
 /// Time masters of a demo: a minority may lie.
 const MASTERS: u64 = 3;
@@ -48,18 +50,19 @@ const CLOCK_POLICY: meridian_node::ClockPolicy =
 ///
 /// # Errors
 /// A port is taken, or the folder is of no use.
-#[boxed]
-pub async fn demo(options: DemoOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
-    crate::start::check_sort_keys()?;
-    let stop = shutdown::on_signal_or_hangup();
-    let scratch = options.data.is_none().then(scratch_folder);
-    let result = run(&options, scratch.as_ref().or(options.data.as_ref()), runtimes, stop).await;
-    if let Some(scratch) = scratch
-        && let Err(error) = std::fs::remove_dir_all(&scratch)
-    {
-        tracing::warn!(%error, folder = %scratch.display(), "cannot remove the demo's data");
-    }
-    result
+pub fn demo(options: DemoOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        crate::start::check_sort_keys()?;
+        let stop = shutdown::on_signal_or_hangup();
+        let scratch = options.data.is_none().then(scratch_folder);
+        let result = run(&options, scratch.as_ref().or(options.data.as_ref()), runtimes, stop).await;
+        if let Some(scratch) = scratch
+            && let Err(error) = std::fs::remove_dir_all(&scratch)
+        {
+            tracing::warn!(%error, folder = %scratch.display(), "cannot remove the demo's data");
+        }
+        result
+    })
 }
 
 fn scratch_folder() -> PathBuf {

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_storage_rocksdb::SharedCache;
 
 use crate::identity::{Folder, block_cache_bytes};
@@ -43,14 +43,18 @@ pub(crate) fn write_out_logs(folder: &Folder) {
 ///
 /// # Errors
 /// A node runs on the folder, the keys do not fit, or its log does not open.
-#[boxed]
-pub async fn print_tentative_writes(path: &Path, keys: &KeyOptions) -> Result<(), ServerError> {
-    let unlocked = crate::salvage::unlock_stopped(path, keys).await?;
-    let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
-    let lines = meridian_member::describe_logs(&*log).map_err(|error| ServerError::Folder {
-        path: path.to_path_buf(),
-        error: std::io::Error::other(error),
-    })?;
-    lines.iter().for_each(|line| println!("{line}"));
-    Ok(())
+pub fn print_tentative_writes<'a>(
+    path: &'a Path,
+    keys: &'a KeyOptions,
+) -> BoxFuture<'a, Result<(), ServerError>> {
+    Box::pin(async move {
+        let unlocked = crate::salvage::unlock_stopped(path, keys).await?;
+        let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
+        let lines = meridian_member::describe_logs(&*log).map_err(|error| ServerError::Folder {
+            path: path.to_path_buf(),
+            error: std::io::Error::other(error),
+        })?;
+        lines.iter().for_each(|line| println!("{line}"));
+        Ok(())
+    })
 }

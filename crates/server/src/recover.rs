@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_rpc::admin::AdminError;
 use meridian_types::NodeId;
 
@@ -19,20 +19,25 @@ const WARNING: &str = "A transaction that wrote to several shards may be left in
 ///
 /// # Errors
 /// A lost node answers, another one does not, no shard needs it, or the answer is not yes.
-#[boxed]
-pub async fn node_recover(target: &Target, lost: &[u32], is_confirmed: bool) -> Result<(), ServerError> {
-    let client = target.client(RECOVERY_TIMEOUT)?;
-    let lost: Vec<NodeId> = lost.iter().copied().map(NodeId::new).collect();
-    for line in client.recover(&lost, false).await? {
-        println!("{line}");
-    }
-    println!("{WARNING}");
-    if !is_confirmed && !ask() {
-        return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
-    }
-    client.recover(&lost, true).await?;
-    println!("recovered: start new nodes, and each shard gets three voters again");
-    Ok(())
+pub fn node_recover<'a>(
+    target: &'a Target,
+    lost: &'a [u32],
+    is_confirmed: bool,
+) -> BoxFuture<'a, Result<(), ServerError>> {
+    Box::pin(async move {
+        let client = target.client(RECOVERY_TIMEOUT)?;
+        let lost: Vec<NodeId> = lost.iter().copied().map(NodeId::new).collect();
+        for line in client.recover(&lost, false).await? {
+            println!("{line}");
+        }
+        println!("{WARNING}");
+        if !is_confirmed && !ask() {
+            return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
+        }
+        client.recover(&lost, true).await?;
+        println!("recovered: start new nodes, and each shard gets three voters again");
+        Ok(())
+    })
 }
 
 /// True if the operator types yes.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_keys::{Pretty, version};
 use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
@@ -45,30 +45,35 @@ pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unl
 ///
 /// # Errors
 /// A node runs on the folder, the keys do not fit, the manifest is beyond repair, or the answer is not yes.
-#[boxed]
-pub async fn salvage(path: &Path, keys: &KeyOptions, is_confirmed: bool) -> Result<(), ServerError> {
-    let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
-    let unlocked = unlock_stopped(path, keys).await?;
-    let (data, keys) = (path.join(DATA), unlocked.keys.as_deref());
-    if restore_manifest(&data, keys).map_err(failed)? > 0 {
-        println!("restored the manifest");
-    }
-    if restore_current(&data, keys).map_err(failed)? {
-        println!("restored CURRENT");
-    }
-    check_manifest(&data, keys).map_err(failed)?;
-    let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
-    let holes = recorded_holes(&*log).map_err(failed)?;
-    if holes.is_empty() {
-        println!("no keys are marked as damaged: start the node");
-        return Ok(());
-    }
-    holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
-    println!("{WARNING}");
-    if !is_confirmed && !crate::recover::ask() {
-        return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
-    }
-    record_holes(&*log, &Holes::default()).map_err(failed)?;
-    println!("given up: start the node");
-    Ok(())
+pub fn salvage<'a>(
+    path: &'a Path,
+    keys: &'a KeyOptions,
+    is_confirmed: bool,
+) -> BoxFuture<'a, Result<(), ServerError>> {
+    Box::pin(async move {
+        let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
+        let unlocked = unlock_stopped(path, keys).await?;
+        let (data, keys) = (path.join(DATA), unlocked.keys.as_deref());
+        if restore_manifest(&data, keys).map_err(failed)? > 0 {
+            println!("restored the manifest");
+        }
+        if restore_current(&data, keys).map_err(failed)? {
+            println!("restored CURRENT");
+        }
+        check_manifest(&data, keys).map_err(failed)?;
+        let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
+        let holes = recorded_holes(&*log).map_err(failed)?;
+        if holes.is_empty() {
+            println!("no keys are marked as damaged: start the node");
+            return Ok(());
+        }
+        holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
+        println!("{WARNING}");
+        if !is_confirmed && !crate::recover::ask() {
+            return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
+        }
+        record_holes(&*log, &Holes::default()).map_err(failed)?;
+        println!("given up: start the node");
+        Ok(())
+    })
 }

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use async_trait::boxed;
 use chrono::{DateTime, SecondsFormat};
+use futures::future::BoxFuture;
 use meridian_kv_api::SiteRole;
 use meridian_rpc::admin::AdminError;
 use meridian_rpc::site::SiteRequest;
@@ -166,61 +166,63 @@ fn print(lines: &[String]) {
 ///
 /// # Errors
 /// The node does not answer or refuses, the sites differ, or the answer to a question is not yes.
-#[boxed]
-pub async fn standby(target: &Target, command: StandbyCommand) -> Result<(), ServerError> {
-    let operator = Operator::new(target)?;
-    let request = match command {
-        StandbyCommand::Status { as_json } => {
-            println!("{}", describe(&operator.report().await?, as_json));
-            return Ok(());
-        }
-        StandbyCommand::Promote { dry_run, is_confirmed } => {
-            return operator.promote(dry_run, is_confirmed).await;
-        }
-        StandbyCommand::Check => return operator.check().await,
-        StandbyCommand::Arbiter { addresses, force } => Kind::Arbiter(RoleArbiter { addresses, force }),
-        StandbyCommand::Switch => Kind::Switch(RoleSwitch {}),
-        StandbyCommand::Rejoin { lost_into } => {
-            Kind::Rejoin(RoleRejoin { lost_into: lost_into.unwrap_or_default() })
-        }
-        StandbyCommand::Detach { force } => Kind::Detach(RoleDetach { force }),
-    };
-    operator.command(request).await
+pub fn standby(target: &Target, command: StandbyCommand) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let operator = Operator::new(target)?;
+        let request = match command {
+            StandbyCommand::Status { as_json } => {
+                println!("{}", describe(&operator.report().await?, as_json));
+                return Ok(());
+            }
+            StandbyCommand::Promote { dry_run, is_confirmed } => {
+                return operator.promote(dry_run, is_confirmed).await;
+            }
+            StandbyCommand::Check => return operator.check().await,
+            StandbyCommand::Arbiter { addresses, force } => Kind::Arbiter(RoleArbiter { addresses, force }),
+            StandbyCommand::Switch => Kind::Switch(RoleSwitch {}),
+            StandbyCommand::Rejoin { lost_into } => {
+                Kind::Rejoin(RoleRejoin { lost_into: lost_into.unwrap_or_default() })
+            }
+            StandbyCommand::Detach { force } => Kind::Detach(RoleDetach { force }),
+        };
+        operator.command(request).await
+    })
 }
 
 /// `meridian init --standby-of`. The cluster is created only once the primary has said that it would accept it.
 ///
 /// # Errors
 /// A node does not answer, the primary refuses, or the cluster is not empty.
-#[boxed]
-pub async fn init_standby(target: &Target, pairing: Pairing) -> Result<(), ServerError> {
-    let (operator, request) = (Operator::new(target)?, pairing.request());
-    let begun = Instant::now();
-    let mut created: Option<Instant> = None;
-    loop {
-        match (operator.ask(request.clone()).await, created) {
-            (Ok(reply), _) if reply.report.is_some() => {
-                print(&reply.lines);
-                return Ok(());
-            }
-            (Ok(_), None) => match crate::init(target, None, None).await {
-                Ok(()) | Err(ServerError::Admin(AdminError::AlreadyInitialised)) => {
-                    created = Some(Instant::now())
+pub fn init_standby(target: &Target, pairing: Pairing) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let (operator, request) = (Operator::new(target)?, pairing.request());
+        let begun = Instant::now();
+        let mut created: Option<Instant> = None;
+        loop {
+            match (operator.ask(request.clone()).await, created) {
+                (Ok(reply), _) if reply.report.is_some() => {
+                    print(&reply.lines);
+                    return Ok(());
                 }
-                Err(error) => return Err(error),
-            },
-            (Ok(_), Some(at)) if at.elapsed() < INIT_TIMEOUT => {}
-            (Ok(_), Some(_)) => {
-                return Err(failed(
-                    "the new cluster does not serve yet: see its logs, and repeat the command",
-                ));
+                (Ok(_), None) => match crate::init(target, None, None).await {
+                    Ok(()) | Err(ServerError::Admin(AdminError::AlreadyInitialised)) => {
+                        created = Some(Instant::now())
+                    }
+                    Err(error) => return Err(error),
+                },
+                (Ok(_), Some(at)) if at.elapsed() < INIT_TIMEOUT => {}
+                (Ok(_), Some(_)) => {
+                    return Err(failed(
+                        "the new cluster does not serve yet: see its logs, and repeat the command",
+                    ));
+                }
+                (Err(ServerError::Admin(AdminError::Unreachable { .. })), _)
+                    if begun.elapsed() < START_WITHIN => {}
+                (Err(error), _) => return Err(error),
             }
-            (Err(ServerError::Admin(AdminError::Unreachable { .. })), _)
-                if begun.elapsed() < START_WITHIN => {}
-            (Err(error), _) => return Err(error),
+            tokio::time::sleep(ASK_AGAIN).await;
         }
-        tokio::time::sleep(ASK_AGAIN).await;
-    }
+    })
 }
 
 /// A line about the site for `meridian status`, if the cluster is one of a pair and the node answers.

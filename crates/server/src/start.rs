@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_login::{AccessRules, RuleError, RuleFiles};
 use meridian_loops::listener::Listener;
 use meridian_member::{Decommissioned, Refused};
@@ -19,14 +19,14 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::Admin;
-use crate::assembly::{self, Parts};
+use crate::assembly::Parts;
 use crate::certificates::NodeSecurity;
-use crate::http::{self, Logins, Pages};
+use crate::http::{Logins, Pages};
 use crate::identity::{Folder, Identity};
 use crate::open_files::{OpenFiles, SESSIONS_MAX, ports};
 use crate::peers::Peers;
 use crate::site::SiteHost;
-use crate::{Runtimes, ServerError, StartOptions, certificates, clocks, shift, shutdown};
+use crate::{Runtimes, ServerError, StartOptions, assembly, certificates, clocks, http, shift, shutdown};
 
 /// How often a node that is no member yet makes itself known.
 const JOIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,47 +45,48 @@ const LOOK_AT_CLOCK_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// What keeps it from starting; see [`ServerError`].
-#[boxed]
-pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
-    restore_name();
-    crate::debug::note_start(&options);
-    check_sort_keys()?;
-    for flaw in meridian_storage_rocksdb::missing_build_flags() {
-        tracing::warn!("{flaw}");
-    }
-    let security = certificates::of_node(options.certs.as_deref())?;
-    // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
-    let stop = shutdown::on_signal();
-    // Whoever has nobody to rebuild from keeps what is left.
-    let has_peers = options.join.iter().any(|address| *address != options.advertise);
-    let unlocked = crate::encryption::unlock(&options.data, &options.keys).await?;
-    let folder = if has_peers { Folder::open_or_begin_anew(unlocked)? } else { Folder::open(unlocked)? };
-    if !shift::carry_out(&folder, &stop)? {
-        return Ok(());
-    }
-    let folder = Arc::new(folder);
-    let detail = tokio::select! {
-        // A node that must not vote ends by itself, too.
-        ended = run(options, runtimes, security, folder.clone(), stop) => match folder.went_back() {
-            Some(detail) => detail,
-            None => {
-                if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
-                    crate::departure::write_out_logs(&folder);
-                }
-                return ended;
-            }
-        },
-        detail = went_back(&folder) => detail,
-        () = shift_is_due(&folder) => {
-            tracing::warn!("a time shift is ordered: this process begins anew");
-            return Err(ServerError::Folder { path: folder.path().to_path_buf(), error: begin_anew() });
+pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        restore_name();
+        crate::debug::note_start(&options);
+        check_sort_keys()?;
+        for flaw in meridian_storage_rocksdb::missing_build_flags() {
+            tracing::warn!("{flaw}");
         }
-    };
-    if has_peers {
-        tracing::error!("{detail}; this process begins anew, and joins as a new node");
-        begin_anew();
-    }
-    Err(ServerError::LogLost { path: folder.path().to_path_buf(), detail })
+        let security = certificates::of_node(options.certs.as_deref())?;
+        // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
+        let stop = shutdown::on_signal();
+        // Whoever has nobody to rebuild from keeps what is left.
+        let has_peers = options.join.iter().any(|address| *address != options.advertise);
+        let unlocked = crate::encryption::unlock(&options.data, &options.keys).await?;
+        let folder = if has_peers { Folder::open_or_begin_anew(unlocked)? } else { Folder::open(unlocked)? };
+        if !shift::carry_out(&folder, &stop)? {
+            return Ok(());
+        }
+        let folder = Arc::new(folder);
+        let detail = tokio::select! {
+            // A node that must not vote ends by itself, too.
+            ended = run(options, runtimes, security, folder.clone(), stop) => match folder.went_back() {
+                Some(detail) => detail,
+                None => {
+                    if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
+                        crate::departure::write_out_logs(&folder);
+                    }
+                    return ended;
+                }
+            },
+            detail = went_back(&folder) => detail,
+            () = shift_is_due(&folder) => {
+                tracing::warn!("a time shift is ordered: this process begins anew");
+                return Err(ServerError::Folder { path: folder.path().to_path_buf(), error: begin_anew() });
+            }
+        };
+        if has_peers {
+            tracing::error!("{detail}; this process begins anew, and joins as a new node");
+            begin_anew();
+        }
+        Err(ServerError::LogLost { path: folder.path().to_path_buf(), detail })
+    })
 }
 
 /// Starts the same command in the place of this process, of which nothing can go on. Returns only if that fails.

@@ -1,6 +1,6 @@
 //! `meridian upgrade check`: whether the next node may be renewed, and whether the cluster's version may rise.
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_member::health::Seen;
 use meridian_types::{Spoken, Version, limits};
 
@@ -14,22 +14,23 @@ pub(crate) const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 ///
 /// # Errors
 /// The host does not answer; or the next node must not be renewed with this build, or not yet.
-#[boxed]
-pub async fn upgrade_check(target: &Target) -> Result<(), ServerError> {
-    let seen = ask_all(target).await?;
-    println!("{:<5} {:<22} {:<10} {:<16} {:>8}", "node", "address", "build", "speaks", "cluster");
-    for Seen { address, status } in &seen {
-        let (speaks, cluster) = match status {
-            Some(status) => (status.spoken.to_string(), status.version.to_string()),
-            None => ("away".to_owned(), String::new()),
-        };
-        let node = format!("n{}", address.node);
-        println!("{node:<5} {:<22} {:<10} {speaks:<16} {cluster:>8}", address.address, address.version);
-    }
-    println!();
-    let nodes: Vec<Node> = seen.iter().map(Node::of).collect();
-    let advice = advise(&nodes, Spoken::BUILD);
-    advice.map(|next| println!("{next}")).map_err(|detail| ServerError::Usage { detail })
+pub fn upgrade_check(target: &Target) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let seen = ask_all(target).await?;
+        println!("{:<5} {:<22} {:<10} {:<16} {:>8}", "node", "address", "build", "speaks", "cluster");
+        for Seen { address, status } in &seen {
+            let (speaks, cluster) = match status {
+                Some(status) => (status.spoken.to_string(), status.version.to_string()),
+                None => ("away".to_owned(), String::new()),
+            };
+            let node = format!("n{}", address.node);
+            println!("{node:<5} {:<22} {:<10} {speaks:<16} {cluster:>8}", address.address, address.version);
+        }
+        println!();
+        let nodes: Vec<Node> = seen.iter().map(Node::of).collect();
+        let advice = advise(&nodes, Spoken::BUILD);
+        advice.map(|next| println!("{next}")).map_err(|detail| ServerError::Usage { detail })
+    })
 }
 
 /// What counts of a node.

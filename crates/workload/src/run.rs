@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::boxed;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_history::Isolation;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -145,10 +144,14 @@ pub(crate) async fn connect_any(places: &[Arc<dyn Place>]) -> Result<Client, Wor
 ///
 /// # Errors
 /// No server answers, or it refuses.
-#[boxed]
-pub async fn setup(workload: &dyn Workload, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
-    let client = connect_any(places).await?;
-    workload.setup(&client).await.map_err(|error| WorkloadError::Statement { step: "setup", error })
+pub fn setup<'a>(
+    workload: &'a dyn Workload,
+    places: &'a [Arc<dyn Place>],
+) -> BoxFuture<'a, Result<(), WorkloadError>> {
+    Box::pin(async move {
+        let client = connect_any(places).await?;
+        workload.setup(&client).await.map_err(|error| WorkloadError::Statement { step: "setup", error })
+    })
 }
 
 struct Shared {
@@ -221,27 +224,28 @@ impl Running {
     ///
     /// # Errors
     /// The final look was not possible, or the history could not be written.
-    #[boxed]
-    pub async fn finish(self) -> Result<Summary, WorkloadError> {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        let mut closing = Vec::new();
-        for client in self.clients {
-            match client.await {
-                Ok(session) => closing.push(session.close()),
-                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                Err(_) => {}
+    pub fn finish(self) -> BoxFuture<'static, Result<Summary, WorkloadError>> {
+        Box::pin(async move {
+            self.shared.stop.store(true, Ordering::Relaxed);
+            let mut closing = Vec::new();
+            for client in self.clients {
+                match client.await {
+                    Ok(session) => closing.push(session.close()),
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    Err(_) => {}
+                }
             }
-        }
-        let elapsed = self.began.elapsed();
-        if let Some(recorder) = &self.shared.recorder {
-            recorder.finish().map_err(|error| WorkloadError::History { error })?;
-        }
-        // A node that stays silent is no error of this run, whose history leaves those outcomes open.
-        let _silent = tokio::time::timeout(LATE_COMMIT_PATIENCE, join_all(closing)).await;
-        let last = final_check(&self.shared).await?;
-        let mut stats = std::mem::take(&mut *self.shared.stats.lock());
-        stats.violations.extend(last);
-        Ok(stats.summary(elapsed))
+            let elapsed = self.began.elapsed();
+            if let Some(recorder) = &self.shared.recorder {
+                recorder.finish().map_err(|error| WorkloadError::History { error })?;
+            }
+            // A node that stays silent is no error of this run, whose history leaves those outcomes open.
+            let _silent = tokio::time::timeout(LATE_COMMIT_PATIENCE, join_all(closing)).await;
+            let last = final_check(&self.shared).await?;
+            let mut stats = std::mem::take(&mut *self.shared.stats.lock());
+            stats.violations.extend(last);
+            Ok(stats.summary(elapsed))
+        })
     }
 }
 

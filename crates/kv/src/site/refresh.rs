@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
@@ -132,28 +131,36 @@ impl Gateway {
     ///
     /// # Errors
     /// The snapshot cannot be read.
-    #[boxed]
-    pub async fn recall_site(&self, snapshot: &dyn KvTxn) -> Result<(), KvError> {
-        let state = state_of(snapshot.get(SystemKey::Site.encode(), Locking::PLAIN).await?)?;
-        let history = Some(read_history(snapshot).await?);
-        let reading =
-            Reading { state, copy: None, runs: None, history, at: Timestamp::ZERO, until: Timestamp::ZERO };
-        self.core.site.change(|known| {
-            if !known.is_read() {
-                known.adopt(reading);
-            }
-        });
-        Ok(())
+    pub fn recall_site<'a>(&'a self, snapshot: &'a dyn KvTxn) -> BoxFuture<'a, Result<(), KvError>> {
+        Box::pin(async move {
+            let state = state_of(snapshot.get(SystemKey::Site.encode(), Locking::PLAIN).await?)?;
+            let history = Some(read_history(snapshot).await?);
+            let reading = Reading {
+                state,
+                copy: None,
+                runs: None,
+                history,
+                at: Timestamp::ZERO,
+                until: Timestamp::ZERO,
+            };
+            self.core.site.change(|known| {
+                if !known.is_read() {
+                    known.adopt(reading);
+                }
+            });
+            Ok(())
+        })
     }
 
     /// Reads the site's record, its frontier and the history of views. On return this node heeds them.
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
-    #[boxed]
-    pub async fn refresh_site(&self) -> Result<Option<SiteState>, KvError> {
-        self.core.refresh_site().await?;
-        Ok(self.site_state())
+    pub fn refresh_site(&self) -> BoxFuture<'_, Result<Option<SiteState>, KvError>> {
+        Box::pin(async move {
+            self.core.refresh_site().await?;
+            Ok(self.site_state())
+        })
     }
 
     /// Changes the site's record in one transaction, and refreshes. `change` returns `None` to leave the record. It may

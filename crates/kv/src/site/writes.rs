@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_kv_api::KvError;
 use meridian_standby::planted::{Bug, is_planted};
 use meridian_types::Timestamp;
@@ -174,28 +174,29 @@ impl Gateway {
     ///
     /// # Errors
     /// The system shard or the clock cannot be read.
-    #[boxed]
-    pub async fn drain(&self) -> Result<Timestamp, KvError> {
-        self.core.refresh_site().await?;
-        let gate = &self.core.site;
-        let unlisted = gate.known.read().unlisted_until;
-        let (last, doubtful) = {
-            let ledger = gate.ledger.lock();
-            (ledger.flights.clone(), ledger.doubtful_until)
-        };
-        let worst = last.values().copied().fold(doubtful, Timestamp::max);
-        loop {
-            let open = {
+    pub fn drain(&self) -> BoxFuture<'_, Result<Timestamp, KvError>> {
+        Box::pin(async move {
+            self.core.refresh_site().await?;
+            let gate = &self.core.site;
+            let unlisted = gate.known.read().unlisted_until;
+            let (last, doubtful) = {
                 let ledger = gate.ledger.lock();
-                let flying = last.keys().filter_map(|ticket| ledger.flights.get(ticket).copied());
-                flying.fold(ledger.doubtful_until.min(worst), Timestamp::max)
+                (ledger.flights.clone(), ledger.doubtful_until)
             };
-            let now = self.core.now()?;
-            if now.after(open.max(unlisted)) {
-                return Ok(now.latest());
+            let worst = last.values().copied().fold(doubtful, Timestamp::max);
+            loop {
+                let open = {
+                    let ledger = gate.ledger.lock();
+                    let flying = last.keys().filter_map(|ticket| ledger.flights.get(ticket).copied());
+                    flying.fold(ledger.doubtful_until.min(worst), Timestamp::max)
+                };
+                let now = self.core.now()?;
+                if now.after(open.max(unlisted)) {
+                    return Ok(now.latest());
+                }
+                sleep(PAUSE_MIN).await;
             }
-            sleep(PAUSE_MIN).await;
-        }
+        })
     }
 
     /// The timestamp of the commit on this node that has waited longest for the standby.
@@ -204,10 +205,11 @@ impl Gateway {
     }
 
     /// The newest timestamp for which this node has waited on the standby, once that is above `after`.
-    #[boxed]
-    pub async fn commit_waits_above(&self, after: Timestamp) -> Timestamp {
-        let wanted = || self.core.site.ledger.lock().wanted;
-        wait_until(&self.core.site.began_waiting, || wanted() > after).await;
-        wanted()
+    pub fn commit_waits_above(&self, after: Timestamp) -> BoxFuture<'_, Timestamp> {
+        Box::pin(async move {
+            let wanted = || self.core.site.ledger.lock().wanted;
+            wait_until(&self.core.site.began_waiting, || wanted() > after).await;
+            wanted()
+        })
     }
 }

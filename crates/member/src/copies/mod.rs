@@ -16,8 +16,9 @@ mod replicas;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::{async_trait, boxed};
+use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_catalog::CatalogCache;
 use meridian_keys::{local, system_span};
 use meridian_kv::Gateway;
@@ -36,7 +37,6 @@ use self::bases::{Layouts, Pins};
 use self::logs::Questions;
 use self::reads::BaseTxn;
 use self::record::Record;
-
 pub(crate) use choice::{choose, pause_key, watch};
 pub use logs::describe_logs;
 
@@ -189,20 +189,22 @@ impl Copies {
     }
 
     /// Why this node does not serve available transactions in the database of this name, or `None`.
-    #[boxed]
-    pub async fn obstacle(&self, name: &str) -> Option<String> {
-        for CopySet { database, base, .. } in self.databases() {
-            let Some(base) = base else { continue };
-            let layout = match self.layout_at(base).await {
-                Ok((layout, _)) => layout,
-                Err(error) => return Some(error.to_string()),
-            };
-            if layout.get(&database).is_some_and(|tables| tables.database == name) {
-                let is_old = self.time().aging.since(base) > self.settings.available_max_age();
-                return is_old.then(|| "the base of this copy is older than available.max_age".to_owned());
+    pub fn obstacle<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            for CopySet { database, base, .. } in self.databases() {
+                let Some(base) = base else { continue };
+                let layout = match self.layout_at(base).await {
+                    Ok((layout, _)) => layout,
+                    Err(error) => return Some(error.to_string()),
+                };
+                if layout.get(&database).is_some_and(|tables| tables.database == name) {
+                    let is_old = self.time().aging.since(base) > self.settings.available_max_age();
+                    return is_old
+                        .then(|| "the base of this copy is older than available.max_age".to_owned());
+                }
             }
-        }
-        Some("this node is no copy of that database".to_owned())
+            Some("this node is no copy of that database".to_owned())
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 //! The transaction that publishes the table creates the job, so no crash leaves the parts out. The client's session
 //! claims it at once. A session runs its statements (`session::undrop`).
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_backup::{LostPart, RestorePlan};
 use meridian_catalog::{CatalogChange, Job, JobPhase, JobState, JobWork, TableId};
 use meridian_datum::{Result, SqlError};
@@ -75,28 +75,30 @@ impl DdlServices {
     }
 
     /// Claims the job for this node. Returns `None` if another node has it.
-    #[boxed]
-    pub async fn claim_lost_parts(&self, id: JobId) -> Result<Option<Job>> {
-        let (now, runner) = (self.timestamp()?, self.cluster.local_node());
-        let claim = |stored: &Job| {
-            (stored.state == JobState::Queued).then(|| Job {
-                state: JobState::Running,
-                started: Some(now),
-                claim: stored.claim + 1,
-                runner,
-                lease_end: now + LEASE,
-                ..stored.clone()
-            })
-        };
-        Ok(self.update_job(id, claim).await?.and_then(|stored| claim(&stored)))
+    pub fn claim_lost_parts(&self, id: JobId) -> BoxFuture<'_, Result<Option<Job>>> {
+        Box::pin(async move {
+            let (now, runner) = (self.timestamp()?, self.cluster.local_node());
+            let claim = |stored: &Job| {
+                (stored.state == JobState::Queued).then(|| Job {
+                    state: JobState::Running,
+                    started: Some(now),
+                    claim: stored.claim + 1,
+                    runner,
+                    lease_end: now + LEASE,
+                    ..stored.clone()
+                })
+            };
+            Ok(self.update_job(id, claim).await?.and_then(|stored| claim(&stored)))
+        })
     }
 
     /// Waits for the jobs on a part's table. A dead runner's statement may have begun one, which can yet fail.
-    #[boxed]
-    pub async fn await_turn_of(&self, part: &LostPart) -> Result<()> {
-        match self.wait_turn(&[TableId(part.table)]).await {
-            Err(error) if is_retry(&error) => self.await_newest_catalog().await,
-            waited => waited,
-        }
+    pub fn await_turn_of<'a>(&'a self, part: &'a LostPart) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match self.wait_turn(&[TableId(part.table)]).await {
+                Err(error) if is_retry(&error) => self.await_newest_catalog().await,
+                waited => waited,
+            }
+        })
     }
 }

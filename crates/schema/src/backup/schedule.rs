@@ -1,6 +1,6 @@
 //! CREATE, DROP and SHOW SCHEDULE, and the removal of old chains. `jobs::schedule` runs the schedules.
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_backup::{
     BackupPlan, Found, KeyUse, Manifest, RestorePlan, SchedulePlan, Survey, backups, check_sizes, expired,
     remove,
@@ -20,79 +20,82 @@ const EVERY_MIN: Duration = Duration::from_secs(10);
 
 impl DdlServices {
     /// `CREATE SCHEDULE`: the first backup is made at once.
-    #[boxed]
-    pub async fn schedule(
-        &self,
-        name: &str,
-        statement: &str,
-        place: &BackupPlace<'_>,
+    pub fn schedule<'a>(
+        &'a self,
+        name: &'a str,
+        statement: &'a str,
+        place: &'a BackupPlace<'_>,
         every: Duration,
         keep: Option<Duration>,
-    ) -> Result<()> {
-        if every < EVERY_MIN {
-            return Err(SqlError::invalid_parameter(
-                "a schedule takes at least 10 seconds from one backup to the next",
-            ));
-        }
-        let location = place.open_to_write().await?;
-        self.check_keys_are_known(&location)?;
-        if location.key().is_some() {
-            // A key that the first run would refuse is refused now.
-            self.cancel.guard(location.draw_key()).await?.map_err(file_error)?;
-            let survey = Survey::list(&*location, "").await.map_err(file_error)?;
-            place.chain_before(&location, &survey).await?;
-        }
-        if self.schedules().all().await?.iter().any(|job| job.table_name == name) {
-            let message = format!("schedule \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-        }
-        let (every, keep) = (every.as_nanos(), keep.unwrap_or_default().as_nanos());
-        let plan = SchedulePlan {
-            place: place.url.to_owned(),
-            every,
-            keep,
-            lineage: self.lineage_stamp(),
-            ..SchedulePlan::default()
-        }
-        .to_bytes();
-        let queued = self.queued(JobWork::Schedule, None, name, statement).await?;
-        self.put_job(&Job { start_at: Some(self.timestamp()?), plan, ..queued }).await.map(drop)
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if every < EVERY_MIN {
+                return Err(SqlError::invalid_parameter(
+                    "a schedule takes at least 10 seconds from one backup to the next",
+                ));
+            }
+            let location = place.open_to_write().await?;
+            self.check_keys_are_known(&location)?;
+            if location.key().is_some() {
+                // A key that the first run would refuse is refused now.
+                self.cancel.guard(location.draw_key()).await?.map_err(file_error)?;
+                let survey = Survey::list(&*location, "").await.map_err(file_error)?;
+                place.chain_before(&location, &survey).await?;
+            }
+            if self.schedules().all().await?.iter().any(|job| job.table_name == name) {
+                let message = format!("schedule \"{name}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+            }
+            let (every, keep) = (every.as_nanos(), keep.unwrap_or_default().as_nanos());
+            let plan = SchedulePlan {
+                place: place.url.to_owned(),
+                every,
+                keep,
+                lineage: self.lineage_stamp(),
+                ..SchedulePlan::default()
+            }
+            .to_bytes();
+            let queued = self.queued(JobWork::Schedule, None, name, statement).await?;
+            self.put_job(&Job { start_at: Some(self.timestamp()?), plan, ..queued }).await.map(drop)
+        })
     }
 
     /// `DROP SCHEDULE`. A backup that is under way is completed.
-    #[boxed]
-    pub async fn unschedule(&self, name: &str) -> Result<()> {
-        match self.schedules().all().await?.iter().find(|job| job.table_name == name) {
-            Some(job) if ScheduleSource::of(job) != ScheduleSource::Backup => {
-                let message = format!("schedule \"{name}\" belongs to a table");
-                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(
-                    "ALTER TABLE ... RESET (ttl) ends a row TTL, and cron.unschedule a job of pg_cron.",
-                ))
+    pub fn unschedule<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match self.schedules().all().await?.iter().find(|job| job.table_name == name) {
+                Some(job) if ScheduleSource::of(job) != ScheduleSource::Backup => {
+                    let message = format!("schedule \"{name}\" belongs to a table");
+                    Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(
+                        "ALTER TABLE ... RESET (ttl) ends a row TTL, and cron.unschedule a job of pg_cron.",
+                    ))
+                }
+                Some(job) => self.wish(job.id, JobWish::Cancel).await,
+                None => {
+                    let message = format!("schedule \"{name}\" does not exist");
+                    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+                }
             }
-            Some(job) => self.wish(job.id, JobWish::Cancel).await,
-            None => {
-                let message = format!("schedule \"{name}\" does not exist");
-                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-            }
-        }
+        })
     }
 
     /// `SHOW SCHEDULES`
-    #[boxed]
-    pub async fn list_schedules(&self) -> Result<Vec<Vec<Datum>>> {
-        let row = |job: &Job| {
-            let error = job.error.as_ref().map_or(Datum::Null, |e| Datum::from(e.message.as_str()));
-            let next = job.start_at.filter(|_| job.state != JobState::Paused);
-            vec![
-                Datum::from(job.table_name.as_str()),
-                Datum::text(&*meridian_plan::without_passwords(&job.statement)),
-                Datum::from(job.state.name()),
-                next.map_or(Datum::Null, timestamptz),
-                error,
-            ]
-        };
-        let schedules = self.schedules().all().await?;
-        Ok(schedules.iter().map(|job| row(self.held_back(job).as_ref().unwrap_or(job))).collect())
+    pub fn list_schedules(&self) -> BoxFuture<'_, Result<Vec<Vec<Datum>>>> {
+        Box::pin(async move {
+            let row = |job: &Job| {
+                let error = job.error.as_ref().map_or(Datum::Null, |e| Datum::from(e.message.as_str()));
+                let next = job.start_at.filter(|_| job.state != JobState::Paused);
+                vec![
+                    Datum::from(job.table_name.as_str()),
+                    Datum::text(&*meridian_plan::without_passwords(&job.statement)),
+                    Datum::from(job.state.name()),
+                    next.map_or(Datum::Null, timestamptz),
+                    error,
+                ]
+            };
+            let schedules = self.schedules().all().await?;
+            Ok(schedules.iter().map(|job| row(self.held_back(job).as_ref().unwrap_or(job))).collect())
+        })
     }
 
     /// Removes the chains that a schedule no longer keeps, after a successful run. A failure shows as its error.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -68,10 +67,15 @@ impl DdlServices {
     }
 
     /// Queues the current statement as a job, to run at `start_at` or as soon as a node adopts it.
-    #[boxed]
-    pub async fn defer(&self, table_name: &str, start_at: Option<Timestamp>) -> Result<JobId> {
-        let queued = self.queued(JobWork::Statement, None, table_name, &self.statement_text).await?;
-        self.put_job(&Job { start_at, ..queued }).await
+    pub fn defer<'a>(
+        &'a self,
+        table_name: &'a str,
+        start_at: Option<Timestamp>,
+    ) -> BoxFuture<'a, Result<JobId>> {
+        Box::pin(async move {
+            let queued = self.queued(JobWork::Statement, None, table_name, &self.statement_text).await?;
+            self.put_job(&Job { start_at, ..queued }).await
+        })
     }
 
     /// Writes the record of a new job.
@@ -92,10 +96,11 @@ impl DdlServices {
     }
 
     /// The records of all jobs, oldest first.
-    #[boxed]
-    pub async fn jobs(&self) -> Result<Vec<Job>> {
-        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
-        Job::all(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)
+    pub fn jobs(&self) -> BoxFuture<'_, Result<Vec<Job>>> {
+        Box::pin(async move {
+            let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+            Job::all(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)
+        })
     }
 
     /// Updates a job's record in a transaction, unless `change` returns `None`. Returns the record from before the
@@ -254,50 +259,51 @@ impl DdlServices {
     ///
     /// # Errors
     /// 42704 for a job that does not exist, 55000 for one that is over or can't be stopped.
-    #[boxed]
-    pub async fn wish(&self, id: JobId, wish: JobWish) -> Result<()> {
-        if self.wish_inherited(id, wish).await? {
-            return Ok(());
-        }
-        let refusal = |job: &Job| {
-            let what = match wish {
-                _ if job.state.is_over() => return Some(format!("job {id} has {}", past(job.state))),
-                JobWish::Pause if !job.can_pause() => "paused",
-                JobWish::Cancel if !job.work.can_cancel() => "cancelled",
-                JobWish::Run | JobWish::Pause | JobWish::Cancel => return None,
+    pub fn wish(&self, id: JobId, wish: JobWish) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if self.wish_inherited(id, wish).await? {
+                return Ok(());
+            }
+            let refusal = |job: &Job| {
+                let what = match wish {
+                    _ if job.state.is_over() => return Some(format!("job {id} has {}", past(job.state))),
+                    JobWish::Pause if !job.can_pause() => "paused",
+                    JobWish::Cancel if !job.work.can_cancel() => "cancelled",
+                    JobWish::Run | JobWish::Pause | JobWish::Cancel => return None,
+                };
+                Some(format!("job {id} ({}) cannot be {what}", job.work.name()))
             };
-            Some(format!("job {id} ({}) cannot be {what}", job.work.name()))
-        };
-        let stored = self
-            .update_job(id, |job| {
-                let state = match (job.state, wish) {
-                    _ if refusal(job).is_some() => return None,
-                    (JobState::Paused, JobWish::Run | JobWish::Cancel) => JobState::Queued,
-                    (JobState::Queued, JobWish::Pause) => JobState::Paused,
-                    (state, _) => state,
-                };
-                // A statement that has not begun has nothing to undo.
-                let why = match job.work {
-                    JobWork::Statement => Some(super::cancelled()),
-                    JobWork::Schedule => Some(backup::cancelled("schedule")),
-                    _ => None,
-                };
-                if wish == JobWish::Cancel && state == JobState::Queued && why.is_some() {
-                    let at = self.timestamp().ok()?;
-                    return Some(Job { wish, ..job.ended(at, why.as_ref()) });
-                }
-                // A rollback does not wait for the scheduled start.
-                let start_at = if wish == JobWish::Cancel { None } else { job.start_at };
-                Some(Job { state, wish, start_at, ..job.clone() })
-            })
-            .await?;
-        let Some(job) = stored else {
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("job {id} does not exist")));
-        };
-        match refusal(&job) {
-            Some(message) => Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)),
-            None => Ok(()),
-        }
+            let stored = self
+                .update_job(id, |job| {
+                    let state = match (job.state, wish) {
+                        _ if refusal(job).is_some() => return None,
+                        (JobState::Paused, JobWish::Run | JobWish::Cancel) => JobState::Queued,
+                        (JobState::Queued, JobWish::Pause) => JobState::Paused,
+                        (state, _) => state,
+                    };
+                    // A statement that has not begun has nothing to undo.
+                    let why = match job.work {
+                        JobWork::Statement => Some(super::cancelled()),
+                        JobWork::Schedule => Some(backup::cancelled("schedule")),
+                        _ => None,
+                    };
+                    if wish == JobWish::Cancel && state == JobState::Queued && why.is_some() {
+                        let at = self.timestamp().ok()?;
+                        return Some(Job { wish, ..job.ended(at, why.as_ref()) });
+                    }
+                    // A rollback does not wait for the scheduled start.
+                    let start_at = if wish == JobWish::Cancel { None } else { job.start_at };
+                    Some(Job { state, wish, start_at, ..job.clone() })
+                })
+                .await?;
+            let Some(job) = stored else {
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("job {id} does not exist")));
+            };
+            match refusal(&job) {
+                Some(message) => Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)),
+                None => Ok(()),
+            }
+        })
     }
 
     /// Waits for the jobs on these tables, because only one change of a table runs at a time. Fails with 40001 if it
@@ -347,70 +353,78 @@ impl DdlServices {
 
     /// Claims jobs that have no runner, with the clean-up of at most `room` dropped tables, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
-    #[boxed]
-    pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
-        let (now, trusted) = (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
-        let (version, jobs) = (self.catalog.version(), self.jobs().await?);
-        // This spares the next schema change a round trip.
-        if self.defers_claims() && !jobs.iter().any(Job::changes_table) {
-            self.pace.note_jobless(version);
-        }
-        let jobs = self.without_inherited(jobs).await?;
-        let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
-        over.sort_by_key(|job| std::cmp::Reverse(job.finished));
-        // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.
-        let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
-        for job in over {
-            let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
-            let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
-            *of_kind += 1;
-            if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < trusted) {
-                // A writer's open transaction may still hold the checkpoint's lock.
-                if matches!(job.work, JobWork::PartitionedDml { .. })
-                    && self.walks().forget(job.id).await.is_err()
-                {
+    pub fn adopt_jobs(&self, room: usize) -> BoxFuture<'_, Result<Vec<Job>>> {
+        Box::pin(async move {
+            let (now, trusted) =
+                (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
+            let (version, jobs) = (self.catalog.version(), self.jobs().await?);
+            // This spares the next schema change a round trip.
+            if self.defers_claims() && !jobs.iter().any(Job::changes_table) {
+                self.pace.note_jobless(version);
+            }
+            let jobs = self.without_inherited(jobs).await?;
+            let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
+            over.sort_by_key(|job| std::cmp::Reverse(job.finished));
+            // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.
+            let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
+            for job in over {
+                let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
+                let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
+                *of_kind += 1;
+                if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < trusted) {
+                    // A writer's open transaction may still hold the checkpoint's lock.
+                    if matches!(job.work, JobWork::PartitionedDml { .. })
+                        && self.walks().forget(job.id).await.is_err()
+                    {
+                        continue;
+                    }
+                    self.forget_job(job.id).await?;
+                }
+            }
+            for job in &jobs {
+                if job.state == JobState::Paused && self.is_stranded(job) {
+                    self.wish(job.id, JobWish::Cancel).await?;
+                }
+            }
+            let mut adopted = Vec::new();
+            let mut cleans = 0;
+            let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
+            for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
+                let weight = match job.work {
+                    JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
+                    JobWork::Clean { .. } => 1,
+                    _ => 0,
+                };
+                let is_deferred =
+                    is_migrating && weight > 0 && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
+                if is_deferred || cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
                     continue;
                 }
-                self.forget_job(job.id).await?;
+                cleans += weight;
+                let (runner, lease_end) = (self.cluster.local_node(), now.latest() + LEASE);
+                let claim = |stored: &Job| {
+                    stored.is_adoptable(now.earliest()).then(|| Job {
+                        state: JobState::Running,
+                        started: stored.started.or(Some(now.latest())),
+                        claim: stored.claim + 1,
+                        runner,
+                        lease_end,
+                        ..stored.clone()
+                    })
+                };
+                let claimed = self.update_job(job.id, claim).await?.and_then(|stored| claim(&stored));
+                if let Some(job) = claimed {
+                    tracing::info!(
+                        job = job.id.get(),
+                        work = job.work.name(),
+                        claim = job.claim,
+                        "took a job"
+                    );
+                    adopted.push(job);
+                }
             }
-        }
-        for job in &jobs {
-            if job.state == JobState::Paused && self.is_stranded(job) {
-                self.wish(job.id, JobWish::Cancel).await?;
-            }
-        }
-        let mut adopted = Vec::new();
-        let mut cleans = 0;
-        let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
-        for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
-            let weight = match job.work {
-                JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
-                JobWork::Clean { .. } => 1,
-                _ => 0,
-            };
-            let is_deferred = is_migrating && weight > 0 && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
-            if is_deferred || cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
-                continue;
-            }
-            cleans += weight;
-            let (runner, lease_end) = (self.cluster.local_node(), now.latest() + LEASE);
-            let claim = |stored: &Job| {
-                stored.is_adoptable(now.earliest()).then(|| Job {
-                    state: JobState::Running,
-                    started: stored.started.or(Some(now.latest())),
-                    claim: stored.claim + 1,
-                    runner,
-                    lease_end,
-                    ..stored.clone()
-                })
-            };
-            let claimed = self.update_job(job.id, claim).await?.and_then(|stored| claim(&stored));
-            if let Some(job) = claimed {
-                tracing::info!(job = job.id.get(), work = job.work.name(), claim = job.claim, "took a job");
-                adopted.push(job);
-            }
-        }
-        Ok(adopted)
+            Ok(adopted)
+        })
     }
 
     async fn forget_job(&self, id: JobId) -> Result<()> {

@@ -44,8 +44,8 @@ pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;
 
-use async_trait::boxed;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableDesc, TableId,
 };
@@ -222,22 +222,23 @@ impl Running {
     }
 
     /// Sends heartbeats. Returns only if another node has adopted the job, or if the lease expires during an outage.
-    #[boxed]
-    pub async fn keep(&self) -> SqlError {
-        loop {
-            tokio::time::sleep(HEARTBEAT).await;
-            match self.heartbeat().await {
-                // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
-                Ok(Some(_)) => {}
-                Ok(None) => return lost(),
-                Err(error) => {
-                    let now = self.services.kv.now().map(|now| now.latest());
-                    if now.is_ok_and(|now| now > self.lease_end()) {
-                        return error;
+    pub fn keep(&self) -> BoxFuture<'_, SqlError> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(HEARTBEAT).await;
+                match self.heartbeat().await {
+                    // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
+                    Ok(Some(_)) => {}
+                    Ok(None) => return lost(),
+                    Err(error) => {
+                        let now = self.services.kv.now().map(|now| now.latest());
+                        if now.is_ok_and(|now| now > self.lease_end()) {
+                            return error;
+                        }
                     }
                 }
             }
-        }
+        })
     }
 
     /// Renews the lease, stores the checkpoint and reads the user's request. Returns the job's stored state, or
@@ -344,17 +345,18 @@ impl Running {
     }
 
     /// Ends the job without a descriptor change.
-    #[boxed]
-    pub async fn end(&self, error: Option<&SqlError>) -> Result<()> {
-        let ended = self.ended(error)?;
-        let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;
-        // A deferred statement may have turned into another kind of job, whose own runner ends it.
-        self.services
-            .update_job(ended.id, |stored| {
-                (is_ours(stored) && stored.work == ended.work).then(|| ended.clone())
-            })
-            .await
-            .map(drop)
+    pub fn end<'a>(&'a self, error: Option<&'a SqlError>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let ended = self.ended(error)?;
+            let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;
+            // A deferred statement may have turned into another kind of job, whose own runner ends it.
+            self.services
+                .update_job(ended.id, |stored| {
+                    (is_ours(stored) && stored.work == ended.work).then(|| ended.clone())
+                })
+                .await
+                .map(drop)
+        })
     }
 
     /// Fails the job because its table or index was dropped.

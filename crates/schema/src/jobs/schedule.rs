@@ -8,7 +8,6 @@
 //! has begun before it does, and the next runner does not repeat it. A runner commits only within its lease, and the
 //! next run waits for the jobs that the last one has left.
 
-use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_backup::SchedulePlan;
 use meridian_catalog::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, TableId, Times};
@@ -216,11 +215,12 @@ fn is_schedule(job: &Job) -> bool {
 
 impl Schedules<'_> {
     /// All that have not been dropped.
-    #[boxed]
-    pub async fn all(&self) -> Result<Vec<Job>> {
-        let mut jobs = self.services.jobs().await?;
-        jobs.retain(is_schedule);
-        Ok(jobs)
+    pub fn all(&self) -> BoxFuture<'_, Result<Vec<Job>>> {
+        Box::pin(async move {
+            let mut jobs = self.services.jobs().await?;
+            jobs.retain(is_schedule);
+            Ok(jobs)
+        })
     }
 
     /// Makes the `known` schedules follow the declarations, which must have been read after them.
@@ -302,14 +302,15 @@ impl Schedules<'_> {
     }
 
     /// Records that the run begins. Returns `false` if the schedule has been paused or dropped meanwhile.
-    #[boxed]
-    pub async fn begin_run(&self, running: &Running) -> Result<bool> {
-        if self.services.catalog.latest().has(Gate::Migrations4) {
-            running
-                .set_plan(SchedulePlan { is_running: true, ..plan_of(&running.job())? }.to_bytes())
-                .await?;
-        }
-        Ok(running.directive() == Directive::Go)
+    pub fn begin_run<'a>(&'a self, running: &'a Running) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            if self.services.catalog.latest().has(Gate::Migrations4) {
+                running
+                    .set_plan(SchedulePlan { is_running: true, ..plan_of(&running.job())? }.to_bytes())
+                    .await?;
+            }
+            Ok(running.directive() == Directive::Go)
+        })
     }
 
     /// Queues a schedule again after the turn that has `begun` then.

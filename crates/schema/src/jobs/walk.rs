@@ -9,7 +9,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, Checkpoint, Job, JobPhase, JobState, JobWork, TableDesc, TableId, WalkPlan,
@@ -42,28 +41,29 @@ impl DdlServices {
 
 impl Walks<'_> {
     /// Stores the job of the current statement, claimed by this node. `parent` is the schedule whose run this is.
-    #[boxed]
-    pub async fn create(
-        &self,
-        table: &TableDesc,
+    pub fn create<'a>(
+        &'a self,
+        table: &'a TableDesc,
         work: JobWork,
-        plan: &WalkPlan,
-        parent: Option<&Running>,
-    ) -> Result<Job> {
-        let services = self.services;
-        let queued = services.queued(work, Some(table.id), &table.name, &services.statement_text).await?;
-        let now = services.timestamp()?;
-        let (state, started, lease_end) = (JobState::Running, Some(now), now + LEASE);
-        let job = Job { state, started, claim: 1, lease_end, plan: plan.to_bytes(), ..queued };
-        let Some(parent) = parent else { return services.put_job(&job).await.map(|_| job) };
-        // A runner that has lost its schedule must start no work beside the next run (J-2).
-        let mut step = parent.step();
-        loop {
-            let put = job.put(step.txn()).await.map(|()| Vec::new()).map_err(catalog_error);
-            if step.commit(put).await? {
-                return Ok(job);
+        plan: &'a WalkPlan,
+        parent: Option<&'a Running>,
+    ) -> BoxFuture<'a, Result<Job>> {
+        Box::pin(async move {
+            let services = self.services;
+            let queued = services.queued(work, Some(table.id), &table.name, &services.statement_text).await?;
+            let now = services.timestamp()?;
+            let (state, started, lease_end) = (JobState::Running, Some(now), now + LEASE);
+            let job = Job { state, started, claim: 1, lease_end, plan: plan.to_bytes(), ..queued };
+            let Some(parent) = parent else { return services.put_job(&job).await.map(|_| job) };
+            // A runner that has lost its schedule must start no work beside the next run (J-2).
+            let mut step = parent.step();
+            loop {
+                let put = job.put(step.txn()).await.map(|()| Vec::new()).map_err(catalog_error);
+                if step.commit(put).await? {
+                    return Ok(job);
+                }
             }
-        }
+        })
     }
 
     /// Waits for the end of a job that `task` runs here. Returns the number of changed rows.
@@ -95,9 +95,10 @@ impl Walks<'_> {
     }
 
     /// The committed checkpoint of a job.
-    #[boxed]
-    pub async fn checkpoint(&self, id: JobId) -> Result<Option<Checkpoint>> {
-        Checkpoint::get(&*self.snapshot(), id, Locking::SHARED).await.map_err(catalog_error)
+    pub fn checkpoint(&self, id: JobId) -> BoxFuture<'_, Result<Option<Checkpoint>>> {
+        Box::pin(async move {
+            Checkpoint::get(&*self.snapshot(), id, Locking::SHARED).await.map_err(catalog_error)
+        })
     }
 
     fn snapshot(&self) -> Box<dyn KvTxn> {
@@ -281,9 +282,10 @@ impl Walks<'_> {
     }
 
     /// Counts visited rows, and rests as the node's load and the settings require.
-    #[boxed]
-    pub async fn progress(&self, running: &Running, rows: u64) {
-        running.progress(rows).await;
+    pub fn progress<'a>(&'a self, running: &'a Running, rows: u64) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            running.progress(rows).await;
+        })
     }
 
     /// Ends the job, and removes its marks in the same transaction.

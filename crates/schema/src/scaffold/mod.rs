@@ -26,7 +26,6 @@ pub(crate) use method::Obstacle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, Claims, Draft, Numbered, ObjectId, TableDesc, TableId, TableRef,
@@ -40,8 +39,8 @@ use parking_lot::Mutex;
 
 use self::job::BlockJob;
 use self::method::{Method, Site};
-use crate::alter::{self, Alteration};
-use crate::{DdlOutcome, DdlServices, catalog_error};
+use crate::alter::Alteration;
+use crate::{DdlOutcome, DdlServices, alter, catalog_error};
 
 /// A schema change's access to scaffolds.
 #[derive(Clone, Default)]
@@ -149,12 +148,13 @@ impl Scaffolds {
     }
 
     /// Undoes all scaffolds and ends the job. If that fails, the node that adopts the job does it.
-    #[boxed]
-    pub async fn undo(&self) {
-        let undoing = std::mem::take(&mut *self.0.lock()).undo();
-        if let Some(task) = undoing {
-            let _ = task.await;
-        }
+    pub fn undo(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let undoing = std::mem::take(&mut *self.0.lock()).undo();
+            if let Some(task) = undoing {
+                let _ = task.await;
+            }
+        })
     }
 
     /// Adds the end of the job to a draft that is about to commit. The store refuses that commit if another node has

@@ -1,14 +1,14 @@
 //! The command: asks the nodes, and writes the archive.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use async_trait::boxed;
 use chrono::{Datelike, Timelike, Utc};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_rpc::admin::AdminError;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -68,33 +68,36 @@ impl Report {
 ///
 /// # Errors
 /// The host does not answer, or the file exists or can't be written.
-#[boxed]
-pub async fn debug_zip(target: &Target, path: &Path) -> Result<(), ServerError> {
-    let unwritable = |error: io::Error| ServerError::Usage { detail: format!("{}: {error}", path.display()) };
-    let mut report = Report::default();
-    let sources = find_nodes(target, &mut report).await?;
-    if path.exists() {
-        return Err(unwritable(io::ErrorKind::AlreadyExists.into()));
-    }
-    let parts: Vec<(&Source, &str)> =
-        sources.iter().flat_map(|source| [(source, PROCESS), (source, METRICS)]).collect();
-    let of_nodes = join_all(parts.iter().map(|(source, part)| source.ask(part)));
-    let (answers, ()) = tokio::join!(of_nodes, ask_cluster(&sources, &mut report));
-    for ((source, part), answer) in parts.iter().zip(answers) {
-        report.merge(&source.folder, part, answer);
-    }
-    let missing: String =
-        report.missing.iter().map(|(name, why)| format!("missing: {name}: {why}\n")).collect();
-    print!("{missing}");
-    report.files.insert("missing.txt".to_owned(), missing);
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(unwritable)?;
-    write(file, &report).map_err(unwritable)?;
-    println!(
-        "{} has {} files, with names of objects, roles and machines, and no row",
-        path.display(),
-        report.files.len()
-    );
-    Ok(())
+pub fn debug_zip<'a>(target: &'a Target, path: &'a Path) -> BoxFuture<'a, Result<(), ServerError>> {
+    Box::pin(async move {
+        let unwritable =
+            |error: io::Error| ServerError::Usage { detail: format!("{}: {error}", path.display()) };
+        let mut report = Report::default();
+        let sources = find_nodes(target, &mut report).await?;
+        if path.exists() {
+            return Err(unwritable(io::ErrorKind::AlreadyExists.into()));
+        }
+        let parts: Vec<(&Source, &str)> =
+            sources.iter().flat_map(|source| [(source, PROCESS), (source, METRICS)]).collect();
+        let of_nodes = join_all(parts.iter().map(|(source, part)| source.ask(part)));
+        let (answers, ()) = tokio::join!(of_nodes, ask_cluster(&sources, &mut report));
+        for ((source, part), answer) in parts.iter().zip(answers) {
+            report.merge(&source.folder, part, answer);
+        }
+        let missing: String =
+            report.missing.iter().map(|(name, why)| format!("missing: {name}: {why}\n")).collect();
+        print!("{missing}");
+        report.files.insert("missing.txt".to_owned(), missing);
+        let file =
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(unwritable)?;
+        write(file, &report).map_err(unwritable)?;
+        println!(
+            "{} has {} files, with names of objects, roles and machines, and no row",
+            path.display(),
+            report.files.len()
+        );
+        Ok(())
+    })
 }
 
 /// Adds the cluster's status to the report, and returns its nodes.

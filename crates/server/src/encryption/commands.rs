@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_rpc::admin::{AdminError, Rotation};
 
 use crate::{ServerError, Target};
@@ -39,31 +39,36 @@ fn describe(left: &Rotation) -> String {
 ///
 /// # Errors
 /// The node is plain, does not answer, or can't rewrite a file. Nothing is lost then.
-#[boxed]
-pub async fn key_rotate(target: &Target, resumes: bool) -> Result<(), ServerError> {
-    let client = target.client(STEP_TIMEOUT)?;
-    let mut left = client.rotate_key(!resumes).await?;
-    println!("data key {} is active; {} are to be rewritten", left.key, describe(&left));
-    let interrupted =
-        |why: String| AdminError::Failed { detail: format!("{why}; `meridian key rotate --resume` goes on") };
-    let (mut printed, mut advanced) = (Instant::now(), Instant::now());
-    while left.files_left > 0 {
-        let after = client.rotate_key(false).await.map_err(|error| interrupted(error.to_string()))?;
-        if after != left {
-            advanced = Instant::now();
-        } else if advanced.elapsed() < STALL_MAX {
-            tokio::time::sleep(ASK_AGAIN).await;
-        } else {
-            return Err(
-                interrupted(format!("{} are still in use, as by a long scan", describe(&left))).into()
-            );
+pub fn key_rotate(target: &Target, resumes: bool) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let client = target.client(STEP_TIMEOUT)?;
+        let mut left = client.rotate_key(!resumes).await?;
+        println!("data key {} is active; {} are to be rewritten", left.key, describe(&left));
+        let interrupted = |why: String| AdminError::Failed {
+            detail: format!("{why}; `meridian key rotate --resume` goes on"),
+        };
+        let (mut printed, mut advanced) = (Instant::now(), Instant::now());
+        while left.files_left > 0 {
+            let after = client.rotate_key(false).await.map_err(|error| interrupted(error.to_string()))?;
+            if after != left {
+                advanced = Instant::now();
+            } else if advanced.elapsed() < STALL_MAX {
+                tokio::time::sleep(ASK_AGAIN).await;
+            } else {
+                return Err(
+                    interrupted(format!("{} are still in use, as by a long scan", describe(&left))).into()
+                );
+            }
+            left = after;
+            if left.files_left > 0 && printed.elapsed() >= PRINT_EVERY {
+                printed = Instant::now();
+                println!("{} are left", describe(&left));
+            }
         }
-        left = after;
-        if left.files_left > 0 && printed.elapsed() >= PRINT_EVERY {
-            printed = Instant::now();
-            println!("{} are left", describe(&left));
-        }
-    }
-    println!("rotated: the files have data key {}; the manifests follow at the node's next start", left.key);
-    Ok(())
+        println!(
+            "rotated: the files have data key {}; the manifests follow at the node's next start",
+            left.key
+        );
+        Ok(())
+    })
 }

@@ -2,8 +2,7 @@
 
 use std::time::{Duration as StdDuration, Instant};
 
-use async_trait::boxed;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use meridian_node::shift;
 use meridian_rpc::admin::{AdminError, ClockStatus, ShiftStatus};
 use meridian_types::{Duration, NodeId, Timestamp};
@@ -78,41 +77,44 @@ fn total(answers: &[Answer], now: Timestamp) -> Duration {
 ///
 /// # Errors
 /// The sources are not right yet, a node refuses, or the answer is not yes. Nothing is changed then.
-#[boxed]
-pub async fn clock_shift_back(target: &Target, is_confirmed: bool) -> Result<(), ServerError> {
-    let mut answers = Vec::new();
-    for seen in ask_all(target).await? {
-        let (node, target) = (seen.address.node, Target { host: seen.address.address, ..target.clone() });
-        let Some(status) = seen.status else {
-            println!("n{node}: does not answer; it follows by itself when it is back");
-            continue;
-        };
-        let shift = target.client(CALL_TIMEOUT)?.shift_back(Duration::ZERO).await?;
-        answers.push(Answer { node, target, clock: status.clock, shift });
-    }
-    let now = present(&answers)?;
-    println!("the time sources say {}", date(now));
-    let total = total(&answers, now);
-    answers.retain(|answer| answer.shift.made < total);
-    if answers.is_empty() {
-        println!("no node that answers is ahead of them, so there is nothing to do");
-        return Ok(());
-    }
-    for Answer { node, clock, shift, .. } in &answers {
-        let seconds = total.saturating_sub(shift.made).as_millis() / 1_000;
-        println!("n{node}: its past reaches to {}, and goes back by {seconds} s", date(clock.past));
-    }
-    if let Some(Answer { node, shift, .. }) = answers.iter().find(|answer| !answer.shift.refusal.is_empty()) {
-        return refuse(format!("node {node}: {}", shift.refusal));
-    }
-    if !shift::is_possible(total) {
-        return refuse(TOO_FAR);
-    }
-    println!("{WARNING}");
-    if !is_confirmed && !crate::recover::ask() {
-        return refuse("nothing was changed");
-    }
-    order_until_made(answers, total).await
+pub fn clock_shift_back(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let mut answers = Vec::new();
+        for seen in ask_all(target).await? {
+            let (node, target) = (seen.address.node, Target { host: seen.address.address, ..target.clone() });
+            let Some(status) = seen.status else {
+                println!("n{node}: does not answer; it follows by itself when it is back");
+                continue;
+            };
+            let shift = target.client(CALL_TIMEOUT)?.shift_back(Duration::ZERO).await?;
+            answers.push(Answer { node, target, clock: status.clock, shift });
+        }
+        let now = present(&answers)?;
+        println!("the time sources say {}", date(now));
+        let total = total(&answers, now);
+        answers.retain(|answer| answer.shift.made < total);
+        if answers.is_empty() {
+            println!("no node that answers is ahead of them, so there is nothing to do");
+            return Ok(());
+        }
+        for Answer { node, clock, shift, .. } in &answers {
+            let seconds = total.saturating_sub(shift.made).as_millis() / 1_000;
+            println!("n{node}: its past reaches to {}, and goes back by {seconds} s", date(clock.past));
+        }
+        if let Some(Answer { node, shift, .. }) =
+            answers.iter().find(|answer| !answer.shift.refusal.is_empty())
+        {
+            return refuse(format!("node {node}: {}", shift.refusal));
+        }
+        if !shift::is_possible(total) {
+            return refuse(TOO_FAR);
+        }
+        println!("{WARNING}");
+        if !is_confirmed && !crate::recover::ask() {
+            return refuse("nothing was changed");
+        }
+        order_until_made(answers, total).await
+    })
 }
 
 /// Repeats the order, since a node may restart before it has answered.

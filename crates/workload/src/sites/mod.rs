@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use meridian_history::{Access, Isolation, Outcome, RecordedOp, ViewTxn, check_views};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -73,9 +73,8 @@ pub struct Standing {
 
 impl Standing {
     /// Asks a node. Returns `None` if it serves no SQL.
-    #[boxed]
-    pub async fn at(place: &dyn Place) -> Option<Standing> {
-        Standing::of(&timeout(ASK_LIMIT, place.connect()).await.ok()?.ok()?).await
+    pub fn at(place: &dyn Place) -> BoxFuture<'_, Option<Standing>> {
+        Box::pin(async move { Standing::of(&timeout(ASK_LIMIT, place.connect()).await.ok()?.ok()?).await })
     }
 
     async fn of(client: &Client) -> Option<Standing> {
@@ -167,14 +166,15 @@ impl SiteClients {
     ///
     /// # Errors
     /// The server refuses.
-    #[boxed]
-    pub async fn setup(primary: &dyn Place) -> Result<(), Error> {
-        let client = primary.connect().await?;
-        Bank::new().setup(&client).await?;
-        Lists::new().setup(&client).await?;
-        let ledger =
-            "DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (id bigint PRIMARY KEY, drawn bigserial)";
-        client.batch_execute(ledger).await
+    pub fn setup(primary: &dyn Place) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let client = primary.connect().await?;
+            Bank::new().setup(&client).await?;
+            Lists::new().setup(&client).await?;
+            let ledger =
+                "DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (id bigint PRIMARY KEY, drawn bigserial)";
+            client.batch_execute(ledger).await
+        })
     }
 
     /// Starts the clients. A standby that serves SQL must have the tables.
@@ -206,28 +206,35 @@ impl SiteClients {
     ///
     /// # Errors
     /// The first violation.
-    #[boxed]
-    pub async fn finish(self, primary: usize, lossy: BTreeSet<u64>) -> Result<SiteCounts, String> {
-        let SiteClients { shared, tasks } = self;
-        shared.stop.store(true, Ordering::Relaxed);
-        for task in tasks {
-            task.await.map_err(|error| format!("a client has failed: {error}"))?;
-        }
-        let began = Instant::now();
-        let survivors = loop {
-            match read_all(&shared, primary).await {
-                Ok(survivors) => break survivors,
-                Err(error) if began.elapsed() > PATIENCE => return Err(format!("the final read: {error:?}")),
-                Err(_) => sleep(Duration::from_millis(200)).await,
+    pub fn finish(
+        self,
+        primary: usize,
+        lossy: BTreeSet<u64>,
+    ) -> BoxFuture<'static, Result<SiteCounts, String>> {
+        Box::pin(async move {
+            let SiteClients { shared, tasks } = self;
+            shared.stop.store(true, Ordering::Relaxed);
+            for task in tasks {
+                task.await.map_err(|error| format!("a client has failed: {error}"))?;
             }
-        };
-        let mut log = std::mem::take(&mut *shared.log.lock());
-        for txn in &mut log.txns {
-            txn.survives = survivors.contains(&txn.invoked);
-        }
-        let lost = check_views(&log.txns, &lossy)?;
-        log.verdicts.iter().try_for_each(|verdict| verdict.check(&survivors))?;
-        log.violation.map_or(Ok(SiteCounts { lost, ..log.counts }), Err)
+            let began = Instant::now();
+            let survivors = loop {
+                match read_all(&shared, primary).await {
+                    Ok(survivors) => break survivors,
+                    Err(error) if began.elapsed() > PATIENCE => {
+                        return Err(format!("the final read: {error:?}"));
+                    }
+                    Err(_) => sleep(Duration::from_millis(200)).await,
+                }
+            };
+            let mut log = std::mem::take(&mut *shared.log.lock());
+            for txn in &mut log.txns {
+                txn.survives = survivors.contains(&txn.invoked);
+            }
+            let lost = check_views(&log.txns, &lossy)?;
+            log.verdicts.iter().try_for_each(|verdict| verdict.check(&survivors))?;
+            log.violation.map_or(Ok(SiteCounts { lost, ..log.counts }), Err)
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 
 use super::{Scale, connect, failed};
 use crate::{Place, WorkloadError};
@@ -108,22 +108,23 @@ const CONDITIONS: [Condition; 12] = [
 ///
 /// # Errors
 /// No server answers, or it refuses.
-#[boxed]
-pub async fn check(places: &[Arc<dyn Place>]) -> Result<Vec<String>, WorkloadError> {
-    let client = connect(places).await?;
-    let delivered = Scale::read(&client).await?.delivered();
-    let mut violations = Vec::new();
-    for (number, Condition { rule, key, terms }) in (1..).zip(CONDITIONS) {
-        let terms = terms.join(" UNION ALL SELECT ");
-        let sql = format!(
-            "WITH loaded (delivered) AS (SELECT {delivered})
+pub fn check(places: &[Arc<dyn Place>]) -> BoxFuture<'_, Result<Vec<String>, WorkloadError>> {
+    Box::pin(async move {
+        let client = connect(places).await?;
+        let delivered = Scale::read(&client).await?.delivered();
+        let mut violations = Vec::new();
+        for (number, Condition { rule, key, terms }) in (1..).zip(CONDITIONS) {
+            let terms = terms.join(" UNION ALL SELECT ");
+            let sql = format!(
+                "WITH loaded (delivered) AS (SELECT {delivered})
              SELECT ROW({key})::text FROM (SELECT {terms}) terms ({key}, amount)
              GROUP BY {key} HAVING sum(amount) <> 0 ORDER BY {key} LIMIT 1"
-        );
-        if let Some(row) = client.query_opt(&sql, &[]).await.map_err(failed("the final check"))? {
-            violations
-                .push(format!("condition {number} fails at ({key}) = {}: {rule}", row.get::<_, &str>(0)));
+            );
+            if let Some(row) = client.query_opt(&sql, &[]).await.map_err(failed("the final check"))? {
+                violations
+                    .push(format!("condition {number} fails at ({key}) = {}: {rule}", row.get::<_, &str>(0)));
+            }
         }
-    }
-    Ok(violations)
+        Ok(violations)
+    })
 }

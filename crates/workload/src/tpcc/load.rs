@@ -5,9 +5,8 @@ use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
 
-use async_trait::boxed;
 use futures::SinkExt;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
@@ -27,28 +26,33 @@ const DATE: &str = "2025-01-01 12:00";
 ///
 /// # Errors
 /// A server does not answer, or refuses.
-#[boxed]
-pub async fn load(scale: Scale, layout: Layout, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
-    let client = connect(places).await?;
-    let schema = regions::schema(&client, layout).await?;
-    for step in ["DROP SCHEMA IF EXISTS tpcc CASCADE", "CREATE SCHEMA tpcc", &schema] {
-        client.batch_execute(step).await.map_err(failed("setup"))?;
-    }
-    copy(&client, "item", Generator::new(scale, 0).items()).await.map_err(failed("the load"))?;
-    let shares = places.chunks(1).zip(1..=scale.warehouses).map(|(place, first)| async move {
-        let client = connect(place).await?;
-        for warehouse in (first..=scale.warehouses).step_by(places.len()) {
-            for (table, rows) in Generator::new(scale, warehouse).warehouse(warehouse) {
-                copy(&client, table, rows).await.map_err(failed("the load"))?;
-            }
+pub fn load(
+    scale: Scale,
+    layout: Layout,
+    places: &[Arc<dyn Place>],
+) -> BoxFuture<'_, Result<(), WorkloadError>> {
+    Box::pin(async move {
+        let client = connect(places).await?;
+        let schema = regions::schema(&client, layout).await?;
+        for step in ["DROP SCHEMA IF EXISTS tpcc CASCADE", "CREATE SCHEMA tpcc", &schema] {
+            client.batch_execute(step).await.map_err(failed("setup"))?;
         }
-        Ok::<(), WorkloadError>(())
-    });
-    try_join_all(shares).await?;
-    for statement in include_str!("keys.sql").lines() {
-        client.batch_execute(statement).await.map_err(failed("adding the keys"))?;
-    }
-    Ok(())
+        copy(&client, "item", Generator::new(scale, 0).items()).await.map_err(failed("the load"))?;
+        let shares = places.chunks(1).zip(1..=scale.warehouses).map(|(place, first)| async move {
+            let client = connect(place).await?;
+            for warehouse in (first..=scale.warehouses).step_by(places.len()) {
+                for (table, rows) in Generator::new(scale, warehouse).warehouse(warehouse) {
+                    copy(&client, table, rows).await.map_err(failed("the load"))?;
+                }
+            }
+            Ok::<(), WorkloadError>(())
+        });
+        try_join_all(shares).await?;
+        for statement in include_str!("keys.sql").lines() {
+            client.batch_execute(statement).await.map_err(failed("adding the keys"))?;
+        }
+        Ok(())
+    })
 }
 
 async fn copy(client: &Client, table: &str, rows: Vec<String>) -> Result<u64, Error> {

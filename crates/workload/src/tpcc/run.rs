@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::boxed;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -87,15 +87,17 @@ pub struct Running {
 ///
 /// # Errors
 /// No server answers, or the tables are missing.
-#[boxed]
-pub async fn start(options: Options, pace: Pace) -> Result<Running, WorkloadError> {
-    let first = connect(&options.places).await?;
-    let (scale, homes) = (Scale::read(&first).await?, Homes::read(&first, &options.places).await?);
-    let shared = Arc::new(Shared { options, scale, homes, pace, tally: Mutex::default() });
-    let stop = watch::Sender::new(false);
-    let clients =
-        (0..shared.options.clients).map(|number| client(shared.clone(), number, stop.subscribe())).collect();
-    Ok(Running { shared, stop, clients, began: Instant::now() })
+pub fn start(options: Options, pace: Pace) -> BoxFuture<'static, Result<Running, WorkloadError>> {
+    Box::pin(async move {
+        let first = connect(&options.places).await?;
+        let (scale, homes) = (Scale::read(&first).await?, Homes::read(&first, &options.places).await?);
+        let shared = Arc::new(Shared { options, scale, homes, pace, tally: Mutex::default() });
+        let stop = watch::Sender::new(false);
+        let clients = (0..shared.options.clients)
+            .map(|number| client(shared.clone(), number, stop.subscribe()))
+            .collect();
+        Ok(Running { shared, stop, clients, began: Instant::now() })
+    })
 }
 
 impl Running {
@@ -105,12 +107,13 @@ impl Running {
     }
 
     /// Lets the clients end their transactions, and sums up.
-    #[boxed]
-    pub async fn finish(self) -> Report {
-        self.stop.send_replace(true);
-        self.clients.join_all().await;
-        let Tally { stats, kinds, retries } = std::mem::take(&mut *self.shared.tally.lock());
-        Report { summary: stats.summary(self.began.elapsed()), kinds, retries }
+    pub fn finish(self) -> BoxFuture<'static, Report> {
+        Box::pin(async move {
+            self.stop.send_replace(true);
+            self.clients.join_all().await;
+            let Tally { stats, kinds, retries } = std::mem::take(&mut *self.shared.tally.lock());
+            Report { summary: stats.summary(self.began.elapsed()), kinds, retries }
+        })
     }
 }
 
