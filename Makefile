@@ -64,7 +64,7 @@ chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 50 --quiet --faults all,misses
 	$(TARGET)/release/meridian sim --for 60s
 	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test whole_nodes
-	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --lib random_backups
+	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test sessions random_backups
 	$(CARGO) build --release $(CRATES) --bin chaos --bin slt
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network

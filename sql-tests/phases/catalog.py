@@ -27,7 +27,7 @@ class Part(NamedTuple):
 UNLISTED = [Part("", QUICK, 1)]
 PARTS = {
     "sql-tests/tests": [Part("faults::", FULL, 1.2, threads=3), Part("", QUICK, 1, threads=3)],
-    "session/src": UNLISTED,
+    "session/tests": UNLISTED,
     "sim-planted/tests": [Part("", FULL, SPARE)],
     "sim-nodes/tests": [Part("", FULL, SPARE), Part("without_faults_everything_succeeds", QUICK, SPARE)],
     "sim/tests": [Part("", FULL, SPARE)],

@@ -85,5 +85,5 @@ class Catalog(unittest.TestCase):
     def test_names_are_found_in_the_sources(self):
         names = {target.label: set(one.test_names(target)) for target in cargo.targets()}
         self.assertIn("version::tests::numbers_are_frozen", names["types/src"])
-        self.assertIn("tests::upsert", names["session/src"])
+        self.assertIn("upsert", names["session/tests"])
         self.assertIn("sql_files::sql_files_answer_as_postgresql", names["sql-tests/tests"])

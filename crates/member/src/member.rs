@@ -457,8 +457,9 @@ impl Member {
             memory: self.memory.clone(),
             seed: self.session_seed,
         };
-        let sessions = SessionFactory::new(Arc::new(gateway), cluster, catalog, settings);
-        sessions.start_background(Box::pin(shutdown.clone().cancelled_owned()));
+        let sessions = SessionFactory::new(Arc::new(gateway), cluster, catalog, settings)
+            .with_runner(&meridian_background::Jobs);
+        meridian_background::start(&sessions, Box::pin(shutdown.clone().cancelled_owned()));
         sessions
     }
 

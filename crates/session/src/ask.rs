@@ -12,6 +12,7 @@ use meridian_datum::{Batch, Datum, EvalContext, SqlError, lookup_function};
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionParams, Severity, SinkClosed};
 use crate::factory::SessionFactory;
+use crate::on_behalf::OnBehalf;
 use crate::roles::Login;
 use crate::session::Origin;
 
@@ -48,8 +49,7 @@ impl SessionFactory {
     #[boxed]
     pub async fn ask_catalog(&self, database: Option<String>, query: &str) -> Result<String, SqlError> {
         let Some(database) = database else { return self.ask(query).await };
-        // The database's owner must not get a function of its own called by `root`.
-        self.ask_in(database, vec![("search_path".to_owned(), "pg_catalog".to_owned())], query).await
+        self.ask_in(database, Vec::new(), query).await
     }
 
     /// As [`SessionFactory::ask`], but without need of a majority. `None` on a node that is no copy of any database.
@@ -65,11 +65,7 @@ impl SessionFactory {
         settings: Vec<(String, String)>,
         query: &str,
     ) -> Result<String, SqlError> {
-        let params = SessionParams { user: ROOT.to_owned(), database, ..SessionParams::default() };
-        let login = Login { is_unlisted: false, settings };
-        let mut session = self.open_as(params, login)?;
-        session.origin = Origin::Node;
-        self.shared.sessions.lock().remove(&session.id());
+        let mut session = self.open_on_behalf(OnBehalf::of_node(database, settings)).await?;
         let mut sink = JsonSink::default();
         let asked = session.simple_query(query, &mut sink).await;
         session.terminate().await;

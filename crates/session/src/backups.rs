@@ -140,7 +140,7 @@ async fn run(
         }
         BackupAction::Undrop { table, name } => {
             let (row, parts) = services.undrop(table, name.as_deref(), names).await?;
-            crate::undrop::add_parts(sessions, services, parts).await?;
+            sessions.runner()?.add_parts(sessions, services, parts).await?;
             Ok(vec![row])
         }
         BackupAction::Schedule { name, things, every, keep } => {

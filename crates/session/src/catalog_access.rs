@@ -456,7 +456,7 @@ impl Session {
 
     /// The catalog for planning. Outside a transaction it may be slightly stale, so execution checks the plan against
     /// its lease.
-    pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
+    pub fn snapshot(&self) -> Arc<CatalogSnapshot> {
         if let Some(past) = &self.past.current {
             // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
             let writes = self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only);

@@ -15,6 +15,7 @@ use meridian_services::settings::{Setter, Settings};
 use meridian_services::{ServerSettings, Services};
 
 use crate::api::SessionParams;
+use crate::jobs::JobRunner;
 use crate::replication::Replication;
 use crate::roles;
 use crate::roles::Login;
@@ -25,6 +26,7 @@ use crate::session::Session;
 pub struct SessionFactory {
     pub(crate) shared: Arc<Services>,
     pub(crate) sent: Arc<crate::sent::Sent>,
+    runner: Option<&'static dyn JobRunner>,
 }
 
 impl SessionFactory {
@@ -35,22 +37,26 @@ impl SessionFactory {
         catalog: Arc<CatalogCache>,
         server: ServerSettings,
     ) -> Self {
-        SessionFactory { shared: Services::new(kv, cluster, catalog, server), sent: Arc::default() }
+        SessionFactory {
+            shared: Services::new(kv, cluster, catalog, server),
+            sent: Arc::default(),
+            runner: None,
+        }
+    }
+
+    /// Lets its sessions start the jobs that run statements.
+    #[must_use]
+    pub fn with_runner(self, runner: &'static dyn JobRunner) -> Self {
+        SessionFactory { runner: Some(runner), ..self }
+    }
+
+    pub(crate) fn runner(&self) -> Result<&'static dyn JobRunner, SqlError> {
+        self.runner.ok_or_else(|| SqlError::internal("this node runs no jobs"))
     }
 
     /// The services that its sessions share.
     pub fn services(&self) -> &Arc<Services> {
         &self.shared
-    }
-
-    /// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
-    pub fn start_background(&self, shutdown: BoxFuture<'static, ()>) {
-        let shutdown = shutdown.shared();
-        self.shared.start_copies(shutdown.clone());
-        tokio::spawn(self.clone().follow_role(shutdown.clone()));
-        tokio::spawn(self.shared.results.clone().keep_up(self.shared.kv.clone(), shutdown.clone()));
-        tokio::spawn(self.shared.clone().keep_advisory_locks(shutdown.clone()));
-        tokio::spawn(self.shared.clone().deliver_notifications(shutdown));
     }
 
     /// Begins a session.

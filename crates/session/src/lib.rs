@@ -61,6 +61,7 @@ mod large_objects;
 mod late_locks;
 mod measure;
 mod notify;
+mod on_behalf;
 mod peers;
 mod portal;
 mod portals;
@@ -73,7 +74,6 @@ mod roles;
 mod routines;
 mod run;
 mod running;
-mod schedules;
 mod sent;
 mod session;
 mod several;
@@ -81,13 +81,12 @@ mod simple;
 mod site;
 mod statements;
 mod step_kind;
-mod subscription;
+pub mod subscriptions;
 mod temporary;
 mod transaction;
 mod transaction_timeout;
 mod trips;
 mod txn;
-mod undrop;
 mod volatile;
 mod walk;
 mod watch;
@@ -98,6 +97,7 @@ pub use api::{
 };
 pub use event_triggers::fire_login_triggers;
 pub use factory::SessionFactory;
+pub use jobs::JobRunner;
 pub use meridian_catalog::notify::Notification;
 pub use meridian_datum::collation::check_sort_keys;
 pub use meridian_exec::statements::StatementReport;
@@ -115,11 +115,18 @@ pub use meridian_services::cluster_settings::{ClusterSettings, VERSION, VERSION_
 pub use meridian_services::settings::network::NetworkSettings;
 pub use meridian_services::statistics::{Distribution, LATENCY_BUCKETS, Part, StatementStore, latency_bound};
 pub use meridian_services::{ServerSettings, Services};
+pub use on_behalf::{LoginBehind, OnBehalf, SearchPath};
 pub use peers::serve_peer;
-pub(crate) use schedules::Scheduler;
-pub use sent::VisitHost;
-pub use session::Session;
+pub use run::begin::Begun;
+pub use sent::{VisitHost, sweep_answers};
+pub use session::{LastTimestamps, Origin, Session};
+pub use walk::batches::Batches;
+pub use watch::SLOW;
 
+pub use meridian_exec::{NodeMemory, ProcessMemory};
+
+// Lets `tests/world.rs` name this crate as the other test programs do.
+#[cfg(test)]
+extern crate self as meridian_session;
 #[cfg(test)]
 mod tests;
-pub use meridian_exec::{NodeMemory, ProcessMemory};

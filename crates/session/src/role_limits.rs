@@ -12,12 +12,11 @@ use crate::held::SessionMemory;
 use crate::session::Session;
 
 /// Puts a new session under the limits of its role's jobs.
-pub(crate) fn of_job(mut session: Session) -> Session {
+pub(crate) fn of_job(session: &mut Session) {
     let account = session.shared.job_account(&session.identity.user);
     session.info.lock().account = account.clone();
     session.memory = SessionMemory::new(&session.shared, session.cancel.clone(), account);
-    follow(&mut session);
-    session
+    follow(session);
 }
 
 /// Precedes a statement: takes changed limits, and shows them in the session's settings.

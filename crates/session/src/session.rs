@@ -86,7 +86,7 @@ pub struct Session {
 }
 
 /// The source of a session's statements.
-pub(crate) enum Origin {
+pub enum Origin {
     Client,
     /// The node's own queries. They are not counted, audited or logged as slow.
     Node,
@@ -118,11 +118,11 @@ impl Origin {
 
 /// The values of `SHOW commit_timestamp` and `SHOW read_timestamp`.
 #[derive(Default)]
-pub(crate) struct LastTimestamps {
+pub struct LastTimestamps {
     /// Commit timestamp of the last transaction that wrote.
-    pub(crate) commit: Option<Timestamp>,
+    pub commit: Option<Timestamp>,
     /// Snapshot timestamp of the last read-only transaction.
-    pub(crate) read: Option<Timestamp>,
+    pub read: Option<Timestamp>,
 }
 
 impl Session {
@@ -209,6 +209,21 @@ impl Session {
     /// The supervisor under which the caller must run each request.
     pub fn supervisor(&self) -> Arc<Supervisor> {
         self.memory.supervisor.clone()
+    }
+
+    /// The timestamps of its last transactions.
+    pub fn timestamps(&self) -> &LastTimestamps {
+        &self.last_timestamps
+    }
+
+    /// The services with which it would run a schema change now.
+    pub fn schema_services(&self) -> meridian_schema::DdlServices {
+        self.ddl_services()
+    }
+
+    /// `true` if a query string would run without being planned.
+    pub fn has_plan_of(&mut self, text: &Arc<str>) -> bool {
+        self.cached(text, &[]).is_some()
     }
 
     /// The byte of ReadyForQuery.

@@ -1,4 +1,4 @@
-//! Sessions and background work at a site that may be a standby.
+//! Sessions at a site that may be a standby.
 //!
 //! A standby's transactions are read-only, and read at the frontier to which their catalog is pinned. Its sessions go
 //! on after a promotion. The sessions of a primary end when it loses that role: their locks, listeners, temporary tables
@@ -25,43 +25,6 @@ use crate::txn::Txn;
 const FRONTIER_PATIENCE: Duration = Duration::from_secs(5);
 
 impl SessionFactory {
-    /// Runs the background work that writes shared keys whenever the site may do so, and ends the sessions of past
-    /// terms.
-    pub(crate) async fn follow_role(self, shutdown: impl Future<Output = ()> + Send) {
-        tokio::pin!(shutdown);
-        let shared = &self.shared;
-        let (mut workers, mut term) = (JoinSet::new(), shared.catalog.term());
-        loop {
-            let site = shared.catalog.site();
-            if term != shared.catalog.term() {
-                term = shared.catalog.term();
-                workers = JoinSet::new();
-                shared.server.cluster.pace().forget_versions();
-                for session in shared.sessions.lock().values() {
-                    let session = session.lock();
-                    if session.term < term {
-                        session.cancel.end_by_demotion();
-                    }
-                }
-                continue;
-            }
-            if site.role.writes() && workers.is_empty() {
-                workers.spawn(self.clone().run_jobs(pending()));
-                workers.spawn(crate::Scheduler::of(&self).keep());
-                workers.spawn(self.clone().run_subscriptions(pending()));
-                workers.spawn(crate::Background::of(&self.shared).watch());
-                workers.spawn(self.shared.clone().keep_change_log(pending()));
-                workers.spawn(self.shared.clone().keep_conflicts());
-                workers.spawn(crate::sent::sweep_regularly(shared.clone()));
-            }
-            tokio::select! {
-                biased;
-                () = &mut shutdown => return,
-                () = shared.kv.site_changed(&site) => {}
-            }
-        }
-    }
-
     /// Refuses logins with 57P03 while the site serves nothing, so that drivers try their next host.
     pub(crate) async fn check_site(&self) -> Result<()> {
         let shared = &self.shared;

@@ -89,7 +89,7 @@ impl Session {
     }
 
     /// The id of the store's current read-write transaction.
-    pub(crate) fn attempt_id(&self) -> Option<TxnId> {
+    pub fn attempt_id(&self) -> Option<TxnId> {
         self.txn.open().filter(|t| !t.available.is_at_base())?.attempt.kv.as_ref()?.id()
     }
 

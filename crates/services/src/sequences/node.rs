@@ -84,7 +84,7 @@ struct Block {
     used: Instant,
 }
 
-type Rule = (i64, i64, i64, bool);
+pub type Rule = (i64, i64, i64, bool);
 
 fn rule(s: &SequenceDesc) -> Rule {
     (s.increment, s.min, s.max, s.cycle)

@@ -51,7 +51,7 @@ fn scripts(session: &Session, ddl: &Ddl) -> [Vec<String>; 2] {
     let had =
         |name: &str| catalog.database_by_id(*database).and_then(|d| d.notes.extensions.get(name).copied());
     match (had(PG_CRON), extensions.get(PG_CRON)) {
-        (None, Some(_)) => before.push(include_str!("../schedules/pg_cron.sql").to_owned()),
+        (None, Some(_)) => before.push(include_str!("pg_cron.sql").to_owned()),
         (Some(_), None) => after.push(DROP_CRON.to_owned()),
         _ => {}
     }

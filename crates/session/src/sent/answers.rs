@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::Direction;
 use meridian_keys::home::{Home, Kind};
@@ -106,7 +107,8 @@ pub(super) async fn sweep(kv: &dyn Kv, home: Home<'_>, now: Timestamp) -> Result
 }
 
 /// Sweeps the answers of this node's region, while it is the first live node there.
-pub(crate) async fn sweep_regularly(shared: Arc<Services>) {
+#[boxed]
+pub async fn sweep_answers(shared: Arc<Services>) {
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
         let (geography, catalog) = (shared.kv.geography(), shared.catalog.latest());

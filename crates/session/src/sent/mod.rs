@@ -24,7 +24,7 @@ use std::sync::atomic::AtomicU64;
 use meridian_types::Key;
 use parking_lot::Mutex;
 
-pub(crate) use answers::sweep_regularly;
+pub use answers::sweep_answers;
 pub(crate) use route::{learn, may_send, of_portal, of_query};
 pub use visit::VisitHost;
 pub(crate) use visit::{Visit, serve};

@@ -1,11 +1,10 @@
 //! Partitioned DML: an UPDATE or DELETE as a job that walks the primary key in short transactions
 //! (docs/decisions/0119).
 //!
-//! This file turns a client's statement into a job. `walker` runs the batches in a session of their own, and `size`
-//! chooses their length. `meridian_schema::Walks` starts and ends the job.
+//! This file turns a client's statement into a job. `meridian_background` chooses its batches, and `batches` runs
+//! them. `meridian_schema::Walks` starts and ends the job.
 
-mod size;
-pub(crate) mod walker;
+pub(crate) mod batches;
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -26,7 +25,6 @@ use crate::cache::CachedPlan;
 use crate::control::not_in_block;
 use crate::run::answer::command_tag;
 use crate::session::Session;
-use walker::Walker;
 
 /// Settings that the batches take from the client, besides those of every job.
 const OF_BATCHES: [&str; 4] =
@@ -49,9 +47,10 @@ pub(crate) fn run<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
+        let runner = session.factory.runner()?;
         let job = submit(session, plan, &params).await?;
         let (id, factory) = (job.id, session.factory.clone());
-        let task = tokio::spawn(Walker::run(factory, job));
+        let task = tokio::spawn(runner.walk(factory, job));
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let services = DdlServices { notices: Some(notices), ..session.ddl_services() };
         let walks = services.walks();

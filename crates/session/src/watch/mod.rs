@@ -22,7 +22,7 @@ use crate::measure::StatementClock;
 use crate::session::Session;
 
 /// The target of the log's events.
-pub(crate) const SLOW: &str = "slow";
+pub const SLOW: &str = "slow";
 
 /// Longer statement texts are truncated in logs and traces.
 const TEXT_BYTES_MAX: usize = 4 << 10;

@@ -1,0 +1,217 @@
+//! What a subscriber makes of a publisher's messages.
+
+use meridian_catalog::{Followed, FollowedTable, Subscription};
+use meridian_datum::{Result, SqlState};
+use meridian_exec::Subscriptions;
+use meridian_publisher::{Change, Column, Remote, Value};
+use meridian_session::Session;
+
+use super::apply::Applier;
+use super::follow::{copy_command, table_query};
+use super::identity::Publisher;
+use crate::tests::{TextSink, World};
+
+/// A database that follows its table `t`, whose record has the name alone, as older releases wrote it.
+struct Following {
+    world: World,
+    client: Session,
+    subscription: Subscription,
+    applier: Applier,
+}
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let mut sink = TextSink::default();
+    session.simple_query(sql, &mut sink).await.unwrap();
+    sink.out
+}
+
+fn insert(id: &'static str) -> Change {
+    Change::Insert(1, vec![Value::Text(id.into())])
+}
+
+impl Following {
+    async fn new() -> Self {
+        let world = World::new().await;
+        let mut client = world.session().await;
+        run(&mut client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+        run(
+            &mut client,
+            "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1' PUBLICATION p WITH (connect = false)",
+        )
+        .await;
+        let store = Subscriptions::new(world.factory.services().kv.clone());
+        let subscription = store.list().await.unwrap().remove(0);
+        let table = FollowedTable { id: None, schema: "public".into(), name: "t".into(), copied: Some(0) };
+        let followed = Followed { tables: vec![table], ..Followed::default() };
+        let applier = Applier::new(world.session().await, subscription.clone(), followed);
+        Following { world, client, subscription, applier }
+    }
+
+    /// Goes on with what was written down, as another node would.
+    async fn restart(&mut self) {
+        let store = Subscriptions::new(self.world.factory.services().kv.clone());
+        let followed = store.followed(self.subscription.oid).await.unwrap();
+        let next = Applier::new(self.world.session().await, self.subscription.clone(), followed);
+        std::mem::replace(&mut self.applier, next).end().await;
+    }
+
+    /// A transaction of the publisher with one change of a table.
+    async fn receive(&mut self, name: &str, change: Change) -> Result<()> {
+        let columns = vec![Column { name: "id".into(), is_key: true }];
+        let remote =
+            Remote { id: 1, schema: "public".into(), name: name.into(), columns, is_known_by_all: false };
+        let place = self.applier.place() + 1;
+        for change in [Change::Begin(place), Change::Table(remote), change, Change::Commit(place + 1)] {
+            self.applier.apply(change, false).await?;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_receipt_of_the_publisher_waits_for_its_commit() {
+    use meridian_services::receipts::token::{Receipt, Stamp};
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.services().kv.clone());
+    f.applier.check_publisher(Publisher { lineage: 7, system: None }, &store).await.unwrap();
+    let stamp = Stamp { lineage: 7, view: 1, at: meridian_types::Timestamp::from_nanos(1) };
+    let receipt = Receipt::default().with([stamp]);
+    run(&mut f.client, &format!("SET receipt_timeout = 50; SET after_receipt = '{receipt}'")).await;
+    let early = f.client.simple_query("SELECT id FROM t", &mut TextSink::default()).await;
+    assert_eq!(early.unwrap_err().state, SqlState::QUERY_CANCELED);
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "RESET receipt_timeout").await;
+    assert_eq!(run(&mut f.client, "SELECT id FROM t").await, "[id]\n1\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_renamed_table_stays_followed() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "ALTER TABLE t RENAME TO u").await;
+    f.restart().await;
+    f.receive("u", insert("2")).await.unwrap();
+    run(&mut f.client, "ALTER TABLE u RENAME TO v").await;
+    f.receive("v", insert("3")).await.unwrap();
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM v").await, "[count]\n3\nSELECT 1\n");
+    let listed = run(&mut f.client, "SELECT srrelid::regclass AS t FROM pg_subscription_rel").await;
+    assert_eq!(listed, "[t]\nv\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn rows_that_have_nowhere_to_go_stop_the_subscription() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    let place = f.applier.place();
+    assert_eq!(f.receive("absent", insert("2")).await.unwrap_err().state, SqlState::UNDEFINED_TABLE);
+    run(&mut f.client, "DROP TABLE t").await;
+    run(&mut f.client, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    f.restart().await;
+    let anew = f.receive("t", insert("2")).await.unwrap_err();
+    assert_eq!(anew.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+    assert_eq!(f.applier.place(), place);
+}
+
+#[tokio::test]
+async fn a_table_that_is_not_followed_yet_waits_for_its_copy() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "CREATE TABLE later (id int PRIMARY KEY)").await;
+    f.receive("later", insert("1")).await.unwrap();
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM later").await, "[count]\n0\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn truncation_empties_no_table_that_the_publisher_has_not_named() {
+    let mut f = Following::new().await;
+    f.receive("t", insert("1")).await.unwrap();
+    run(&mut f.client, "CREATE TABLE own (id int REFERENCES t)").await;
+    run(&mut f.client, "INSERT INTO own VALUES (1)").await;
+    // The message of TRUNCATE t CASCADE.
+    let truncation = meridian_publisher::decode(b"T\0\0\0\x01\x01\0\0\0\x01"[..].into()).unwrap();
+    assert_eq!(f.receive("t", truncation).await.unwrap_err().state, SqlState::FEATURE_NOT_SUPPORTED);
+    f.restart().await;
+    assert_eq!(run(&mut f.client, "SELECT count(*) FROM own").await, "[count]\n1\nSELECT 1\n");
+}
+
+#[test]
+fn a_copy_leaves_out_inheriting_tables_but_not_partitions() {
+    let command =
+        |kind: &str| copy_command(("s", "t"), &[vec![Some("a".into()), None, Some(kind.into())]]).unwrap().1;
+    assert_eq!(command("r"), "COPY (SELECT a FROM ONLY s.t) TO STDOUT");
+    assert_eq!(command("p"), "COPY (SELECT a FROM s.t) TO STDOUT");
+}
+
+#[test]
+fn publishers_are_asked_only_for_what_their_version_has() {
+    let asks = |version, column| table_query(version, ("s", "t"), &["p".to_owned()]).contains(column);
+    assert!(!asks(110_022, "attgenerated") && asks(120_000, "attgenerated"));
+    assert!(!asks(140_010, "attnames") && asks(150_000, "attnames"));
+}
+
+#[tokio::test]
+async fn a_row_that_comes_with_all_old_values_is_found_by_its_key() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "ALTER TABLE t ADD v text; INSERT INTO t VALUES (1, 'here'), (2, 'here')").await;
+    let columns = ["id", "v"].map(|name| Column { name: name.into(), is_key: true }).into();
+    let remote = Remote { id: 1, schema: "public".into(), name: "t".into(), columns, is_known_by_all: true };
+    let row = |id: &'static str| vec![Value::Text(id.into()), Value::Text("there".into())];
+    let (update, delete) = (Change::Update(1, Some(row("1")), row("3")), Change::Delete(1, row("2")));
+    for change in [Change::Begin(1), Change::Table(remote), update, delete, Change::Commit(2)] {
+        f.applier.apply(change, false).await.unwrap();
+    }
+    assert_eq!(run(&mut f.client, "SELECT * FROM t").await, "[id | v]\n3 | there\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_subscriber_with_rows_stays_with_its_publisher() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.services().kv.clone());
+    f.world.factory.services().kv.vouch(meridian_types::Timestamp::ZERO).await.unwrap();
+    let publisher = |lineage, system| Publisher { lineage, system: Some(system) };
+    f.applier.check_publisher(publisher(5, 5), &store).await.unwrap();
+    f.applier.check_publisher(publisher(7, 1), &store).await.expect("nothing has come yet");
+    f.receive("t", insert("1")).await.unwrap();
+    f.restart().await;
+    for other in [publisher(8, 1), publisher(7, 2), publisher(0, 1)] {
+        let refused = f.applier.check_publisher(other, &store).await.unwrap_err();
+        assert!(refused.message.starts_with(meridian_catalog::FORKED), "{refused}");
+    }
+    f.applier.check_publisher(publisher(7, 1), &store).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slot_that_another_client_has_moved_is_refused() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.services().kv.clone());
+    f.applier.check_slot(100, &store).await.expect("tables that were not copied begin at the slot");
+    f.receive("t", insert("1")).await.unwrap();
+    f.restart().await;
+    assert_eq!(f.applier.place(), 102);
+    f.applier.check_slot(102, &store).await.unwrap();
+    let refused = f.applier.check_slot(103, &store).await.unwrap_err();
+    assert_eq!(refused.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
+}
+
+#[tokio::test]
+async fn an_operator_can_accept_another_place_and_publisher() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.services().kv.clone());
+    f.applier.check_publisher(Publisher { lineage: 7, system: None }, &store).await.unwrap();
+    f.receive("t", insert("1")).await.unwrap();
+    let advance = "SELECT pg_replication_origin_advance('pg_' || oid, '0/FF') FROM pg_subscription";
+    run(&mut f.client, "ALTER SUBSCRIPTION s ENABLE").await;
+    let refused = f.client.simple_query(advance, &mut TextSink::default()).await;
+    assert_eq!(refused.unwrap_err().state, SqlState::OBJECT_IN_USE);
+    run(&mut f.client, "ALTER SUBSCRIPTION s DISABLE").await;
+    run(&mut f.client, advance).await;
+    f.restart().await;
+    f.applier.check_publisher(Publisher { lineage: 8, system: None }, &store).await.unwrap();
+    f.applier.check_slot(0xff, &store).await.unwrap();
+}
+
+#[test]
+fn a_history_file_tells_where_each_timeline_ends() {
+    let history = "1\t0/3000158\tno recovery target specified\n\n3\t1/0\tbefore 2026-01-01\n";
+    let ends = [1, 2, 3].map(|timeline| super::identity::end_of_timeline(history, timeline));
+    assert_eq!(ends, [Some(0x300_0158), None, Some(1 << 32)]);
+}

@@ -1,0 +1,68 @@
+//! Starts the background work, and lets it follow the role of the site.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meridian_catalog::CatalogGuard;
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::{refuse_on_standby, sql_error};
+use meridian_kv_api::ReadBound;
+use meridian_plan::backup::BackupAction;
+use meridian_plan::session::{Listening, SessionStatement};
+use meridian_session::{Session, SessionFactory};
+use meridian_types::Timestamp;
+use tokio::task::JoinSet;
+
+use crate::jobs::run_jobs;
+use crate::subscription::follow::run_subscriptions;
+
+/// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
+pub fn start(sessions: &SessionFactory, shutdown: BoxFuture<'static, ()>) {
+    let shutdown = shutdown.shared();
+    sessions.services().start_copies(shutdown.clone());
+    tokio::spawn(follow_role(sessions.clone(), shutdown.clone()));
+    tokio::spawn(
+        sessions.services().results.clone().keep_up(sessions.services().kv.clone(), shutdown.clone()),
+    );
+    tokio::spawn(sessions.services().clone().keep_advisory_locks(shutdown.clone()));
+    tokio::spawn(sessions.services().clone().deliver_notifications(shutdown));
+}
+
+/// Runs the background work that writes shared keys whenever the site may do so, and ends the sessions of past
+/// terms.
+async fn follow_role(sessions: SessionFactory, shutdown: impl Future<Output = ()> + Send) {
+    tokio::pin!(shutdown);
+    let shared = sessions.services();
+    let (mut workers, mut term) = (JoinSet::new(), shared.catalog.term());
+    loop {
+        let site = shared.catalog.site();
+        if term != shared.catalog.term() {
+            term = shared.catalog.term();
+            workers = JoinSet::new();
+            shared.server.cluster.pace().forget_versions();
+            for session in shared.sessions.lock().values() {
+                let session = session.lock();
+                if session.term < term {
+                    session.cancel.end_by_demotion();
+                }
+            }
+            continue;
+        }
+        if site.role.writes() && workers.is_empty() {
+            workers.spawn(run_jobs(sessions.clone(), pending()));
+            workers.spawn(crate::Scheduler::of(&sessions).keep());
+            workers.spawn(run_subscriptions(sessions.clone(), pending()));
+            workers.spawn(meridian_session::Background::of(sessions.services()).watch());
+            workers.spawn(sessions.services().clone().keep_change_log(pending()));
+            workers.spawn(sessions.services().clone().keep_conflicts());
+            workers.spawn(meridian_session::sweep_answers(shared.clone()));
+        }
+        tokio::select! {
+            biased;
+            () = &mut shutdown => return,
+            () = shared.kv.site_changed(&site) => {}
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Modes of transactions, and settings that depend on them, as PostgreSQL 15 answers.
+
+use super::{World, run_block};
+use meridian_session::Session;
+
+async fn last(session: &mut Session, script: &[&str]) -> String {
+    let mut told = String::new();
+    for sql in script {
+        told = run_block(session, sql).await;
+    }
+    told
+}
+
+#[tokio::test]
+async fn modes_are_said_before_anything_happens() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    last(&mut s, &["create table t (x int primary key)"]).await;
+    for (script, told) in [
+        (
+            &["begin read only", "savepoint s", "set transaction read write"][..],
+            "25001: cannot set transaction read-write mode inside a read-only transaction",
+        ),
+        (
+            &["begin read only", "select 1", "set transaction read write"],
+            "25001: transaction read-write mode must be set before any query",
+        ),
+        (
+            &["begin", "select 1", "set transaction isolation level serializable"],
+            "25001: SET TRANSACTION ISOLATION LEVEL must be called before any query",
+        ),
+        (
+            &["begin", "savepoint s", "set transaction isolation level repeatable read"],
+            "25001: SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction",
+        ),
+        (
+            &["begin", "savepoint s", "set transaction deferrable"],
+            "25001: SET TRANSACTION [NOT] DEFERRABLE cannot be called within a subtransaction",
+        ),
+        (&["begin", "select 1", "begin isolation level repeatable read"], "25001: SET TRANSACTION ISOLATION"),
+        (&["begin", "begin read only", "insert into t values (1)"], "25006"),
+        (&["begin", "create database d"], "25001: CREATE DATABASE cannot run inside a transaction block"),
+        (&["rollback and chain"], "25P01: ROLLBACK AND CHAIN can only be used in transaction blocks"),
+        (
+            &["select 1; rollback and chain"],
+            "25P01: ROLLBACK AND CHAIN can only be used in transaction blocks",
+        ),
+    ] {
+        let answer = last(&mut s, script).await;
+        assert!(answer.contains(told), "{script:?}: {answer}");
+        last(&mut s, &["rollback"]).await;
+    }
+    let fine =
+        ["begin isolation level serializable", "select 1", "set transaction isolation level serializable"];
+    assert_eq!(last(&mut s, &fine).await, "SET\n(T)\n");
+    let fine = ["rollback", "begin", "select 1", "set transaction isolation level read committed"];
+    assert_eq!(last(&mut s, &fine).await, "SET\n(T)\n");
+    last(&mut s, &["rollback"]).await;
+}
+
+#[tokio::test]
+async fn settings_know_the_transaction() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    let ask = "select current_setting('transaction_isolation') as i, current_setting('transaction_read_only') as r, \
+               (select setting from pg_settings where name = 'transaction_deferrable') as d";
+    let told = last(&mut s, &["begin isolation level repeatable read read only deferrable", ask]).await;
+    assert_eq!(told, "[i | r | d]\nrepeatable read | on | on\nSELECT 1\n(T)\n");
+    assert_eq!(last(&mut s, &["rollback", ask]).await, "[i | r | d]\nserializable | off | off\nSELECT 1\n");
+    let told =
+        last(&mut s, &["set default_transaction_deferrable = on", "show transaction_deferrable"]).await;
+    assert_eq!(told, "[transaction_deferrable]\non\nSHOW\n");
+    let told = last(&mut s, &["set local search_path to pg_catalog; show search_path"]).await;
+    assert_eq!(told, "SET\n[search_path]\npg_catalog\nSHOW\n");
+    assert_eq!(last(&mut s, &["show search_path"]).await, "[search_path]\n\"$user\", public\nSHOW\n");
+    let told = last(
+        &mut s,
+        &["begin", "set my.name = 'x'", "rollback", "select current_setting('my.name', true) = '' as e"],
+    )
+    .await;
+    assert_eq!(told, "[e]\nt\nSELECT 1\n");
+    for setting in ["role", "session authorization"] {
+        let told = last(&mut s, &[&format!("set {setting} nosuch")]).await;
+        assert!(told.contains("22023: role \"nosuch\" does not exist"), "{told}");
+    }
+    assert_eq!(last(&mut s, &["set role root; set role none"]).await, "SET\nSET\n");
+}
+
+#[tokio::test]
+async fn a_transaction_begins_with_its_first_statement() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    last(&mut s, &["create table t (x int primary key)"]).await;
+    assert_eq!(last(&mut s, &["select now() = statement_timestamp() as e"]).await, "[e]\nt\nSELECT 1\n");
+    let id = "select txid_current_if_assigned() is null as e";
+    assert_eq!(last(&mut s, &["begin", id]).await, "[e]\nt\nSELECT 1\n(T)\n");
+    assert_eq!(last(&mut s, &["insert into t values (1)", id]).await, "[e]\nf\nSELECT 1\n(T)\n");
+    last(&mut s, &["rollback"]).await;
+}
+
+#[tokio::test]
+async fn transactions_of_different_sessions_have_ascending_ids() {
+    let world = World::new().await;
+    let mut before = 0;
+    for _ in 0..3 {
+        let told = last(&mut world.session().await, &["select txid_current()"]).await;
+        let id: i64 = told.lines().nth(1).unwrap().parse().unwrap();
+        assert!(id > before, "{id} after {before}");
+        before = id;
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_statement_follows_the_search_path() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    last(&mut s, &["create schema a", "create table a.t (x int)", "insert into a.t values (1)"]).await;
+    last(&mut s, &["create schema b", "create table b.t (x int)", "insert into b.t values (2)"]).await;
+    let first =
+        last(&mut s, &["set search_path = a", "prepare p (int) as select x, $1 from t", "execute p (7)"])
+            .await;
+    assert_eq!(first, "[x | ?column?]\n1 | 7\nSELECT 1\n");
+    assert_eq!(
+        last(&mut s, &["set search_path = b", "execute p (7)"]).await,
+        "[x | ?column?]\n2 | 7\nSELECT 1\n"
+    );
+    let told = last(
+        &mut s,
+        &["select parameter_types, from_sql, prepare_time <= now() as e from pg_prepared_statements"],
+    )
+    .await;
+    assert_eq!(told, "[parameter_types | from_sql | e]\n{integer} | t | t\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_database_is_not_dropped_under_its_sessions() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    last(&mut s, &["create database d"]).await;
+    let params =
+        meridian_session::SessionParams { user: "root".into(), database: "d".into(), ..Default::default() };
+    let other = world.factory.open(params).await.unwrap();
+    let (told, ()) = tokio::join!(run_block(&mut s, "drop database d"), async {
+        tokio::time::sleep(std::time::Duration::from_millis(120)).await;
+        drop(other);
+    });
+    assert_eq!(told, "DROP DATABASE\n", "it waits for a client that leaves");
+}
+
+#[tokio::test]
+async fn a_large_object_is_read_as_it_was_opened() {
+    let world = World::new().await;
+    let (mut reader, mut writer) = (world.session().await, world.session().await);
+    last(&mut writer, &["select lo_from_bytea(7, 'old')"]).await;
+    last(&mut reader, &["begin isolation level read committed", "select lo_open(7, 262144)"]).await;
+    last(&mut writer, &["select lo_put(7, 0, 'new')"]).await;
+    let read = "select encode(loread(0, 3), 'escape') || encode(lo_get(7), 'escape')";
+    assert!(last(&mut reader, &[read]).await.contains("\noldnew\n"));
+    let told = last(&mut reader, &["select lo_put(7, 0, 'own')", "select loread(0, 1)"]).await;
+    assert!(told.contains("0A000"), "{told}");
+}

@@ -1,0 +1,120 @@
+//! What an ordinary role may read and do, where PostgreSQL has nothing to compare with.
+
+use meridian_catalog::{Readers, virtual_tables};
+use meridian_plan::physical::ClusterFunction;
+
+use super::{World, run_block};
+use meridian_session::{Session, SessionParams};
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+    out
+}
+
+async fn refused(session: &mut Session, sql: &str) {
+    let out = run_block(session, sql).await;
+    assert!(out.contains("ERROR 42501"), "{sql}: {out}");
+}
+
+/// The sessions of `root` and of `eve`, who may make objects.
+async fn world() -> (World, Session, Session) {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create user eve").await;
+    run(&mut root, "grant create on schema public to eve").await;
+    let params = SessionParams { user: "eve".into(), database: "defaultdb".into(), ..Default::default() };
+    let eve = world.factory.open(params).await.unwrap();
+    (world, root, eve)
+}
+
+/// The statements that reach something in FROM.
+fn routes(from: &str) -> [String; 14] {
+    [
+        format!("select * from {from}"),
+        format!("select (select count(*) from {from})"),
+        format!("with w as materialized (select 1 from {from}) select * from w"),
+        format!("create table made as select 1 as one from {from}"),
+        format!("copy (select 1 from {from}) to stdout"),
+        format!("explain analyze select 1 from {from}"),
+        format!("do $$ begin perform 1 from {from}; end $$"),
+        format!("do $$ begin execute $q$ select 1 from {from} $q$; end $$"),
+        format!("insert into own select 1 from {from}"),
+        format!("update own set id = 1 returning (select count(*) from {from})"),
+        format!("deallocate all; prepare q as select 1 from {from}; execute q"),
+        format!("create or replace view v as select 1 as one from {from}; select * from v"),
+        format!("create materialized view m as select 1 as one from {from}"),
+        format!(
+            "create or replace function f() returns int language sql as $$ select 1 from {from} $$; select f()"
+        ),
+    ]
+}
+
+#[tokio::test]
+async fn closed_tables_and_functions_are_closed_on_every_route() {
+    let (_world, mut root, mut eve) = world().await;
+    run(&mut root, "create table t (id int primary key)").await;
+    run(&mut eve, "create table own as select 1 as id").await;
+    let mut closed = Vec::new();
+    for table in
+        virtual_tables().filter(|table| table.readers != Readers::All && table.exists_in(Default::default()))
+    {
+        closed.push(format!("{}.{}", table.schema, table.name));
+        closed.extend((table.schema == "meridian").then(|| format!("meridian.{}()", table.name)));
+    }
+    assert!(closed.iter().any(|name| name == "meridian.statements()"));
+    for (name, function) in ClusterFunction::ALL {
+        let arguments = match function {
+            ClusterFunction::SplitAt | ClusterFunction::MergeAt => "'t', 1",
+            ClusterFunction::CheckTable => "'t'",
+            ClusterFunction::Scrub => "",
+            ClusterFunction::MoveReplica => "1, 1, 2",
+            ClusterFunction::ChangeReplica(_) | ClusterFunction::TransferLeader => "1, 1",
+        };
+        closed.push(format!("meridian.{name}({arguments})"));
+    }
+    for sql in closed.iter().flat_map(|from| routes(from)) {
+        refused(&mut eve, &sql).await;
+    }
+}
+
+#[tokio::test]
+async fn the_past_is_read_under_the_policies_and_the_columns_of_today() {
+    let (world, mut root, mut eve) = world().await;
+    run(&mut root, "create table note (who name, card text)").await;
+    run(&mut root, "create view cards as select card from note").await;
+    run(&mut root, "grant select on note, cards to eve").await;
+    run(&mut root, "insert into note values ('eve', 'a'), ('boss', 'b')").await;
+    let then = run(&mut root, "show commit_timestamp").await.lines().nth(1).unwrap().to_owned();
+    run(&mut root, "create or replace view cards as select 'hidden'::text as card").await;
+    run(&mut root, "alter table note drop card").await;
+    run(&mut root, "alter table note enable row level security").await;
+    run(&mut root, "create policy own on note using (who = current_user)").await;
+    let past = |query: &str| format!("{query} as of system time '{then}'");
+    assert_eq!(run(&mut eve, &past("select who from note")).await, "[who]\neve\nSELECT 1\n");
+    refused(&mut eve, &past("select card from note")).await;
+    refused(&mut eve, &past("select card from cards")).await;
+    assert!(run(&mut root, &past("select card from note")).await.contains("SELECT 2"));
+    drop(world);
+}
+
+#[tokio::test]
+async fn a_session_does_not_get_the_rights_of_a_new_role_with_its_name() {
+    let (_world, mut root, mut eve) = world().await;
+    run(&mut root, "create table secret (word text)").await;
+    run(&mut root, "alter role eve rename to evelyn").await;
+    run(&mut root, "create role eve superuser").await;
+    refused(&mut eve, "select * from secret").await;
+    refused(&mut eve, "create role another").await;
+}
+
+#[tokio::test]
+async fn only_its_owner_reindexes_a_database() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "create role clerk; set role clerk").await;
+    let told = run_block(&mut s, "reindex database defaultdb").await;
+    assert_eq!(told, "ERROR 42501: must be owner of database defaultdb\n");
+    run_block(&mut s, "reset role; alter database defaultdb owner to clerk; set role clerk").await;
+    assert_eq!(run_block(&mut s, "reindex database defaultdb").await, "REINDEX\n");
+}

@@ -1,0 +1,120 @@
+//! Sequences: no value is given twice, whatever becomes of transactions, and of other nodes.
+
+use std::collections::HashSet;
+
+use futures::future::join_all;
+use meridian_kv_api::{KvError, RetryReason};
+
+use super::{World, run_block};
+use meridian_session::Session;
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+    out
+}
+
+/// The numbers that a query shows.
+fn numbers(out: &str) -> impl Iterator<Item = i64> {
+    out.lines().filter_map(|line| line.parse().ok())
+}
+
+async fn number(session: &mut Session, sql: &str) -> i64 {
+    let out = run(session, sql).await;
+    numbers(&out).next().unwrap_or_else(|| panic!("{sql}: {out}"))
+}
+
+/// Draws values in several ways, in transactions that end in several ways. What it was shown.
+async fn draw(mut session: Session, seed: usize) -> Vec<i64> {
+    let mut drawn = Vec::new();
+    for step in 0..30 {
+        let sql = match (seed * 7 + step * 5) % 6 {
+            0 => "select nextval('s')",
+            1 => "select nextval('s') from generate_series(1, 5)",
+            2 => "insert into t (b) values (1), (2), (3) returning a",
+            3 => "begin; insert into t (b) values (1) returning a; rollback",
+            4 => "begin; select nextval('s'); insert into t (b) values (1) returning a; commit",
+            _ => "insert into t (b) select g from generate_series(1, 20) g returning a",
+        };
+        drawn.extend(numbers(&run(&mut session, sql).await));
+    }
+    drawn
+}
+
+#[tokio::test]
+async fn sessions_of_several_nodes_never_get_a_value_twice() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, "create sequence s").await;
+    run(&mut session, "create table t (a bigint primary key default nextval('s'), b int)").await;
+    let mut sessions = Vec::new();
+    for _ in 0..3 {
+        let node = world.another_node().await;
+        for _ in 0..3 {
+            sessions.push(node.session().await);
+        }
+    }
+    let drawn = join_all(sessions.into_iter().enumerate().map(|(seed, session)| draw(session, seed))).await;
+    let all: Vec<i64> = drawn.into_iter().flatten().collect();
+    let distinct: HashSet<i64> = all.iter().copied().collect();
+    assert_eq!(distinct.len(), all.len(), "a value was given twice");
+    assert!(all.len() > 1_000 && all.iter().all(|value| *value > 0));
+}
+
+#[tokio::test]
+async fn values_count_one_by_one_and_are_not_given_back() {
+    let world = World::new().await;
+    let mut a = world.session().await;
+    run(&mut a, "create sequence s; create table t (a serial primary key, b int)").await;
+    let mut b = world.another_node().await.session().await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 1);
+    run(&mut a, "begin; select nextval('s'); rollback").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 3);
+    let out = run(&mut b, "insert into t (b) select g from generate_series(1, 100) g returning a").await;
+    assert!(numbers(&out).eq(1..=100), "{out}");
+    assert_eq!(number(&mut a, "insert into t (b) values (1) returning a").await, 101);
+}
+
+#[tokio::test]
+async fn a_block_that_is_run_again_draws_what_it_has_shown() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "create table t (a serial primary key, b int); create table u (a int primary key, b int)")
+        .await;
+    run(&mut a, "insert into u values (1, 1)").await;
+    run(&mut a, "begin").await;
+    assert_eq!(number(&mut a, "insert into t (b) values (1) returning a").await, 1);
+    run(&mut a, "update u set b = b + 1").await;
+    let id = a.attempt_id().expect("the block has begun");
+    assert!(world.kv.wound(id));
+    assert_eq!(number(&mut b, "insert into t (b) values (2) returning a").await, 2);
+    assert_eq!(number(&mut a, "insert into t (b) values (3) returning a").await, 3);
+    world.kv.fail_next_commit(KvError::Retry { reason: RetryReason::LocksLost });
+    run(&mut a, "commit").await;
+    let out = run(&mut a, "select a * 10 + b from t order by a").await;
+    assert!(numbers(&out).eq([11, 22, 33]), "{out}");
+    // A statement of its own, too.
+    world.kv.fail_next_commit(KvError::Retry { reason: RetryReason::LocksLost });
+    assert_eq!(number(&mut a, "insert into t (b) values (4) returning a").await, 4);
+    assert_eq!(number(&mut a, "select lastval()").await, 4);
+}
+
+#[tokio::test]
+async fn a_sequence_that_is_set_goes_on_from_there_on_all_nodes() {
+    let world = World::new().await;
+    let mut a = world.session().await;
+    run(&mut a, "create sequence s").await;
+    let mut b = world.another_node().await.session().await;
+    for round in 1..4 {
+        // Values are taken ahead here.
+        for _ in 0..20 {
+            assert!(number(&mut b, "select nextval('s')").await < round * 1_000);
+        }
+        assert_eq!(number(&mut a, &format!("select setval('s', {})", round * 1_000)).await, round * 1_000);
+        assert_eq!(number(&mut b, "select nextval('s')").await, round * 1_000 + 1);
+    }
+    run(&mut a, "alter sequence s restart with 7").await;
+    assert_eq!(number(&mut a, "select nextval('s')").await, 7);
+    let mut c = world.another_node().await.session().await;
+    assert_eq!(number(&mut c, "select nextval('s')").await, 8);
+}

@@ -1,0 +1,66 @@
+//! Schema changes beside an open block that has changed the schema.
+
+use super::{World, run_block};
+use meridian_session::Session;
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+    out
+}
+
+async fn world() -> (World, Session, Session) {
+    let world = World::new().await;
+    let (mut a, b) = (world.session().await, world.session().await);
+    run(
+        &mut a,
+        "create table t (n int); create table u (n int); create schema s; create type e as enum ('a')",
+    )
+    .await;
+    (world, a, b)
+}
+
+#[tokio::test]
+async fn unrelated_changes_neither_wait_nor_conflict() {
+    let (_world, mut a, mut b) = world().await;
+    run(&mut a, "set transparent_retries = off").await;
+    run(&mut a, "begin; alter table t add a int; create table one (n int); savepoint p").await;
+    for sql in ["create table two (n int)", "alter table u add b int", "analyze t", "drop type e"] {
+        run(&mut b, sql).await;
+    }
+    run(&mut a, "drop table one; rollback to p; insert into one select b from u, two").await;
+    run(&mut b, "begin; create view v as select 1").await;
+    tokio::join!(run(&mut a, "commit"), run(&mut b, "commit"));
+    run(&mut b, "select a, b from t, u, one, two, v").await;
+}
+
+#[tokio::test]
+async fn a_conflicting_change_waits_and_is_planned_again() {
+    for (block, other, state) in [
+        ("create table x (n int)", "create view x as select 1", "42P07"),
+        ("drop table t", "create view v as select n from t", "42P01"),
+        ("create view v as select n from t", "drop table t", "2BP01"),
+        ("create table x (n e)", "drop type e", "2BP01"),
+        ("drop schema s", "create table s.x (n int)", "3F000"),
+        ("create table s.x (n int)", "drop schema s", "2BP01"),
+        ("alter table t add a int", "alter table t add a text", "42701"),
+    ] {
+        for start in ["", "begin; "] {
+            let (_world, mut a, mut b) = world().await;
+            run(&mut a, &format!("begin; {block}")).await;
+            let other = format!("{start}{other}");
+            let (told, _) = tokio::join!(run_block(&mut b, &other), run(&mut a, "commit"));
+            assert!(told.contains(state), "{block} | {other}: {told}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_change_that_has_timed_out_takes_no_effect() {
+    let (_world, mut a, mut b) = world().await;
+    run(&mut a, "begin; alter table t add a int").await;
+    run(&mut b, "set statement_timeout = 200").await;
+    assert!(run_block(&mut b, "alter table t add b int").await.contains("57014"));
+    run(&mut a, "commit").await;
+    run(&mut a, "alter table t add b int").await;
+}
