@@ -7,7 +7,7 @@ use meridian_exec::admission::Entry;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
-use crate::portal::Portal;
+use crate::run::portal::Portal;
 use crate::session::Session;
 
 /// Begins the admission of a request, with its plan if that is known. The caller awaits the

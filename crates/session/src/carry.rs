@@ -37,10 +37,10 @@ use meridian_types::{Duration, Gate};
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::portal::Portal;
-use crate::routines::is_routine;
+use crate::commands::routines::is_routine;
+use crate::run::portal::Portal;
+use crate::run::step_kind::copies_in;
 use crate::session::Session;
-use crate::step_kind::copies_in;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading};
 use crate::txn::checkpoint::Undo;

@@ -25,8 +25,8 @@ use meridian_types::{Duration, Timestamp};
 use smallvec::SmallVec;
 
 use crate::cache::CachedPlan;
-use crate::control::timestamp_text;
-use crate::routines::is_routine;
+use crate::commands::control::timestamp_text;
+use crate::commands::routines::is_routine;
 use crate::session::Session;
 use crate::txn::journal::{Request, Step};
 use crate::txn::redo::Effect;

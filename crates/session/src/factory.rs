@@ -16,7 +16,7 @@ use meridian_services::{ServerSettings, Services};
 
 use crate::api::SessionParams;
 use crate::jobs::JobRunner;
-use crate::replication::Replication;
+use crate::protocol::replication::Replication;
 use crate::roles;
 use crate::roles::Login;
 use crate::session::Session;

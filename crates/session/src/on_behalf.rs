@@ -12,9 +12,9 @@ use meridian_services::view::View;
 
 use crate::api::{Flow, ResultSink, SessionParams};
 use crate::factory::SessionFactory;
+use crate::protocol::several::Script;
 use crate::roles::Login;
 use crate::session::{Origin, Session};
-use crate::several::Script;
 
 /// Whose work a session does. There are no defaults: each field decides with whose rights which code runs.
 pub struct OnBehalf {

@@ -50,7 +50,7 @@ impl Session {
             context.base = context.base.max(at);
             at = self.await_given(database, &context).await?.unwrap_or(at);
         }
-        let has_cursors = self.portals.any(crate::portal::Portal::has_pending_reads);
+        let has_cursors = self.portals.any(crate::run::portal::Portal::has_pending_reads);
         if let Some(t) = self.txn.open_mut().filter(|t| !t.available.has_begun()) {
             t.raise_snapshot(at, has_cursors)?;
         }

@@ -30,13 +30,13 @@ use crate::catalog_access::PastCatalog;
 use crate::factory::SessionFactory;
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
-use crate::portals::Portals;
-use crate::replication::Replication;
+use crate::protocol::replication::Replication;
+use crate::protocol::several::Script;
+use crate::protocol::simple::Query;
+use crate::protocol::statements::PreparedStatements;
 use crate::roles::Identity;
-use crate::several::Script;
-use crate::simple::Query;
-use crate::statements::PreparedStatements;
-use crate::step_kind::restarts_alone;
+use crate::run::portals::Portals;
+use crate::run::step_kind::restarts_alone;
 use crate::temporary::Temporaries;
 use crate::txn::journal::Request;
 use crate::txn::{Txn, in_failed_transaction};
@@ -455,9 +455,9 @@ impl Session {
         if self.is_current(plan) {
             return Ok(plan.clone());
         }
-        let Some(fresh) = crate::replan::plan_again(self, plan)? else { return Ok(plan.clone()) };
+        let Some(fresh) = crate::run::replan::plan_again(self, plan)? else { return Ok(plan.clone()) };
         if !fresh.has_same_types(plan) {
-            return Err(crate::replan::changed_result_type());
+            return Err(crate::run::replan::changed_result_type());
         }
         Ok(Arc::new(fresh))
     }

@@ -16,7 +16,7 @@ use meridian_plan::session::{Listening, SessionStatement};
 use meridian_types::Timestamp;
 use tokio::task::JoinSet;
 
-use crate::control::timestamp_text;
+use crate::commands::control::timestamp_text;
 use crate::factory::SessionFactory;
 use crate::session::Session;
 use crate::txn::Txn;

@@ -10,7 +10,7 @@ use meridian_datum::Result;
 
 use super::own_statement;
 use super::reliance::{reads_committed, rely};
-use crate::portal::Portal;
+use crate::run::portal::Portal;
 use crate::session::Session;
 
 /// `true` if the last statement may have locked rows without writing them, or opened or closed a cursor.

@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{can_carry, has_read_in_time, newest_catalog, to_present};
-use crate::routines::is_routine;
+use crate::commands::routines::is_routine;
+use crate::run::step_kind::copies_in;
 use crate::session::Session;
-use crate::step_kind::copies_in;
 use crate::txn::Txn;
 use crate::txn::carry::{Reading, spoils};
 use crate::txn::journal::Call;

@@ -13,7 +13,7 @@ use meridian_services::statistics::{Class, Sender};
 use tokio::time::Instant;
 
 use crate::cache::CachedPlan;
-use crate::control::timestamp_text;
+use crate::commands::control::timestamp_text;
 use crate::session::Session;
 
 /// Gives the line once the query has run.

@@ -19,8 +19,8 @@ use meridian_services::settings::staleness::Staleness;
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
 use crate::carry;
-use crate::portal::Portal;
-use crate::routines::is_routine;
+use crate::commands::routines::is_routine;
+use crate::run::portal::Portal;
 use crate::session::Session;
 use crate::txn::journal::Call;
 

@@ -9,9 +9,9 @@ use meridian_services::results::Reason;
 
 use crate::api::{Flow, ResultSink};
 use crate::cache::CachedPlan;
-use crate::extended::unknown_portal;
+use crate::protocol::extended::unknown_portal;
+use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::step_kind::Kind;
 use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
 use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
 use crate::{audit, trips};

@@ -10,10 +10,16 @@
 pub(crate) mod answer;
 pub(crate) mod begin;
 mod copy;
+pub(crate) mod late_locks;
 mod meter;
+pub(crate) mod portal;
+pub(crate) mod portals;
 mod redo;
+pub(crate) mod replan;
 pub(crate) mod rows;
+pub(crate) mod running;
 pub(crate) mod statement;
+pub(crate) mod step_kind;
 
 use std::ops::Range;
 
@@ -23,9 +29,9 @@ use meridian_exec::is_retry;
 use meridian_services::copied::Copied;
 
 use crate::api::{Flow, ResultSink};
-use crate::portal::Portal;
+use crate::run::portal::Portal;
+use crate::run::step_kind::{Kind, copies_in, restarts_alone};
 use crate::session::Session;
-use crate::step_kind::{Kind, copies_in, restarts_alone};
 use crate::txn::digest::{Digesting, digest_of};
 use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
 use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
@@ -121,7 +127,9 @@ impl Session {
             Request::CopyData(data) => self.continue_copy(Some(data), sink).await,
             Request::CopyDone => self.continue_copy(None, sink).await,
             Request::Script { first, .. } => self.run_statements(*first, sink).await,
-            Request::Login => crate::event_triggers::try_login(self, sink).await.map(|()| Flow::Done),
+            Request::Login => {
+                crate::commands::event_triggers::try_login(self, sink).await.map(|()| Flow::Done)
+            }
             Request::Commit => {
                 self.visit.iter().for_each(|visit| visit.note_output(sink));
                 self.commit().await.map(|()| Flow::Done)

@@ -25,10 +25,10 @@ use super::begin::Begun;
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
 use crate::carry;
-use crate::extended::{cannot_be_run, unknown_portal};
-use crate::portal::{Hold, Portal, PortalState, Suspension};
-use crate::routines::is_routine;
-use crate::running::Running;
+use crate::commands::routines::is_routine;
+use crate::protocol::extended::{cannot_be_run, unknown_portal};
+use crate::run::portal::{Hold, Portal, PortalState, Suspension};
+use crate::run::running::Running;
 use crate::session::Session;
 use crate::txn::journal::Call;
 

@@ -23,10 +23,10 @@ use super::redo::Resume;
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
 use crate::carry;
-use crate::portal::Portal;
-use crate::routines::is_routine;
+use crate::commands::routines::is_routine;
+use crate::run::portal::Portal;
+use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::step_kind::Kind;
 use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
 use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
 
@@ -196,8 +196,8 @@ impl Session {
                 self.check_unused(ddl)?;
                 self.txn.calls.params = params;
                 self.adopt_read_only();
-                match crate::extensions::is_concerned(self, ddl) {
-                    true => crate::extensions::change(self, ddl, plan, sink).await?,
+                match crate::commands::extensions::is_concerned(self, ddl) {
+                    true => crate::commands::extensions::change(self, ddl, plan, sink).await?,
                     false => Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?,
                 }
             }

@@ -25,9 +25,9 @@ use super::send::Request;
 use super::visit::is_portable;
 use crate::api::{Format, ResultSink};
 use crate::cache::CachedPlan;
-use crate::portal::Portal;
+use crate::protocol::simple::Query;
+use crate::run::portal::Portal;
 use crate::session::{Origin, Session};
-use crate::simple::Query;
 
 /// More habits are all forgotten.
 const HABITS_MAX: usize = 4096;

@@ -14,8 +14,8 @@ use meridian_types::Gate;
 use super::Txn;
 use super::journal::Call;
 use crate::cache::CachedPlan;
-use crate::routines::is_routine;
-use crate::step_kind::copies_in;
+use crate::commands::routines::is_routine;
+use crate::run::step_kind::copies_in;
 use crate::txn::checkpoint::Checkpoint;
 use crate::txn::redo::Effect;
 

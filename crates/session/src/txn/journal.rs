@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 
 use crate::api::RowDescription;
 use crate::cache::CachedPlan;
-use crate::portal::Suspension;
+use crate::run::portal::Suspension;
 use crate::volatile::Seed;
 
 /// Estimated size of a step without its text and parameters.

@@ -63,7 +63,7 @@ pub(crate) struct Txn {
     pub(crate) started: i64,
     /// Enforces `transaction_timeout`.
     pub(crate) timer: Option<Timer>,
-    pub(crate) calls: crate::routines::Calls,
+    pub(crate) calls: crate::commands::routines::Calls,
     pub(crate) guards: Guards,
     /// The online work of its schema changes, which outlasts a retry. `None` until the first change begins.
     pub(crate) scaffolds: Option<Arc<Scaffolds>>,

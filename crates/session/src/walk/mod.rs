@@ -22,7 +22,7 @@ use meridian_types::Gate;
 
 use crate::api::{ResultSink, Severity};
 use crate::cache::CachedPlan;
-use crate::control::not_in_block;
+use crate::commands::control::not_in_block;
 use crate::run::answer::command_tag;
 use crate::session::Session;
 

@@ -12,11 +12,11 @@ use meridian_plan::{ParsedStatement, StatementPlan};
 
 use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
-use crate::portal::{Portal, PortalState};
+use crate::protocol::statements::{Prepared, duplicate_statement};
 use crate::run::answer::command_tag;
-use crate::running::Running;
+use crate::run::portal::{Portal, PortalState};
+use crate::run::running::Running;
 use crate::session::Session;
-use crate::statements::{Prepared, duplicate_statement};
 use crate::txn::in_failed_transaction;
 use crate::txn::journal::{Call, Request};
 

@@ -5,8 +5,8 @@ use meridian_plan::session::{ArgumentCalls, SessionStatement};
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
-use crate::portal::Portal;
-use crate::routines::is_routine;
+use crate::commands::routines::is_routine;
+use crate::run::portal::Portal;
 use crate::session::Session;
 use crate::txn::journal::Lost;
 

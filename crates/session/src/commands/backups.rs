@@ -12,7 +12,7 @@ use meridian_services::settings::staleness::parse_duration;
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};
-use crate::control::not_in_block;
+use crate::commands::control::not_in_block;
 use crate::factory::SessionFactory;
 use crate::session::Session;
 

@@ -7,7 +7,7 @@ use meridian_datum::SqlError;
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{ResultSink, Severity};
-use crate::control::only_in_block;
+use crate::commands::control::only_in_block;
 use crate::session::Session;
 
 impl Session {

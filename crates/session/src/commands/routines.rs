@@ -270,7 +270,7 @@ impl Host for TopLevel<'_> {
 
     async fn drain(&mut self) -> Result<(), SqlError> {
         if self.session.view.notices.alarm.is_due() {
-            crate::routines::commands::send_ahead(self.session, self.sink).await;
+            crate::commands::routines::commands::send_ahead(self.session, self.sink).await;
         }
         if self.sink.is_full() {
             Box::pin(crate::carry::before_lasting_effect(self.session)).await?;

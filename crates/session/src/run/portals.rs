@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
 
-use crate::portal::Portal;
+use crate::run::portal::Portal;
 
 /// Most drivers use only the unnamed portal, so it is kept outside the map.
 #[derive(Default)]

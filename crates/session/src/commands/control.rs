@@ -90,8 +90,12 @@ impl Session {
                 statement.tag()
             }
             SessionStatement::LargeObjects { oids, change, tag } => {
-                Box::pin(crate::event_triggers::around_large_objects(self, (oids, change, *tag), sink))
-                    .await?;
+                Box::pin(crate::commands::event_triggers::around_large_objects(
+                    self,
+                    (oids, change, *tag),
+                    sink,
+                ))
+                .await?;
                 self.send_warnings(sink);
                 *tag
             }
@@ -156,11 +160,14 @@ impl Session {
                     Box::pin(self.analyze_tables(tables, columns)).await?;
                 }
                 if matches!(*command, "REINDEX" | "CLUSTER") && !tables.is_empty() {
-                    Box::pin(crate::ddl::guard_tables(self, tables.iter().map(|table| table.id).collect()))
-                        .await?;
+                    Box::pin(crate::commands::ddl::guard_tables(
+                        self,
+                        tables.iter().map(|table| table.id).collect(),
+                    ))
+                    .await?;
                 }
                 if *command == "REINDEX" {
-                    Box::pin(crate::event_triggers::around_reindex(self, indexes, sink)).await?;
+                    Box::pin(crate::commands::event_triggers::around_reindex(self, indexes, sink)).await?;
                     self.send_warnings(sink);
                 }
                 command

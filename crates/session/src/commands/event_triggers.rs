@@ -19,7 +19,7 @@ use meridian_plan::session::LargeObjectChange;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
-use crate::routines::Answer;
+use crate::commands::routines::Answer;
 use crate::session::{Origin, Session};
 use crate::txn::Txn;
 use crate::txn::journal::Request;

@@ -29,7 +29,7 @@ pub(crate) struct Calls {
     pub(crate) command: Option<Arc<Statement>>,
     /// A routine runs a utility statement other than DO and CALL.
     is_in_utility: bool,
-    /// A statement runs whose end takes the [late locks](crate::late_locks).
+    /// A statement runs whose end takes the [late locks](crate::run::late_locks).
     pub(crate) takes_late_locks: bool,
     /// `Some` if that statement may have guessed rows of another region.
     pub(crate) far_batching: Option<meridian_kv_api::Batching>,
@@ -88,7 +88,7 @@ impl Session {
             if let Some(request) = request {
                 self.answer_request(request, &deferred).await;
             } else if let Some(sink) = &mut sink {
-                Box::pin(crate::routines::commands::send_ahead(self, &mut **sink)).await;
+                Box::pin(crate::commands::routines::commands::send_ahead(self, &mut **sink)).await;
             }
         }
     }

@@ -19,14 +19,14 @@ use meridian_services::activity::CursorInfo;
 
 use crate::api::{CommandTag, Format, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
-use crate::control::only_in_block;
-use crate::extended::{cannot_be_run, duplicate_portal};
-use crate::portal::{Hold, Portal, PortalState};
+use crate::commands::control::only_in_block;
+use crate::protocol::extended::{cannot_be_run, duplicate_portal};
+use crate::protocol::statements::Prepared;
 use crate::run::answer::drain;
+use crate::run::portal::{Hold, Portal, PortalState};
 use crate::run::rows::{Feed, Form};
-use crate::running::Running;
+use crate::run::running::Running;
 use crate::session::Session;
-use crate::statements::Prepared;
 
 fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
     Arc::new(CachedPlan::new(query.clone(), None, None, &CatalogSnapshot::default(), None))

@@ -24,8 +24,8 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
+use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::step_kind::Kind;
 use crate::txn::journal::{Call, Lost, Request};
 use crate::txn::redo::Effect;
 use crate::txn::store::Outlook;

@@ -17,7 +17,7 @@ use meridian_services::planted::Bug;
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
-use crate::control::not_in_block;
+use crate::commands::control::not_in_block;
 use crate::session::{Origin, Session};
 use crate::txn::Txn;
 use crate::txn::journal::Call;

@@ -12,7 +12,7 @@ use meridian_plan::session::SessionStatement;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
-use crate::routines::Answer;
+use crate::commands::routines::Answer;
 use crate::session::Session;
 
 /// Without CASCADE, so that an object of a user that depends on the extension refuses the statement.

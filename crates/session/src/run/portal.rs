@@ -9,9 +9,9 @@ use meridian_plan::StatementPlan;
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
-use crate::running::Running;
-use crate::statements::Prepared;
-use crate::step_kind::Kind;
+use crate::protocol::statements::Prepared;
+use crate::run::running::Running;
+use crate::run::step_kind::Kind;
 use crate::txn::journal::Call;
 
 pub(crate) struct Portal {

@@ -8,9 +8,9 @@ use meridian_plan::session::ArgumentCalls;
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
+use crate::protocol::statements::{Prepared, duplicate_statement, unknown_statement};
 use crate::run::statement::Task;
 use crate::session::Session;
-use crate::statements::{Prepared, duplicate_statement, unknown_statement};
 use crate::txn::journal::{Call, Request};
 
 impl Session {
