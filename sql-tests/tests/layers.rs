@@ -194,21 +194,18 @@ fn the_transaction_does_not_know_its_session() {
 #[test]
 fn only_the_retry_loop_restarts_a_transaction() {
     let files = |name| files_that_name("crates/session/src", name);
-    assert_eq!(files("next_attempt"), ["txn/retry.rs"; 2], "one definition and one call");
+    assert_eq!(files("next_attempt"), ["run/redo.rs", "txn/retry.rs"], "one call and one definition");
     for (name, allowed) in [
-        // These write in transactions of the node, which no client sees.
-        (
-            "retry_of",
-            "advisory/node.rs available/committer.rs notify/node.rs sequences/node.rs sequences/store.rs \
-             sent/answers.rs system_rows.rs",
-        ),
-        // These define or forward the method.
-        ("run_again", "advisory/session.rs sequences/session.rs"),
-        ("begin_again", "temporary/rows.rs"),
+        ("retry_of", ""),
+        ("run_again", "run/redo.rs"),
+        // The second only forwards the method.
+        ("begin_again", "run/redo.rs temporary/rows.rs"),
+        ("redo_from", "run/mod.rs run/redo.rs run/statement.rs"),
+        ("Execution", "run/running.rs"),
         // A rollback ends a transaction: at ROLLBACK, after an error, with the connection, or after a batch of a walk.
-        ("roll_back", "control.rs routines.rs session.rs transaction.rs walk/walker.rs"),
+        ("roll_back", "commands/control.rs commands/routines.rs session.rs transaction.rs walk/batches.rs"),
         // A routine that sets the modes of its new transaction gives up a store transaction that has done nothing.
-        ("roll_back_kv", "control/savepoints.rs routines.rs"),
+        ("roll_back_kv", "commands/control/savepoints.rs commands/routines.rs"),
     ] {
         let outside: BTreeSet<_> = files(name).into_iter().filter(|file| !file.starts_with("txn/")).collect();
         assert_eq!(outside, words(allowed), "files outside txn/ that name {name}");

@@ -3,21 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::{async_trait, boxed};
+use async_trait::boxed;
 use futures::future::BoxFuture;
-use meridian_catalog::{Job, JobSession, JobWish, JobWork};
-use meridian_datum::{Batch, EvalContext, SqlError};
+use meridian_catalog::{Job, JobWork};
+use meridian_datum::SqlError;
 use meridian_exec::CancelHandle;
-use meridian_keys::JobId;
-use meridian_kv_api::KvTxn;
-use meridian_plan::session::JobAction;
 use meridian_schema::{DdlServices, Directive, LostParts, Running, is_outage};
-use meridian_services::unattended::settings_of;
-use meridian_session::{
-    CommandTag, CopyHeader, JobRunner, OnBehalf, Origin, ResultSink, RowDescription, Session, SessionFactory,
-    SessionParams, Severity, SinkClosed,
-};
-use meridian_types::Gate;
+use meridian_session::{JobRunner, OnBehalf, Origin, SessionFactory};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;

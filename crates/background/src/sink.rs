@@ -1,27 +1,8 @@
 //! The sink of statements whose results nobody waits for.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use async_trait::async_trait;
-use meridian_catalog::{Job, JobSession, JobWish, JobWork};
 use meridian_datum::{Batch, EvalContext, SqlError};
-use meridian_exec::CancelHandle;
-use meridian_keys::JobId;
-use meridian_kv_api::KvTxn;
-use meridian_plan::session::JobAction;
-use meridian_schema::{DdlServices, Directive, Running, is_outage};
-use meridian_services::unattended::settings_of;
-use meridian_session::{
-    CommandTag, CopyHeader, Origin, ResultSink, RowDescription, Session, SessionFactory, SessionParams,
-    Severity, SinkClosed,
-};
-use meridian_types::Gate;
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
-
-use crate::walk::Walker;
+use meridian_session::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
 
 /// Nobody waits for the results of a job's statement.
 #[derive(Default)]

@@ -4,8 +4,7 @@ use futures::future::BoxFuture;
 use meridian_catalog::Job;
 use meridian_datum::{SqlError, SqlState};
 use meridian_schema::{DdlServices, LostParts, Running, is_outage};
-use meridian_services::unattended::settings_of;
-use meridian_session::{OnBehalf, Origin, Session, SessionFactory, SessionParams};
+use meridian_session::{OnBehalf, Origin, Session, SessionFactory};
 
 use crate::jobs::heed_cancellation;
 use crate::sink::NoSink;

@@ -1,18 +1,10 @@
 //! Starts the background work, and lets it follow the role of the site.
 
 use std::future::pending;
-use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meridian_catalog::CatalogGuard;
-use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::{refuse_on_standby, sql_error};
-use meridian_kv_api::ReadBound;
-use meridian_plan::backup::BackupAction;
-use meridian_plan::session::{Listening, SessionStatement};
-use meridian_session::{Session, SessionFactory};
-use meridian_types::Timestamp;
+use meridian_session::SessionFactory;
 use tokio::task::JoinSet;
 
 use crate::jobs::run_jobs;

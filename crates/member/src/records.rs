@@ -8,7 +8,7 @@ use meridian_catalog::{CatalogChange, CatalogError, CatalogStore};
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::{Decommissioned, is_decommissioned, node_record};
-use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, transact};
+use meridian_kv_api::{Attempts, KvError, KvTxn, KvWrite, Locking, transact};
 use meridian_node::{Horizons, Node};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::ClusterSettings;
@@ -17,7 +17,6 @@ use tokio::time::Instant;
 
 use crate::Refused;
 use crate::bootstrap::first_shards;
-
 use crate::versions::{Versions, seconds};
 
 /// A member that can't reach the system shard for this long at its start gives up waiting quietly and says so.

@@ -10,7 +10,7 @@ use meridian_catalog::{
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{Attempts, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, transact};
+use meridian_kv_api::{Attempts, KvError, ReadBound, ReadOnlyOptions, ReadWriteOptions, transact};
 use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::closing::Manner;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::future::FutureExt;
 use meridian_catalog::TableId;
 use meridian_datum::DataType;
 use meridian_exec::admission::SessionAccount;

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::future::FutureExt;
 use meridian_catalog::CatalogCache;
 use meridian_exec::admission::{Admission, SessionAccount};
 use meridian_exec::{MemoryLimits, TemporaryFiles};

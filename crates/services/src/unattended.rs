@@ -9,12 +9,9 @@ use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_schema::DdlServices;
-use parking_lot::Mutex;
 
 use crate::activity::SessionInfo;
-use crate::advisory::SessionLocks;
 use crate::node::Services;
-use crate::sequences::SessionSequences;
 use crate::settings::{Setter, Settings};
 use crate::view::View;
 

@@ -7,8 +7,10 @@ use meridian_exec::admission::Entry;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
+use crate::client::Client;
 use crate::run::portal::Portal;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// Begins the admission of a request, with its plan if that is known. The caller awaits the
 /// result before it runs anything.
@@ -17,26 +19,28 @@ pub(crate) fn enter(
     planned: Option<&PlannedStatement>,
     text: &str,
 ) -> Option<BoxFuture<'static, Result<(), SqlError>>> {
-    crate::role_limits::follow(session);
+    crate::role_limits::follow(&mut session.client);
     // The sender of a request only waits, so the pause and the queue of the node that computes must hold it back.
-    let is_sent = session.visit.is_some();
-    if session.origin.is_node() && !is_sent {
+    let is_sent = session.client.visit.is_some();
+    if session.client.origin.is_node() && !is_sent {
         return None;
     }
-    let account = session.memory.supervisor.account();
-    if !account.begin_statement() || session.is_failed() || planned.is_some_and(|p| only_delimits(session, p))
+    let account = session.client.memory.supervisor.account();
+    if !account.begin_statement()
+        || session.txn.is_failed()
+        || planned.is_some_and(|p| only_delimits(session, p))
     {
         return None;
     }
-    let (login, catalog) = (&session.identity, session.shared.known_catalog());
+    let (login, catalog) = (&session.client.identity, session.client.shared.known_catalog());
     let is_superuser = Authority::of(&catalog, &login.user, "", login.is_unlisted).is_superuser();
     let entry = Entry {
-        has_begun: session.txn.attempt.has_run || holds_locks(session),
+        has_begun: session.txn.attempt.has_run || holds_locks(&session.client, &session.txn),
         is_superuser,
         administers: is_superuser && administers(planned, text),
         is_sent,
     };
-    Some(account.clone().enter(entry, session.cancel.clone()))
+    Some(account.clone().enter(entry, session.client.cancel.clone()))
 }
 
 /// `true` for a query string that can ask before it is parsed, which makes a refusal cheaper.
@@ -49,16 +53,16 @@ pub(crate) fn needs_no_plan(text: &str) -> bool {
 
 /// Ends a request. A session that holds locks keeps its role's place: the other places may all be waiting for them.
 pub(crate) fn leave(session: &Session) {
-    let account = session.memory.supervisor.account();
-    if account.has_place() && session.copy.is_none() && !holds_locks(session) {
+    let account = session.client.memory.supervisor.account();
+    if account.has_place() && session.copy.is_none() && !holds_locks(&session.client, &session.txn) {
         account.leave_place();
     }
 }
 
-fn holds_locks(session: &Session) -> bool {
-    let transaction = session.txn.open();
-    transaction.is_some_and(|t| t.has_draft() || t.reads_under_locks() || session.info.lock().has_id)
-        || session.locks.holds_any()
+fn holds_locks(client: &Client, txn: &Txn) -> bool {
+    let transaction = txn.open();
+    transaction.is_some_and(|t| t.has_draft() || t.reads_under_locks() || client.info.lock().has_id)
+        || client.locks.holds_any()
 }
 
 /// `true` for a statement that begins or ends a transaction, and computes nothing. After a refused BEGIN, a script would

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::{async_trait, boxed};
-use meridian_catalog::{Authority, ROOT, RoleDesc};
+use meridian_catalog::{Authority, RoleDesc};
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, lookup_function};
 
-use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionParams, Severity, SinkClosed};
+use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
 use crate::factory::SessionFactory;
 use crate::on_behalf::OnBehalf;
-use crate::roles::Login;
-use crate::session::Origin;
 
 /// Any database has the tables that are asked.
 const DATABASE: &str = "defaultdb";

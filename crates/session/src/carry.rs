@@ -21,30 +21,25 @@ mod rewrites;
 use std::sync::Arc;
 
 use async_trait::boxed;
-use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
 };
-use meridian_datum::{Datum, SqlError};
+use meridian_datum::SqlError;
 use meridian_exec::{Carry, Statement, outdated_plan, sql_error, statement_snapshot};
 use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
-use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::PlannedStatement;
 use meridian_services::planted::{Bug, has};
 use meridian_services::unattended::write_placeholder;
 use meridian_types::{Duration, Gate};
 
-use crate::api::{Flow, ResultSink, RowDescription};
-use crate::cache::CachedPlan;
-use crate::commands::routines::is_routine;
+use crate::client::Client;
 use crate::run::portal::Portal;
-use crate::run::step_kind::copies_in;
 use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading};
 use crate::txn::checkpoint::Undo;
-use crate::txn::journal::{Call, is_transient};
+use crate::txn::journal::is_transient;
 pub(crate) use locks::{keep_in_place, may_need_securing, secure};
 pub(crate) use prepare::lock_descriptors;
 pub(crate) use reliance::{
@@ -64,8 +59,8 @@ const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Ends a statement. Returns `false` if an activation may have overtaken it, which [`overtaken`] finds out.
-pub(crate) fn end_statement(session: &mut Session) -> bool {
-    let Some(t) = session.txn.open_mut() else { return true };
+pub(crate) fn end_statement(client: &mut Client, txn: &mut Txn) -> bool {
+    let Some(t) = txn.open_mut() else { return true };
     t.attempt.carry.wants_mark = false;
     // A command such as ROLLBACK TO has read nothing, however old its catalog is.
     if !t.attempt.carry.is_running || t.attempt.kv.is_none() {
@@ -79,10 +74,10 @@ pub(crate) fn end_statement(session: &mut Session) -> bool {
     if !tables.is_empty() {
         let written = carry.written.get_or_insert_default();
         written.lock().extend(tables.iter().map(|table| (*table, version)));
-        session.info.lock().written = Arc::downgrade(written);
+        client.info.lock().written = Arc::downgrade(written);
         carry.listed += tables.len();
     }
-    let is_in_time = session.shared.kv.now().is_ok_and(|now| now.latest() <= lease.guard().limit());
+    let is_in_time = client.shared.kv.now().is_ok_and(|now| now.latest() <= lease.guard().limit());
     if is_in_time {
         (carry.is_running, carry.late_on, carry.awaited, carry.mark) = (false, None, carry.listed, None);
     }
@@ -91,9 +86,9 @@ pub(crate) fn end_statement(session: &mut Session) -> bool {
 
 /// [`end_statement`] for work that cannot be undone.
 pub(crate) async fn end_work(session: &mut Session) {
-    if !end_statement(session) {
+    if !end_statement(&mut session.client, &mut session.txn) {
         let late_before = session.txn.attempt.carry.late_on;
-        Box::pin(find_lateness(session)).await;
+        Box::pin(find_lateness(&mut session.client, &mut session.txn)).await;
         excuse_lateness(&mut session.txn, late_before);
     }
     release(session);
@@ -107,15 +102,15 @@ fn excuse_lateness(t: &mut Txn, late_before: Option<u64>) {
 }
 
 /// The catalog in force, unless the outcome of an activation takes long to learn.
-async fn newest_catalog(session: &mut Session) -> Option<CatalogGuard> {
-    let acquire = session.shared.catalog.acquire_in(Some(&session.database));
+async fn newest_catalog(client: &mut Client) -> Option<CatalogGuard> {
+    let acquire = client.shared.catalog.acquire_in(Some(&client.database));
     tokio::time::timeout(CATALOG_PATIENCE, acquire).await.ok()?.ok()
 }
 
 /// Finds out whether the last statement has used objects that had changed. If so, returns the catalog in force.
-async fn find_lateness(session: &mut Session) -> Option<CatalogGuard> {
-    let newest = newest_catalog(session).await;
-    let t = session.txn.open_mut()?;
+async fn find_lateness(client: &mut Client, txn: &mut Txn) -> Option<CatalogGuard> {
+    let newest = newest_catalog(client).await;
+    let t = txn.open_mut()?;
     let snapshot = t.snapshot_timestamp();
     t.gather_used();
     let lease = t.attempt.lease.as_ref()?;
@@ -153,28 +148,30 @@ impl Overtaken {
 
 /// `Some` if the last statement is worth [undoing](undo). `error` is the one that it has ended with.
 #[boxed]
-pub(crate) async fn overtaken(session: &mut Session, error: Option<&SqlError>) -> Option<Overtaken> {
-    let t = &mut session.txn;
-    let (mark, late_before) = (t.attempt.carry.mark.take(), t.attempt.carry.late_on);
-    if !std::mem::take(&mut t.attempt.carry.is_overtaken) && error.is_some_and(is_transient) {
+pub(crate) async fn overtaken(
+    client: &mut Client,
+    txn: &mut Txn,
+    error: Option<&SqlError>,
+) -> Option<Overtaken> {
+    let (mark, late_before) = (txn.attempt.carry.mark.take(), txn.attempt.carry.late_on);
+    if !std::mem::take(&mut txn.attempt.carry.is_overtaken) && error.is_some_and(is_transient) {
         // Only a rollback or a retry can follow, which undoes the statement.
-        t.attempt.carry.is_running = false;
+        txn.attempt.carry.is_running = false;
         return None;
     }
-    let newest = find_lateness(session).await?;
-    let t = &mut session.txn;
-    let was_late = late_before.is_some() && late_before == t.attempt.carry.late_on;
+    let newest = find_lateness(client, txn).await?;
+    let was_late = late_before.is_some() && late_before == txn.attempt.carry.late_on;
     let is_worth_it =
         mark.as_ref().and_then(|mark| mark.released_in.as_ref()).is_some_and(|kv| !kv.is_large())
-            && t.attempt.carry.refused != newest.snapshot().version()
-            && can_carry(t, &newest, was_late)
+            && txn.attempt.carry.refused != newest.snapshot().version()
+            && can_carry(txn, &newest, was_late)
             && !has(Bug::StatementIsNotUndone);
     if !is_worth_it {
-        excuse_lateness(t, late_before);
+        excuse_lateness(txn, late_before);
         return None;
     }
-    t.attempt.carry.mark = mark;
-    Some(Overtaken { late_on: std::mem::replace(&mut t.attempt.carry.late_on, late_before) })
+    txn.attempt.carry.mark = mark;
+    Some(Overtaken { late_on: std::mem::replace(&mut txn.attempt.carry.late_on, late_before) })
 }
 
 /// `true` if the last statement has read rows only on a snapshot from before the activation.
@@ -195,11 +192,17 @@ pub(crate) async fn undo(session: &mut Session) -> Result<(), SqlError> {
     if let (Some(kv), Some(savepoint)) = (&mark.released_in, mark.kv) {
         kv.rollback_to(savepoint).await.map_err(sql_error)?;
     }
-    session.restore(&mark, Undo::Statement);
+    session.client.restore(
+        &mut session.txn,
+        &mut session.temporary,
+        &mut session.portals,
+        &mark,
+        Undo::Statement,
+    );
     drop(mark);
     // Without this, a carry that is refused from now on would be tried after each run.
-    session.txn.attempt.carry.refused = session.shared.catalog.version();
-    if let Ok(Some(newest)) = session.shared.catalog.try_acquire() {
+    session.txn.attempt.carry.refused = session.client.shared.catalog.version();
+    if let Ok(Some(newest)) = session.client.shared.catalog.try_acquire() {
         follow(session, newest).await;
     }
     session.lease().await
@@ -212,8 +215,8 @@ pub(crate) async fn before_statement(session: &mut Session) {
     };
     let Some(lease) = &t.attempt.lease else { return };
     // Every change that concerns plans limits the older versions.
-    if session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
-        && let Ok(Some(newest)) = session.shared.catalog.try_acquire()
+    if session.client.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
+        && let Ok(Some(newest)) = session.client.shared.catalog.try_acquire()
         && newest.snapshot().version() != t.attempt.carry.refused
     {
         Box::pin(follow(session, newest)).await;
@@ -308,7 +311,7 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
 
 /// Moves the transaction to `newest` with its rows. After an error it is as it was, but for more locks.
 async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlError> {
-    let keyed = locks::tables_of_cursors(session);
+    let keyed = locks::tables_of_cursors(&session.txn, &session.portals);
     let t = &mut session.txn;
     let (Some(lease), Some(kv)) = (&t.attempt.lease, t.attempt.kv.clone()) else {
         return Err(outdated_plan());
@@ -330,9 +333,10 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
         touched.retain(|id| footprint.locked().contains(id) || footprint.written().contains(&TableId(id.0)));
     });
     let old_at = origin.guard.limit();
-    let history = rewrites::History { cache: &session.shared.catalog, old: &old, old_at, newest: &newest };
-    session.cancel.guard(history.keep_keys(&keyed, &t.attempt.deferred)).await??;
-    let rewrites = session.cancel.guard(history.rewrites(&touched)).await??;
+    let history =
+        rewrites::History { cache: &session.client.shared.catalog, old: &old, old_at, newest: &newest };
+    session.client.cancel.guard(history.keep_keys(&keyed, &t.attempt.deferred)).await??;
+    let rewrites = session.client.cancel.guard(history.rewrites(&touched)).await??;
 
     let (savepoint, deferred, was_running) =
         (kv.savepoint(), t.attempt.deferred.mark(), t.attempt.carry.is_running);
@@ -401,14 +405,18 @@ pub(crate) async fn to_present(session: &mut Session) -> Result<(), SqlError> {
     if t.attempt.carry.is_running {
         end_work(session).await;
     }
-    let (t, catalog) = (&mut session.txn, &session.shared.catalog);
+    let (t, catalog) = (&mut session.txn, &session.client.shared.catalog);
     t.gather_used();
     let Some(lease) = &t.attempt.lease else { return Ok(()) };
-    if session.shared.kv.now().map_err(sql_error)?.latest() <= lease.guard().limit() {
+    if session.client.shared.kv.now().map_err(sql_error)?.latest() <= lease.guard().limit() {
         return Ok(());
     }
-    let newest =
-        session.cancel.guard(catalog.acquire_in(Some(&session.database))).await?.map_err(sql_error)?;
+    let newest = session
+        .client
+        .cancel
+        .guard(catalog.acquire_in(Some(&session.client.database)))
+        .await?
+        .map_err(sql_error)?;
     let (old, new) = (lease.committed().clone(), newest.snapshot());
     if is_unchanged(&old, new, lease.used_objects()) {
         // The commit of a draft checks it against the changes since its catalog.
@@ -437,14 +445,15 @@ pub(crate) async fn before_commit(
 ) -> Result<Option<CommitPermit>, SqlError> {
     for passed in 1..=ACTIVATIONS_MAX {
         to_present(session).await?;
-        let (t, catalog) = (&session.txn, &session.shared.catalog);
+        let (t, catalog) = (&session.txn, &session.client.shared.catalog);
         let (Some(lease), bytes) = (&t.attempt.lease, kv.written_bytes()) else { break };
         if t.has_draft() || bytes > PERMIT_BYTES_MAX || kv.is_large() {
             break;
         }
-        let permit = session.cancel.guard(catalog.commit_permit(lease.guard(), lease.used_objects())).await?;
+        let permit =
+            session.client.cancel.guard(catalog.commit_permit(lease.guard(), lease.used_objects())).await?;
         let Some(permit) = permit.map_err(sql_error)? else { continue };
-        let (limit, now) = (permit.limit(), session.shared.kv.now().map_err(sql_error)?);
+        let (limit, now) = (permit.limit(), session.client.shared.kv.now().map_err(sql_error)?);
         if !permit.is_fenced()
             || limit >= now.latest() + COMMIT_MARGIN
             || bytes == 0
@@ -457,8 +466,8 @@ pub(crate) async fn before_commit(
         let mut earliest = now.earliest();
         while earliest <= limit {
             let left = limit.since(earliest) + Duration::from_micros(1);
-            session.cancel.guard(tokio::time::sleep(left.into())).await?;
-            earliest = session.shared.kv.now().map_err(sql_error)?.earliest();
+            session.client.cancel.guard(tokio::time::sleep(left.into())).await?;
+            earliest = session.client.shared.kv.now().map_err(sql_error)?.earliest();
         }
     }
     Ok(None)

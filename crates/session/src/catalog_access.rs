@@ -25,6 +25,7 @@ use meridian_types::{Duration, Timestamp};
 use smallvec::SmallVec;
 
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::commands::control::timestamp_text;
 use crate::commands::routines::is_routine;
 use crate::session::Session;
@@ -266,30 +267,159 @@ impl Session {
     /// possible.
     pub(crate) async fn lease(&mut self) -> Result<(), SqlError> {
         self.time_transaction();
-        if self.shared.copies.is_used() && Box::pin(self.lease_at_base()).await? {
+        if self.client.shared.copies.is_used() && Box::pin(self.client.lease_at_base(&mut self.txn)).await? {
             return Ok(());
         }
         if let Some(lease) =
             self.txn.open_mut().filter(|t| !t.is_failed()).and_then(|t| t.attempt.lease.as_mut())
         {
-            let catalog = &self.shared.catalog;
-            match catalog.regional_guard(Some(&self.database)) {
+            let catalog = &self.client.shared.catalog;
+            match catalog.regional_guard(Some(&self.client.database)) {
                 // The region was cut off while the transaction was open.
                 Some(guard) if Arc::ptr_eq(guard.snapshot(), lease.committed()) => lease.guard = guard,
                 // The statement must heed a change that has been acknowledged, such as a REVOKE.
-                None if catalog.is_in_doubt() => self.cancel.guard(catalog.settle()).await?,
+                None if catalog.is_in_doubt() => self.client.cancel.guard(catalog.settle()).await?,
                 _ => {}
             }
         }
-        if !self.is_failed() {
+        if !self.txn.is_failed() {
             crate::carry::before_statement(self).await;
         }
-        self.lease_strictly().await
+        self.client.lease_strictly(&mut self.txn).await
     }
 
+    /// Loads the historical catalog if the statement reads the past, by AS OF SYSTEM TIME or by the session's
+    /// staleness. First waits for `after_receipt`, whose commits may have changed the catalog.
+    pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+        if self.client.awaits_receipt(&self.txn, parsed) {
+            Box::pin(self.await_receipt()).await?;
+        }
+        if self.client.shared.copies.is_used() {
+            Box::pin(self.client.heed_consistency(&mut self.txn, parsed)).await?;
+        }
+        if parsed.has_past_queries() {
+            Box::pin(self.client.load_moments(&self.txn, &mut self.past, parsed)).await?;
+        }
+        if self.txn.open().is_some_and(|t| t.modes.may_begin_writing || t.modes.pinned.is_some()) {
+            Box::pin(crate::imported::before_statement(&mut self.client, &mut self.txn, parsed)).await?;
+        }
+        let begun = self.txn.open().filter(|t| t.attempt.kv.is_some() && !t.attempt.kv_is_spent);
+        if let (Some(t), Some(past)) = (begun, &self.past.current) {
+            // The first statement has fixed the timestamp of the whole transaction.
+            if t.attempt.kv_read_only
+                && t.attempt.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
+            {
+                self.past.enter(past.at, past.catalog.clone(), self.client.shared.catalog.latest());
+                return Ok(());
+            }
+        }
+        self.past.current = None;
+        if parsed.is_about_backups() {
+            return Ok(());
+        }
+        let of_block = self.txn.open().and_then(|t| t.modes.as_of);
+        let requested =
+            if parsed.has_as_of() { parsed.as_of(&self.client.eval_context(&self.txn))? } else { None };
+        let moment = match requested.or(of_block) {
+            Some(time) => self.client.timestamp_of(time)?,
+            None => match self.client.stale_timestamp(&self.txn, parsed)? {
+                Some(at) => at,
+                None if self.txn.follows_frontier() && parsed.is_query() => {
+                    return Box::pin(self.bound_lag()).await;
+                }
+                None => return Ok(()),
+            },
+        };
+        let catalog = Box::pin(self.client.catalog_at(moment)).await?;
+        self.past.enter(moment, catalog, self.client.shared.catalog.latest());
+        Ok(())
+    }
+
+    /// The catalog for planning. Outside a transaction it may be slightly stale, so execution checks the plan against
+    /// its lease.
+    pub fn snapshot(&self) -> Arc<CatalogSnapshot> {
+        if let Some(past) = &self.past.current {
+            // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
+            let writes = self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only);
+            return if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen }
+                .clone();
+        }
+        self.with_temporary(match &self.txn.attempt {
+            Attempt { changed_catalog: Some(draft), .. } => draft.lock().catalog().clone(),
+            Attempt { lease: Some(lease), .. } => lease.base().clone(),
+            _ => self.client.unleased_catalog(&self.txn),
+        })
+    }
+
+    /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
+    pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
+        if self.txn.available.has_begun() {
+            return Box::pin(self.commit_tentative(kv)).await.map(|()| None);
+        }
+        // The commit must precede the expiry of the session's advisory locks.
+        if let Some(until) = self.client.locks.bound()? {
+            kv.limit_commit_timestamp(until);
+        }
+        let t = &mut self.txn;
+        t.gather_used();
+        let t = &self.txn;
+        if let Some(log) = t.attempt.deferred.log() {
+            let seal = log.seal(&*self.client.shared.kv, kv, self.client.shared.server.cluster.gc_ttl());
+            Box::pin(self.client.cancel.guard(seal)).await??;
+        }
+        let permit =
+            if t.attempt.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
+        let t = &self.txn;
+        let Some(lease) = &t.attempt.lease else { return self.client.cancel.commit(kv).await };
+        if let Some(mut draft) = t.draft() {
+            crate::carry::add_barriers(t, &mut draft, lease.committed())?;
+            t.attempt.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
+            let mut services = self.ddl_services();
+            services.scaffolding.block.clone_from(&t.scaffolds);
+            let caution = t.caution(self.client.now(), self.client.settings.effective().transparent_retries);
+            return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
+        }
+        let permit = match permit {
+            Some(permit) => permit,
+            None => {
+                // Large writes are sent first, because the permit expires with the schema lease.
+                self.client.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
+                if t.is_explicit() && t.journal.lost().is_some() {
+                    // The block cannot be retried, so it does not race with a change that may not concern it.
+                    let passed = Box::pin(
+                        self.client
+                            .cancel
+                            .guard(self.client.shared.catalog.pass_fence(Duration::from_millis(100))),
+                    );
+                    passed.await?.map_err(|e| e.into_sql(sql_error))?;
+                }
+                let permit = self
+                    .client
+                    .cancel
+                    .guard(self.client.shared.catalog.commit_permit(&lease.guard, &lease.used))
+                    .await?;
+                permit.map_err(sql_error)?.ok_or_else(outdated_plan)?
+            }
+        };
+        kv.limit_commit_timestamp(permit.limit());
+        let unwanted = async {
+            permit.unwanted().await;
+            if crate::carry::commit_is_only_slow(t, kv) {
+                Box::pin(tokio::time::sleep(crate::carry::SLOW_COMMIT)).await;
+            }
+        };
+        let committed = self.client.cancel.commit_unless(kv, unwanted).await;
+        if !is_ambiguous(&committed) {
+            permit.end();
+        }
+        committed
+    }
+}
+
+impl Client {
     /// [`Session::lease`] for a transaction that needs the schema lease.
-    pub(crate) async fn lease_strictly(&mut self) -> Result<(), SqlError> {
-        let Some(t) = self.txn.open_mut() else { return Ok(()) };
+    pub(crate) async fn lease_strictly(&mut self, txn: &mut Txn) -> Result<(), SqlError> {
+        let Some(t) = txn.open_mut() else { return Ok(()) };
         if t.is_failed() {
             return Ok(());
         }
@@ -337,78 +467,37 @@ impl Session {
             _ => Box::pin(self.await_catalog()).await?,
         };
         self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
-        let t = &mut self.txn;
+        let t = &mut *txn;
         t.attempt.lease = Some(Lease::new(guard));
         t.hide_scaffolds();
         if self.shared.catalog.was_paired() {
-            self.heed_role()?;
+            self.heed_role(txn)?;
         }
-        Ok(())
-    }
-
-    /// Loads the historical catalog if the statement reads the past, by AS OF SYSTEM TIME or by the session's
-    /// staleness. First waits for `after_receipt`, whose commits may have changed the catalog.
-    pub(crate) async fn load_past_catalog(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
-        if self.awaits_receipt(parsed) {
-            Box::pin(self.await_receipt()).await?;
-        }
-        if self.shared.copies.is_used() {
-            Box::pin(self.heed_consistency(parsed)).await?;
-        }
-        if parsed.has_past_queries() {
-            Box::pin(self.load_moments(parsed)).await?;
-        }
-        if self.txn.open().is_some_and(|t| t.modes.may_begin_writing || t.modes.pinned.is_some()) {
-            Box::pin(crate::imported::before_statement(self, parsed)).await?;
-        }
-        let begun = self.txn.open().filter(|t| t.attempt.kv.is_some() && !t.attempt.kv_is_spent);
-        if let (Some(t), Some(past)) = (begun, &self.past.current) {
-            // The first statement has fixed the timestamp of the whole transaction.
-            if t.attempt.kv_read_only
-                && t.attempt.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
-            {
-                self.past.enter(past.at, past.catalog.clone(), self.shared.catalog.latest());
-                return Ok(());
-            }
-        }
-        self.past.current = None;
-        if parsed.is_about_backups() {
-            return Ok(());
-        }
-        let of_block = self.txn.open().and_then(|t| t.modes.as_of);
-        let requested = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
-        let moment = match requested.or(of_block) {
-            Some(time) => self.timestamp_of(time)?,
-            None => match self.stale_timestamp(parsed)? {
-                Some(at) => at,
-                None if self.txn.follows_frontier() && parsed.is_query() => {
-                    return Box::pin(self.bound_lag()).await;
-                }
-                None => return Ok(()),
-            },
-        };
-        let catalog = Box::pin(self.catalog_at(moment)).await?;
-        self.past.enter(moment, catalog, self.shared.catalog.latest());
         Ok(())
     }
 
     /// Loads the catalogs of the statement's subqueries that read the past.
-    async fn load_moments(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+    async fn load_moments(
+        &mut self,
+        txn: &Txn,
+        past: &mut PastCatalog,
+        parsed: &ParsedStatement,
+    ) -> Result<(), SqlError> {
         let mut loaded: Vec<(AsOf, Past)> = Vec::new();
-        for time in parsed.past_times(&self.eval_context())? {
+        for time in parsed.past_times(&self.eval_context(txn))? {
             // Equal intervals name one timestamp within a statement.
             let past = match loaded.iter().find(|(known, _)| *known == time) {
                 Some((_, past)) => past.clone(),
                 None => {
                     let at = self.timestamp_of(time)?;
                     let catalog = self.catalog_at(at).await?;
-                    Past::new(at, catalog, self.shared.catalog.latest(), self.past.last.clone())
+                    Past::new(at, catalog, self.shared.catalog.latest(), past.last.clone())
                 }
             };
             loaded.push((time, past));
         }
         let moments = loaded.into_iter().map(|(_, past)| Moment::past(past.at, past.seen));
-        self.past.dated = Some(Arc::new(parsed.with_moments(moments)));
+        past.dated = Some(Arc::new(parsed.with_moments(moments)));
         Ok(())
     }
 
@@ -429,22 +518,11 @@ impl Session {
         self.cancel.guard(self.shared.catalog.at(at)).await?.map_err(|e| e.into_sql(sql_error))
     }
 
-    /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
-    pub(crate) fn is_guarded(&self) -> bool {
-        let of_lease = || self.txn.open()?.attempt.lease.as_ref()?.guarded.as_ref();
-        self.past
-            .current
-            .as_ref()
-            .map(|past| &past.guarded)
-            .or_else(of_lease)
-            .is_some_and(|guarded| guarded.catalog.is_some())
-    }
-
     /// The timestamp that an exact `read_staleness` gives a query in a read-only transaction.
-    fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
+    fn stale_timestamp(&self, txn: &Txn, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.effective().staleness;
-        let may_write = self.txn.open().is_some_and(|t| t.may_write() && !t.modes.read_only);
-        if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available() {
+        let may_write = txn.open().is_some_and(|t| t.may_write() && !t.modes.read_only);
+        if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available(txn) {
             return Ok(None);
         }
         let now = self.shared.kv.now().map_err(sql_error)?;
@@ -454,27 +532,10 @@ impl Session {
         })
     }
 
-    /// The catalog for planning. Outside a transaction it may be slightly stale, so execution checks the plan against
-    /// its lease.
-    pub fn snapshot(&self) -> Arc<CatalogSnapshot> {
-        if let Some(past) = &self.past.current {
-            // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
-            let writes = self.txn.open().is_some_and(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only);
-            return if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen }
-                .clone();
-        }
-        self.with_temporary(match &self.txn.attempt {
-            Attempt { changed_catalog: Some(draft), .. } => draft.lock().catalog().clone(),
-            Attempt { lease: Some(lease), .. } => lease.base().clone(),
-            _ => self.unleased_catalog(),
-        })
-    }
-
     /// Returns a conflict if the read timestamp lies beyond the validity of the plan's catalog. Called before any row
     /// is sent.
-    pub(crate) fn check_read(&self) -> Result<(), SqlError> {
-        let Some(t) = self.txn.open().filter(|t| t.attempt.kv_read_only && self.past.current.is_none())
-        else {
+    pub(crate) fn check_read(&self, txn: &Txn, past: &PastCatalog) -> Result<(), SqlError> {
+        let Some(t) = txn.open().filter(|t| t.attempt.kv_read_only && past.current.is_none()) else {
             return Ok(());
         };
         let (Some(lease), Some(at)) =
@@ -487,63 +548,16 @@ impl Session {
         }
         Err(outdated_plan())
     }
+}
 
-    /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
-    pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
-        if self.txn.available.has_begun() {
-            return Box::pin(self.commit_tentative(kv)).await.map(|()| None);
-        }
-        // The commit must precede the expiry of the session's advisory locks.
-        if let Some(until) = self.locks.bound()? {
-            kv.limit_commit_timestamp(until);
-        }
-        let t = &mut self.txn;
-        t.gather_used();
-        let t = &self.txn;
-        if let Some(log) = t.attempt.deferred.log() {
-            let seal = log.seal(&*self.shared.kv, kv, self.shared.server.cluster.gc_ttl());
-            Box::pin(self.cancel.guard(seal)).await??;
-        }
-        let permit =
-            if t.attempt.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
-        let t = &self.txn;
-        let Some(lease) = &t.attempt.lease else { return self.cancel.commit(kv).await };
-        if let Some(mut draft) = t.draft() {
-            crate::carry::add_barriers(t, &mut draft, lease.committed())?;
-            t.attempt.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
-            let mut services = self.ddl_services();
-            services.scaffolding.block.clone_from(&t.scaffolds);
-            let caution = t.caution(self.now(), self.settings.effective().transparent_retries);
-            return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
-        }
-        let permit = match permit {
-            Some(permit) => permit,
-            None => {
-                // Large writes are sent first, because the permit expires with the schema lease.
-                self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
-                if t.is_explicit() && t.journal.lost().is_some() {
-                    // The block cannot be retried, so it does not race with a change that may not concern it.
-                    let passed = Box::pin(
-                        self.cancel.guard(self.shared.catalog.pass_fence(Duration::from_millis(100))),
-                    );
-                    passed.await?.map_err(|e| e.into_sql(sql_error))?;
-                }
-                let permit =
-                    self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
-                permit.map_err(sql_error)?.ok_or_else(outdated_plan)?
-            }
-        };
-        kv.limit_commit_timestamp(permit.limit());
-        let unwanted = async {
-            permit.unwanted().await;
-            if crate::carry::commit_is_only_slow(t, kv) {
-                Box::pin(tokio::time::sleep(crate::carry::SLOW_COMMIT)).await;
-            }
-        };
-        let committed = self.cancel.commit_unless(kv, unwanted).await;
-        if !is_ambiguous(&committed) {
-            permit.end();
-        }
-        committed
+impl Txn {
+    /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
+    pub(crate) fn is_guarded(&self, past: &PastCatalog) -> bool {
+        let of_lease = || self.open()?.attempt.lease.as_ref()?.guarded.as_ref();
+        past.current
+            .as_ref()
+            .map(|past| &past.guarded)
+            .or_else(of_lease)
+            .is_some_and(|guarded| guarded.catalog.is_some())
     }
 }

@@ -41,20 +41,23 @@ impl Session {
         let Some((parsed, types)) = generic.source.as_ref().filter(|_| varies) else {
             return Ok(generic);
         };
-        let choice = self.settings.effective().plan_choice;
-        if choice == Choice::Generic || self.is_failed() {
+        let choice = self.client.settings.effective().plan_choice;
+        if choice == Choice::Generic || self.txn.is_failed() {
             return Ok(generic);
         }
         if choice == Choice::Custom {
             return self.plan_with(parsed, types, values).map(Arc::new);
         }
-        let settings =
-            if generic.magnitudes.is_some() { self.settings.lock().for_estimates() } else { Vec::new() };
+        let settings = if generic.magnitudes.is_some() {
+            self.client.settings.lock().for_estimates()
+        } else {
+            Vec::new()
+        };
         let magnitudes = magnitudes(&generic, &self.snapshot(), values, &settings);
         if magnitudes.iter().all(Option::is_none) || generic.magnitudes.as_ref() == Some(&magnitudes) {
             return Ok(generic);
         }
-        let profile = self.settings.effective().profile.clone();
+        let profile = self.client.settings.effective().profile.clone();
         let mut plans = generic.custom.lock();
         // A custom plan may have read a setting that the generic one has not.
         if generic.is_planned_under(&profile) {

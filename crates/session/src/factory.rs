@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::boxed;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::BoxFuture;
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, RoleDesc};
 use meridian_datum::{PostgresVersion, SqlError, SqlState};
@@ -16,7 +16,6 @@ use meridian_services::{ServerSettings, Services};
 
 use crate::api::SessionParams;
 use crate::jobs::JobRunner;
-use crate::protocol::replication::Replication;
 use crate::roles;
 use crate::roles::Login;
 use crate::session::Session;
@@ -81,17 +80,16 @@ impl SessionFactory {
         // Settings of the role come after those of the database, and win.
         login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));
         let replicates = params.replicates;
-        let mut session = self.open_as(params, login)?;
+        let session = self.open_as(params, login)?;
         if is_cut_off {
-            session.note_cut_off();
+            session.client.note_cut_off(&session.txn);
         }
         let locale = database.locale();
         if locale != Locale::of_cluster() {
-            session.settings.lock().note_locale(&locale.collate, &locale.ctype);
+            session.client.settings.lock().note_locale(&locale.collate, &locale.ctype);
         }
         if replicates {
-            session.check_may_replicate()?;
-            session.replication = Some(Replication::default());
+            session.client.check_may_replicate(&session.snapshot())?;
         }
         Ok(session)
     }
@@ -126,12 +124,12 @@ impl SessionFactory {
         params.system_user.iter().for_each(|proven| settings.note_system_user(proven));
         let session =
             Session::new(self.clone(), self.shared.next_session(), params, settings, login.is_unlisted);
-        session.note_superuser();
+        session.client.note_superuser();
         // A copy that has started alone does not know its site's role, but takes writes.
-        let is_copy = self.shared.copies.serves(&session.database);
-        session.settings.lock().note_standby(!self.shared.catalog.site().role.writes() && !is_copy);
+        let is_copy = self.shared.copies.serves(&session.client.database);
+        session.client.settings.lock().note_standby(!self.shared.catalog.site().role.writes() && !is_copy);
         // The client is told of all settings at start-up.
-        session.settings.lock().changed_reports();
+        session.client.settings.lock().changed_reports();
         Ok(session)
     }
 

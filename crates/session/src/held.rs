@@ -40,8 +40,8 @@ impl Session {
         };
         let portals: usize = self.portals.all().map(|(_, portal)| portal.held_bytes()).sum();
         let others = transaction.map_or(0, |t| t.journal.held_bytes()) + portals + self.statements.bytes();
-        self.memory.supervisor.writes().set(writes);
-        self.memory.held.set(others);
+        self.client.memory.supervisor.writes().set(writes);
+        self.client.memory.held.set(others);
         writes + others
     }
 
@@ -49,8 +49,8 @@ impl Session {
     pub(crate) fn check_held(&self) -> Result<(), SqlError> {
         // The rows of cursors are already charged through their statements.
         let rows: usize = self.portals.all().map(|(_, portal)| portal.statement_bytes()).sum();
-        self.shared.server.memory.check(self.note_held() + rows, 0)?;
-        self.memory.supervisor.account().role().check_memory(0)
+        self.client.shared.server.memory.check(self.note_held() + rows, 0)?;
+        self.client.memory.supervisor.account().role().check_memory(0)
     }
 
     /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always
@@ -73,6 +73,6 @@ impl Session {
         if keeps_more {
             self.check_held()?;
         }
-        self.memory.supervisor.check_session()
+        self.client.memory.supervisor.check_session()
     }
 }

@@ -11,12 +11,17 @@ use meridian_kv_api::Reads;
 use meridian_plan::ParsedStatement;
 use meridian_plan::planned::AsOf;
 
-use crate::session::Session;
+use crate::client::Client;
+use crate::txn::Txn;
 use crate::txn::journal::Lost;
 
 /// Lets the transaction write if this statement may, and checks that it can still read its snapshot.
-pub(crate) async fn before_statement(session: &mut Session, parsed: &ParsedStatement) -> Result<()> {
-    let Some(t) = session.txn.open().filter(|t| !t.is_failed() && !parsed.ends_transaction()) else {
+pub(crate) async fn before_statement(
+    client: &mut Client,
+    txn: &mut Txn,
+    parsed: &ParsedStatement,
+) -> Result<()> {
+    let Some(t) = txn.open().filter(|t| !t.is_failed() && !parsed.ends_transaction()) else {
         return Ok(());
     };
     let at = match (t.modes.pinned, t.modes.as_of) {
@@ -25,12 +30,9 @@ pub(crate) async fn before_statement(session: &mut Session, parsed: &ParsedState
         _ => return Ok(()),
     };
     let begins = t.modes.pinned.is_none();
-    let reads = t.modes.reads(session.shared.server.cluster.weakest_isolation());
-    let present = t
-        .attempt
-        .lease
-        .as_ref()
-        .map_or_else(|| session.shared.catalog.latest(), |lease| lease.base().clone());
+    let reads = t.modes.reads(client.shared.server.cluster.weakest_isolation());
+    let present =
+        t.attempt.lease.as_ref().map_or_else(|| client.shared.catalog.latest(), |lease| lease.base().clone());
     if begins {
         let refused = |hint: &'static str| {
             let message = "cannot write in this transaction, which has imported a snapshot";
@@ -41,21 +43,21 @@ pub(crate) async fn before_statement(session: &mut Session, parsed: &ParsedState
             return refused("Only a REPEATABLE READ transaction can.");
         }
         // Policies and views would look the reader up in old rows, which a read of the past prevents.
-        let who = Authority::of(&present, &session.role(), &session.database, session.identity.is_unlisted);
+        let who = Authority::of(&present, &client.role(), &client.database, client.identity.is_unlisted);
         if meridian_catalog::check_may_replicate(&who).is_err() {
             return refused("Only superusers and roles with REPLICATION can.");
         }
     }
-    let past = session.catalog_at(at).await?;
-    check_tables(&past, &present, &session.database)?;
-    if let Some(t) = session.txn.open_mut().filter(|_| begins) {
+    let past = client.catalog_at(at).await?;
+    check_tables(&past, &present, &client.database)?;
+    if let Some(t) = txn.open_mut().filter(|_| begins) {
         (t.modes.pinned, t.modes.as_of, t.modes.may_begin_writing, t.modes.read_only) =
             (Some(at), None, false, false);
         t.attempt.savepoints.iter_mut().for_each(|(_, mark)| mark.modes.read_only = false);
         (t.attempt.kv, t.attempt.kv_read_only, t.attempt.kv_is_spent) = (None, false, false);
         // A retry would read the same snapshot, and meet the same conflict.
         t.journal.lose(Lost::Imported);
-        session.note_modes();
+        client.note_modes(txn);
     }
     Ok(())
 }

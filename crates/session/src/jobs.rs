@@ -1,27 +1,17 @@
 //! A session's side of jobs: their context, their runner, and `PAUSE`, `RESUME` and `CANCEL JOB`.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use meridian_catalog::{Job, JobSession, JobWish, JobWork};
-use meridian_datum::{Batch, EvalContext, SqlError};
-use meridian_exec::CancelHandle;
+use meridian_datum::SqlError;
 use meridian_keys::JobId;
 use meridian_kv_api::KvTxn;
 use meridian_plan::session::JobAction;
-use meridian_schema::{DdlServices, Directive, LostParts, Running, is_outage};
-use meridian_services::unattended::settings_of;
+use meridian_schema::{DdlServices, LostParts, Running};
 use meridian_types::Gate;
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
-use tokio::task::JoinSet;
 
-use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, SessionParams, Severity, SinkClosed};
+use crate::client::Client;
 use crate::factory::SessionFactory;
-use crate::roles::Login;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 
 /// More buffered bytes than this may take a good part of a lease to replicate.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
@@ -50,6 +40,23 @@ pub(crate) async fn commit_within_lease(running: &Running, kv: &dyn KvTxn) -> Re
 }
 
 impl Session {
+    /// `PAUSE JOB`, `RESUME JOB`, `CANCEL JOB`.
+    pub(crate) async fn control_job(
+        &mut self,
+        action: JobAction,
+        job: i64,
+    ) -> Result<&'static str, SqlError> {
+        let (wish, tag) = match action {
+            JobAction::Pause => (JobWish::Pause, "PAUSE JOB"),
+            JobAction::Resume => (JobWish::Run, "RESUME JOB"),
+            JobAction::Cancel => (JobWish::Cancel, "CANCEL JOB"),
+        };
+        self.ddl_services().wish(JobId::new(u64::try_from(job).unwrap_or(u64::MAX)), wish).await?;
+        Ok(tag)
+    }
+}
+
+impl Client {
     /// The context that another node needs to continue this session's job.
     pub(crate) fn job_session(&self) -> JobSession {
         let has_settings = self.shared.server.cluster.has(Gate::Jobs4);
@@ -70,20 +77,5 @@ impl Session {
             settings: if has_settings { settings.for_job() } else { Default::default() },
             schedule,
         }
-    }
-
-    /// `PAUSE JOB`, `RESUME JOB`, `CANCEL JOB`.
-    pub(crate) async fn control_job(
-        &mut self,
-        action: JobAction,
-        job: i64,
-    ) -> Result<&'static str, SqlError> {
-        let (wish, tag) = match action {
-            JobAction::Pause => (JobWish::Pause, "PAUSE JOB"),
-            JobAction::Resume => (JobWish::Run, "RESUME JOB"),
-            JobAction::Cancel => (JobWish::Cancel, "CANCEL JOB"),
-        };
-        self.ddl_services().wish(JobId::new(u64::try_from(job).unwrap_or(u64::MAX)), wish).await?;
-        Ok(tag)
     }
 }

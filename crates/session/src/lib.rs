@@ -41,6 +41,7 @@ mod available;
 mod cache;
 mod carry;
 mod catalog_access;
+mod client;
 mod commands;
 mod custom;
 mod factory;
@@ -74,6 +75,7 @@ pub use api::{
     BindParams, CommandTag, CopyHeader, Field, Flow, Format, ResultSink, RowDescription, SessionParams,
     Severity, SinkClosed, StatementDescription, TransactionStatus,
 };
+pub use client::{LastTimestamps, Origin};
 pub use commands::event_triggers::fire_login_triggers;
 pub use factory::SessionFactory;
 pub use jobs::JobRunner;
@@ -98,7 +100,7 @@ pub use on_behalf::{LoginBehind, OnBehalf, SearchPath};
 pub use peers::serve_peer;
 pub use run::begin::Begun;
 pub use sent::{VisitHost, sweep_answers};
-pub use session::{LastTimestamps, Origin, Session};
+pub use session::Session;
 pub use walk::batches::Batches;
 pub use watch::SLOW;
 

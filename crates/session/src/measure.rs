@@ -95,25 +95,25 @@ impl Session {
     pub(crate) async fn commit_measured(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
         let is_block = self.txn.is_explicit();
         let begun = Instant::now();
-        if let Some(running) = self.origin.runner() {
+        if let Some(running) = self.client.origin.runner() {
             Box::pin(crate::jobs::commit_within_lease(running, kv)).await?;
         }
-        let account = self.memory.supervisor.account();
+        let account = self.client.memory.supervisor.account();
         if account.role().priority() == meridian_types::Priority::Low {
             account.note_written(kv.written_bytes());
         }
-        self.info.lock().awaits = Awaited::Commit;
+        self.client.info.lock().awaits = Awaited::Commit;
         let committed = self.commit_planned(kv).await;
         if meridian_exec::is_ambiguous(&committed) {
-            self.locks.note_unknown_outcome();
+            self.client.locks.note_unknown_outcome();
         }
-        self.info.lock().awaits = Awaited::Nothing;
+        self.client.info.lock().awaits = Awaited::Nothing;
         let (took, waits) = (begun.elapsed(), kv.take_waits());
-        self.clock.watch_commit(took, waits);
+        self.client.clock.watch_commit(took, waits);
         if is_block {
-            self.shared.statistics.commit().note_block(&committed, took, waits);
-        } else if let Some(shape) = self.clock.last_shape.take() {
-            *self.clock.latency.get_mut() += nanos(took);
+            self.client.shared.statistics.commit().note_block(&committed, took, waits);
+        } else if let Some(shape) = self.client.clock.last_shape.take() {
+            *self.client.clock.latency.get_mut() += nanos(took);
             if committed.is_ok() {
                 shape.note_commit(took, waits);
             }
@@ -127,12 +127,12 @@ impl Session {
             return Ok(());
         }
         Box::pin(crate::carry::before_lasting_effect(self)).await?;
-        self.stop_late_locks().await?;
+        self.client.stop_late_locks(&mut self.txn).await?;
         let begun = Instant::now();
-        self.info.lock().awaits = Awaited::Client;
+        self.client.info.lock().awaits = Awaited::Client;
         let sent = crate::run::answer::drain(sink).await;
-        self.info.lock().awaits = Awaited::Nothing;
-        self.clock.sending += begun.elapsed();
+        self.client.info.lock().awaits = Awaited::Nothing;
+        self.client.clock.sending += begun.elapsed();
         sent
     }
 }

@@ -11,10 +11,11 @@ use meridian_services::unattended::settings_of;
 use meridian_services::view::View;
 
 use crate::api::{Flow, ResultSink, SessionParams};
+use crate::client::Origin;
 use crate::factory::SessionFactory;
 use crate::protocol::several::Script;
 use crate::roles::Login;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 
 /// Whose work a session does. There are no defaults: each field decides with whose rights which code runs.
 pub struct OnBehalf {
@@ -98,10 +99,10 @@ impl SessionFactory {
         };
         match origin {
             Origin::Node => drop(self.shared.sessions.lock().remove(&session.id())),
-            Origin::Job { .. } | Origin::Runner(_) => crate::role_limits::of_job(&mut session),
+            Origin::Job { .. } | Origin::Runner(_) => crate::role_limits::of_job(&mut session.client),
             Origin::Client => {}
         }
-        session.origin = origin;
+        session.client.origin = origin;
         Ok(session)
     }
 }
@@ -109,7 +110,7 @@ impl SessionFactory {
 impl Session {
     /// The session's share of the node's services.
     pub fn view(&self) -> &View {
-        &self.view
+        &self.client.view
     }
 
     /// The store's transaction, once a statement has begun it.
@@ -123,7 +124,7 @@ impl Session {
     /// Those of the statement.
     #[boxed]
     pub async fn run_parsed(&mut self, parsed: ParsedStatement, sink: &mut dyn ResultSink) -> Result<Flow> {
-        self.begin_statement(parsed.text.clone());
+        self.client.begin_statement(parsed.text.clone());
         self.script = Some(Script::new(vec![Arc::new(parsed)]));
         let result = self.run_script(sink).await;
         self.end_request(result, sink).await

@@ -1,7 +1,7 @@
 //! A session's [receipts](meridian_services::receipts): the waits before a statement, and the commits that it has seen.
 
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_kv_api::{Kv, Reads};
+use meridian_kv_api::Reads;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_services::receipts::token::{Receipt, Stamp};
@@ -9,6 +9,8 @@ use meridian_services::receipts::{Floors, checked, wait};
 use meridian_types::Timestamp;
 
 use crate::api::ResultSink;
+use crate::catalog_access::PastCatalog;
+use crate::client::Client;
 use crate::session::Session;
 use crate::txn::Txn;
 
@@ -25,37 +27,30 @@ fn commits_apart(planned: &PlannedStatement) -> bool {
 }
 
 impl Session {
-    /// `true` if the statement must first wait for `after_receipt`.
-    pub(crate) fn awaits_receipt(&self, parsed: &ParsedStatement) -> bool {
-        let Some(after) = self.settings.lock().after_receipt() else { return false };
-        self.info.lock().causes.arrival(Some(&after)).is_none()
-            && !self.is_failed()
-            && !parsed.is_session_only()
-    }
-
     /// Waits for `after_receipt`, merges it into the session's receipt, and moves on to a catalog that has its commits.
     pub(crate) async fn await_receipt(&mut self) -> Result<()> {
-        let Some(text) = self.settings.lock().after_receipt() else { return Ok(()) };
-        let mut receipt = checked(&text, &*self.shared.kv)?;
-        let (site, is_available) = (self.shared.kv.site(), self.is_available());
+        let Some(text) = self.client.settings.lock().after_receipt() else { return Ok(()) };
+        let mut receipt = checked(&text, &*self.client.shared.kv)?;
+        let (site, is_available) = (self.client.shared.kv.site(), self.client.is_available(&self.txn));
         let is_local = |stamp: Stamp| stamp.lineage == site.lineage && stamp.view == site.view;
         let mut at = match is_available && receipt.stamps().all(is_local) {
             true => receipt.stamps().map(|stamp| stamp.at).max().unwrap_or_default(),
-            false => self.wait_for_arrival(&receipt).await?,
+            false => self.client.wait_for_arrival(&receipt).await?,
         };
-        let database = self.shared.known_catalog().database(&self.database).map(|database| database.id);
+        let database =
+            self.client.shared.known_catalog().database(&self.client.database).map(|database| database.id);
         let trace = database.and_then(|database| receipt.traces.remove(&(site.lineage, database)));
         if let Some(database) = database.filter(|_| is_available || trace.is_some()) {
             let mut context = trace.as_ref().map(|trace| trace.context.clone()).unwrap_or_default();
             context.base = context.base.max(at);
-            at = self.await_given(database, &context).await?.unwrap_or(at);
+            at = self.client.await_given(&self.txn, database, &context).await?.unwrap_or(at);
         }
         let has_cursors = self.portals.any(crate::run::portal::Portal::has_pending_reads);
         if let Some(t) = self.txn.open_mut().filter(|t| !t.available.has_begun()) {
             t.raise_snapshot(at, has_cursors)?;
         }
-        let site = self.shared.kv.site();
-        let mut causes = self.info.lock().causes.clone();
+        let site = self.client.shared.kv.site();
+        let mut causes = self.client.info.lock().causes.clone();
         causes.foreign = causes.foreign.with(receipt.stamps().filter(|stamp| stamp.lineage != site.lineage));
         causes.foreign = causes.foreign.with_traces(receipt.traces);
         if let Some((database, given)) = database.zip(trace) {
@@ -66,8 +61,18 @@ impl Session {
         causes.note(site.view, at);
         causes.receipt(&site).within_limit()?;
         causes.arrived = Some((text, at));
-        self.info.lock().causes = causes;
+        self.client.info.lock().causes = causes;
         self.fresh_catalog().await
+    }
+}
+
+impl Client {
+    /// `true` if the statement must first wait for `after_receipt`.
+    pub(crate) fn awaits_receipt(&self, txn: &Txn, parsed: &ParsedStatement) -> bool {
+        let Some(after) = self.settings.lock().after_receipt() else { return false };
+        self.info.lock().causes.arrival(Some(&after)).is_none()
+            && !txn.is_failed()
+            && !parsed.is_session_only()
     }
 
     async fn wait_for_arrival(&mut self, receipt: &Receipt) -> Result<Timestamp> {
@@ -84,11 +89,11 @@ impl Session {
     }
 
     /// The bounds of a new snapshot. Returns 22023 if a read of the past would lie below `after_receipt`.
-    pub(crate) fn floors(&self) -> Result<Floors> {
+    pub(crate) fn floors(&self, past: &PastCatalog) -> Result<Floors> {
         let after = self.settings.lock().after_receipt();
         let causes = &self.info.lock().causes;
         let given = causes.arrival(after.as_deref()).unwrap_or_default();
-        if self.past.current.as_ref().is_some_and(|past| past.at < given) {
+        if past.current.as_ref().is_some_and(|past| past.at < given) {
             return Err(SqlError::invalid_parameter("the timestamp of the read lies before the receipt")
                 .with_hint("Use a bounded staleness such as 'max 10s', or RESET after_receipt."));
         }
@@ -96,8 +101,8 @@ impl Session {
     }
 
     /// Remembers a statement whose commit the session's transaction will not report.
-    pub(crate) fn note_commits_apart(&self, planned: &PlannedStatement) {
-        if commits_apart(planned) && !self.txn.open().is_some_and(|t| t.available.is_at_base()) {
+    pub(crate) fn note_commits_apart(&self, txn: &Txn, planned: &PlannedStatement) {
+        if commits_apart(planned) && !txn.open().is_some_and(|t| t.available.is_at_base()) {
             let site = self.shared.kv.site();
             self.info.lock().causes.unstamped = site.role.writes().then_some(site.view);
         }
@@ -115,11 +120,11 @@ impl Session {
     }
 
     /// Under `monotonic_reads`, merges the open transaction's snapshot into the receipt.
-    pub(crate) fn note_reads(&self) {
-        if self.note_tentative_reads() || !self.settings.effective().receipts.is_monotonic {
+    pub(crate) fn note_reads(&self, txn: &Txn) {
+        if self.note_tentative_reads(txn) || !self.settings.effective().receipts.is_monotonic {
             return;
         }
-        let Some(t) = self.txn.open() else { return };
+        let Some(t) = txn.open() else { return };
         // Locking reads see the newest rows.
         let present = || self.shared.kv.now().ok().map(|now| now.latest());
         let at = t

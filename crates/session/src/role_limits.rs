@@ -1,5 +1,7 @@
 //! Applies the [limits of a role](meridian_services::role_limits) to its sessions, and checks changes of them.
 
+use std::sync::Arc;
+
 use meridian_catalog::{CatalogSnapshot, ObjectId, settings_in};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::admission::RoleLimits;
@@ -8,45 +10,48 @@ use meridian_plan::role::RoleChange;
 use meridian_services::role_limits::{MEMORY, PRIORITY, STATEMENTS, TEMP_FILES, refuse_elsewhere};
 use meridian_types::{Gate, Priority};
 
+use crate::client::Client;
 use crate::held::SessionMemory;
-use crate::session::Session;
 
 /// Puts a new session under the limits of its role's jobs.
-pub(crate) fn of_job(session: &mut Session) {
-    let account = session.shared.job_account(&session.identity.user);
-    session.info.lock().account = account.clone();
-    session.memory = SessionMemory::new(&session.shared, session.cancel.clone(), account);
-    follow(session);
+pub(crate) fn of_job(client: &mut Client) {
+    let account = client.shared.job_account(&client.identity.user);
+    client.info.lock().account = account.clone();
+    client.memory = SessionMemory::new(&client.shared, client.cancel.clone(), account);
+    follow(client);
 }
 
 /// Precedes a statement: takes changed limits, and shows them in the session's settings.
-pub(crate) fn follow(session: &mut Session) {
-    session.shared.follow_limits();
-    let role = session.memory.supervisor.account().role();
+pub(crate) fn follow(client: &mut Client) {
+    client.shared.follow_limits();
+    let role = client.memory.supervisor.account().role();
     let generation = role.generation();
-    if generation == session.memory.shown_limits {
+    if generation == client.memory.shown_limits {
         return;
     }
     let RoleLimits { priority, memory, temp_files, statements } = role.limits();
     let kilobytes = |bytes: Option<u64>| bytes.map(|bytes| (bytes >> 10).to_string());
-    session.settings.lock().note_role_limits(&[
+    client.settings.lock().note_role_limits(&[
         (PRIORITY, (priority != Priority::Normal).then(|| priority.name().to_owned())),
         (MEMORY, kilobytes(memory)),
         (TEMP_FILES, kilobytes(temp_files)),
         (STATEMENTS, statements.map(|count| count.to_string())),
     ]);
-    session.memory.shown_limits = generation;
+    client.memory.shown_limits = generation;
 }
 
 /// Refuses a schema change that puts a limit into the wrong place, or that gives a limited role another login.
-pub(crate) fn check_change(session: &Session, ddl: &Ddl) -> Result<(), SqlError> {
-    let catalog = session.snapshot();
+pub(crate) fn check_change(
+    client: &Client,
+    catalog: &Arc<CatalogSnapshot>,
+    ddl: &Ddl,
+) -> Result<(), SqlError> {
     match ddl {
         Ddl::Hint { table: id, hints } if catalog.databases().any(|d| ObjectId::from(d.id) == *id) => {
             settings_in(hints).iter().try_for_each(|(name, _)| refuse_elsewhere(name))
         }
         Ddl::Roles(changes) => changes.iter().try_for_each(|change| {
-            check_no_other_login(session, &catalog, change)?;
+            check_no_other_login(client, catalog, change)?;
             let (RoleChange::Create { role, .. } | RoleChange::Replace { role, .. }) = change else {
                 return Ok(());
             };
@@ -65,11 +70,11 @@ pub(crate) fn check_change(session: &Session, ddl: &Ddl) -> Result<(), SqlError>
 
 /// With CREATEROLE, a limited role could otherwise log in as a role without limits.
 fn check_no_other_login(
-    session: &Session,
-    catalog: &CatalogSnapshot,
+    client: &Client,
+    catalog: &Arc<CatalogSnapshot>,
     change: &RoleChange,
 ) -> Result<(), SqlError> {
-    let own = session.memory.supervisor.account().role();
+    let own = client.memory.supervisor.account().role();
     let opens_login = match change {
         RoleChange::Create { .. } | RoleChange::Rename { .. } => true,
         RoleChange::Replace { role, password } => {
@@ -80,7 +85,7 @@ fn check_no_other_login(
         }
         RoleChange::Drop { .. } => false,
     };
-    if !opens_login || !own.limits().restrict() || session.is_superuser() {
+    if !opens_login || !own.limits().restrict() || client.is_superuser(catalog) {
         return Ok(());
     }
     let message = "permission denied to create a role or to change its login";

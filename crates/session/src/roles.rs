@@ -19,12 +19,12 @@ use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
 use meridian_services::Services;
-use meridian_services::settings::{Setter, Settings, SettingsHandle};
-use parking_lot::Mutex;
+use meridian_services::settings::{Setter, SettingsHandle};
 
 use crate::api::SessionParams;
+use crate::client::Client;
 use crate::factory::SessionFactory;
-use crate::session::Session;
+use crate::txn::Txn;
 
 /// Reads the newest version of a role; `None` if it does not exist.
 ///
@@ -135,7 +135,7 @@ impl Identity {
     }
 }
 
-impl Session {
+impl Client {
     /// The role whose privileges count.
     pub(crate) fn role(&self) -> Arc<str> {
         self.settings.effective().role.clone()
@@ -144,10 +144,11 @@ impl Session {
     /// Calls `check` with the session's current right to change settings.
     pub(crate) fn as_setter(
         &self,
+        catalog: &Arc<CatalogSnapshot>,
         check: impl FnOnce(Setter<'_>) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let (catalog, effective) = (self.snapshot(), self.settings.effective().into_owned());
-        let at_login = Setter::at_login(&catalog, &self.identity.user, self.identity.is_unlisted);
+        let effective = self.settings.effective().into_owned();
+        let at_login = Setter::at_login(catalog, &self.identity.user, self.identity.is_unlisted);
         let owner = self.settings.lock().owner();
         check(Setter {
             session_user: &effective.session_user,
@@ -161,6 +162,7 @@ impl Session {
     /// Refuses a statement that the current role may not run. An older catalog has the privileges of the present.
     pub(crate) fn authorize(
         &mut self,
+        txn: &mut Txn,
         planned: &PlannedStatement,
         role: &Arc<str>,
         catalog: &Arc<CatalogSnapshot>,
@@ -174,21 +176,16 @@ impl Session {
         // A transaction must not outlive the rights that it relies on.
         if !known.authority.is_superuser() {
             let role = ObjectId(known.authority.role.0);
-            let lease = self.txn.open_mut().and_then(|t| t.attempt.lease.as_mut());
+            let lease = txn.open_mut().and_then(|t| t.attempt.lease.as_mut());
             lease.into_iter().for_each(|lease| lease.note_used(&[role]));
         }
         Ok(())
     }
 
-    pub(crate) fn is_superuser(&self) -> bool {
-        let (role, catalog) = (self.role(), self.snapshot());
-        Authority::of(
-            &catalog,
-            &role,
-            &self.database,
-            self.identity.is_unlisted && role == self.identity.user,
-        )
-        .is_superuser()
+    pub(crate) fn is_superuser(&self, catalog: &Arc<CatalogSnapshot>) -> bool {
+        let role = self.role();
+        Authority::of(catalog, &role, &self.database, self.identity.is_unlisted && role == self.identity.user)
+            .is_superuser()
     }
 
     /// Updates the setting `is_superuser`.
@@ -199,10 +196,10 @@ impl Session {
     }
 
     /// Refuses schema changes by a dropped role. The planner would treat its name as an unlisted user's.
-    pub(crate) fn check_role_exists(&mut self) -> Result<(), SqlError> {
+    pub(crate) fn check_role_exists(&mut self, catalog: &Arc<CatalogSnapshot>) -> Result<(), SqlError> {
         let role = self.role();
         let is_let_in = self.identity.is_unlisted && role == self.identity.user;
-        if is_let_in || self.snapshot().roles().named(&role).is_some() {
+        if is_let_in || catalog.roles().named(&role).is_some() {
             return self.identity.check_not_dropped(&self.settings);
         }
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")))
@@ -210,43 +207,53 @@ impl Session {
 
     /// Refuses settings of a role or a database that are unknown, invalid, or for superusers to change. A stored `role`
     /// is checked at each login instead. The SET clauses of a routine are checked here and at each call.
-    pub(crate) fn check_settings_of_roles(&self, ddl: &Ddl) -> Result<(), SqlError> {
-        let catalog = self.snapshot();
+    pub(crate) fn check_settings_of_roles(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        ddl: &Ddl,
+    ) -> Result<(), SqlError> {
         match ddl {
             Ddl::Hint { table: id, hints } => {
                 let database = catalog.databases().find(|database| ObjectId::from(database.id) == *id);
                 let before = database.map(|database| settings_in(&database.notes.hints)).unwrap_or_default();
-                self.check_stored_settings(&before, &settings_in(hints), |(name, value)| (name, value))
+                self.check_stored_settings(catalog, &before, &settings_in(hints), |(name, value)| {
+                    (name, value)
+                })
             }
             Ddl::CreateObject(Object::Routine(new)) | Ddl::ReplaceObject(Object::Routine(new)) => {
                 let is_kept = |setting| matches!(catalog.object(new.head.id), Some(Object::Routine(old)) if old.settings.contains(setting));
                 let mut added = new.settings.iter().filter(|s| !is_kept(*s));
-                self.as_setter(|setter| added.try_for_each(|(name, value)| setter.check(name, Some(value))))
+                self.as_setter(catalog, |setter| {
+                    added.try_for_each(|(name, value)| setter.check(name, Some(value)))
+                })
             }
             Ddl::Roles(changes) => changes.iter().try_for_each(|change| {
                 let (RoleChange::Create { role, .. } | RoleChange::Replace { role, .. }) = change else {
                     return Ok(());
                 };
                 let before = catalog.roles().get(role.id).map_or(&[][..], |before| &before.settings);
-                self.check_stored_settings(before, &role.settings, |s| (&s.name, &s.value))
+                self.check_stored_settings(catalog, before, &role.settings, |s| (&s.name, &s.value))
             }),
             _ => Ok(()),
         }?;
-        crate::role_limits::check_change(self, ddl)
+        crate::role_limits::check_change(self, catalog, ddl)
     }
 
     fn check_stored_settings<S: PartialEq>(
         &self,
+        catalog: &Arc<CatalogSnapshot>,
         before: &[S],
         after: &[S],
         name_and_value: fn(&S) -> (&str, &str),
     ) -> Result<(), SqlError> {
-        let is_open = self.snapshot().has(meridian_types::Gate::Sql4);
+        let is_open = catalog.has(meridian_types::Gate::Sql4);
         for (name, value) in after.iter().map(name_and_value) {
             self.settings.lock().check_stored(name, value, is_open)?;
         }
         let mut changed = before.iter().chain(after).filter(|s| !(before.contains(s) && after.contains(s)));
-        self.as_setter(|setter| changed.try_for_each(|s| setter.check_superuser_setting(name_and_value(s).0)))
+        self.as_setter(catalog, |setter| {
+            changed.try_for_each(|s| setter.check_superuser_setting(name_and_value(s).0))
+        })
     }
 }
 

@@ -4,7 +4,6 @@
 //! on after a promotion. The sessions of a primary end when it loses that role: their locks, listeners, temporary tables
 //! and plans belong to a history that may be rewound, and their clients must look for the new primary.
 
-use std::future::pending;
 use std::time::Duration;
 
 use meridian_catalog::CatalogGuard;
@@ -14,8 +13,8 @@ use meridian_kv_api::ReadBound;
 use meridian_plan::backup::BackupAction;
 use meridian_plan::session::{Listening, SessionStatement};
 use meridian_types::Timestamp;
-use tokio::task::JoinSet;
 
+use crate::client::Client;
 use crate::commands::control::timestamp_text;
 use crate::factory::SessionFactory;
 use crate::session::Session;
@@ -56,6 +55,34 @@ impl Txn {
 }
 
 impl Session {
+    /// Moves a standby's transaction to a frontier that its `read_staleness` accepts.
+    ///
+    /// # Errors
+    /// 57P03 if the standby stays too far behind.
+    pub(crate) async fn bound_lag(&mut self) -> Result<()> {
+        let staleness = self.client.settings.effective().staleness;
+        let ReadBound::AtLeast(least) = staleness.bound(self.client.shared.kv.now().map_err(sql_error)?)
+        else {
+            return Ok(());
+        };
+        let lagging = |session: &Session| session.txn.open()?.frontier().filter(|at| *at < least);
+        if lagging(self).is_none() {
+            return Ok(());
+        }
+        let reached = tokio::time::timeout(FRONTIER_PATIENCE, self.client.shared.kv.await_frontier(least));
+        // The new lease shows whether the wait has helped.
+        let _ = self.client.cancel.guard(reached).await?;
+        self.lease().await?;
+        let Some(frontier) = lagging(self) else { return Ok(()) };
+        Err(SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "the standby is further behind than read_staleness allows",
+        )
+        .with_detail(format!("It has the commits up to {}.", timestamp_text(frontier))))
+    }
+}
+
+impl Client {
     /// Waits for a catalog to plan on. The console's queries get one even while the site serves nothing.
     pub(crate) async fn await_catalog(&mut self) -> Result<CatalogGuard> {
         let catalog = &self.shared.catalog;
@@ -66,49 +93,24 @@ impl Session {
     }
 
     /// Adapts the session to the role under which its transaction has just leased the catalog.
-    pub(crate) fn heed_role(&mut self) -> Result<()> {
+    pub(crate) fn heed_role(&mut self, txn: &mut Txn) -> Result<()> {
         if self.info.lock().term != self.shared.catalog.term() {
             self.cancel.end_by_demotion();
             return self.cancel.check();
         }
-        let Some(t) = self.txn.open_mut() else { return Ok(()) };
+        let Some(t) = txn.open_mut() else { return Ok(()) };
         let is_standby = t.frontier().is_some();
         if is_standby && !t.modes.read_only {
             t.modes.read_only = true;
-            self.note_modes();
+            self.note_modes(txn);
         }
         self.settings.lock().note_standby(is_standby);
         Ok(())
     }
 
-    /// Moves a standby's transaction to a frontier that its `read_staleness` accepts.
-    ///
-    /// # Errors
-    /// 57P03 if the standby stays too far behind.
-    pub(crate) async fn bound_lag(&mut self) -> Result<()> {
-        let staleness = self.settings.effective().staleness;
-        let ReadBound::AtLeast(least) = staleness.bound(self.shared.kv.now().map_err(sql_error)?) else {
-            return Ok(());
-        };
-        let lagging = |session: &Session| session.txn.open()?.frontier().filter(|at| *at < least);
-        if lagging(self).is_none() {
-            return Ok(());
-        }
-        let reached = tokio::time::timeout(FRONTIER_PATIENCE, self.shared.kv.await_frontier(least));
-        // The new lease shows whether the wait has helped.
-        let _ = self.cancel.guard(reached).await?;
-        self.lease().await?;
-        let Some(frontier) = lagging(self) else { return Ok(()) };
-        Err(SqlError::new(
-            SqlState::CANNOT_CONNECT_NOW,
-            "the standby is further behind than read_staleness allows",
-        )
-        .with_detail(format!("It has the commits up to {}.", timestamp_text(frontier))))
-    }
-
     /// Refuses on a standby the commands that a read-only transaction may run on a primary.
-    pub(crate) fn check_command_on_standby(&self, command: &SessionStatement) -> Result<()> {
-        if self.txn.open().is_none_or(|t| t.frontier().is_none() || t.is_failed()) {
+    pub(crate) fn check_command_on_standby(&self, txn: &Txn, command: &SessionStatement) -> Result<()> {
+        if txn.open().is_none_or(|t| t.frontier().is_none() || t.is_failed()) {
             return Ok(());
         }
         let unsupported = |feature| refuse_on_standby(&*self.shared.kv, feature);

@@ -11,83 +11,19 @@ use meridian_services::settings::Effective;
 use meridian_services::statistics::Event;
 use meridian_types::TxnId;
 
-use crate::api::{Flow, ResultSink};
+use crate::api::ResultSink;
 use crate::audit;
+use crate::catalog_access::PastCatalog;
+use crate::client::Client;
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::temporary::Temporaries;
 use crate::txn::checkpoint::Undo;
 use crate::txn::journal::{Lost, Request, is_transient};
 use crate::txn::state::Transition;
 use crate::txn::{Txn, in_failed_transaction};
 
 impl Session {
-    /// Opens an implicit transaction. The store's transaction begins later, with the first statement that needs it.
-    pub(crate) fn open_txn(&mut self) {
-        (self.txn.modes, self.txn.started) = (Modes::new(&self.settings.effective()), self.clock.started);
-        self.txn.start = Some(self.checkpoint());
-        self.txn.pass(Transition::Open);
-        let mut info = self.info.lock();
-        (info.transaction_id, info.has_id) = (None, false);
-        (info.modes, info.transaction_started) = (Some(self.txn.modes.clone()), Some(self.clock.started));
-        self.view.forget_outside_effects();
-        self.view.trail.begin_transaction();
-    }
-
-    /// Makes the open transaction a block, from whose present state a retry starts.
-    pub(crate) fn open_block(&mut self) {
-        self.txn.begin_block();
-        self.txn.first_step = Some(Box::new(self.checkpoint()));
-        self.note_modes();
-    }
-
-    /// Publishes the transaction's modes, for `current_setting` and its like.
-    pub(crate) fn note_modes(&self) {
-        if self.txn.open().is_some_and(|t| t.modes.names_level()) {
-            self.clock.conflict.lock().has_named_level = true;
-        }
-        self.info.lock().modes = self.txn.open().map(|t| t.modes.clone());
-    }
-
-    /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
-    pub(crate) fn adopt_read_only(&mut self) {
-        if let Some(t) = self.txn.open_mut() {
-            t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
-        }
-    }
-
-    /// Begins the store's transaction, unless the open one can serve this statement.
-    pub(crate) fn begin_kv(
-        &mut self,
-        planned: &PlannedStatement,
-        effective: &Effective,
-    ) -> Result<(), SqlError> {
-        let t = &mut self.txn;
-        if (t.calls.command.is_some() && t.attempt.kv.is_some()) || !t.needs_new_kv(planned)? {
-            return Ok(());
-        }
-        let past = self.past.current.as_ref().map(|past| past.at);
-        // A strong read lies above every commit that has arrived.
-        let is_strong = past.is_none() && effective.staleness == Default::default();
-        let floors = if is_strong { Floors::default() } else { self.floors()? };
-        let t = &mut self.txn;
-        let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past, floors)?;
-        if self.temporary.is_some()
-            && t.modes.read_only
-            && planned.as_of.is_none()
-            && !planned.single_operation
-        {
-            // Its writes to temporary tables last only if this transaction commits.
-            t.attempt.kv_is_spent = false;
-        }
-        self.info.lock().txn = kv.id().filter(|_| !t.available.is_at_base());
-        t.attempt.kv = Some(match &self.temporary {
-            Some(temporary) => temporary.beside(kv),
-            None => kv,
-        });
-        t.begin_guards((&self.shared.kv, &self.view.notices));
-        self.note_tentative_reads();
-        Ok(())
-    }
-
     /// The id of the store's current read-write transaction.
     pub fn attempt_id(&self) -> Option<TxnId> {
         self.txn.open().filter(|t| !t.available.is_at_base())?.attempt.kv.as_ref()?.id()
@@ -100,16 +36,16 @@ impl Session {
         }
         let committed = self.commit_journaled(sink).await;
         if committed.is_err() {
-            self.withdraw_tag(sink);
+            self.client.withdraw_tag(sink);
         }
-        committed.and_then(|()| crate::trips::amend_plan(self, sink))
+        committed.and_then(|()| crate::trips::amend_plan(&mut self.client, &self.txn, sink))
     }
 
     /// Commits, after as many retries as it takes.
     pub(crate) async fn commit_journaled(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         let committed = self.submit(Request::Commit, sink).await;
         // Deferred triggers may have raised warnings.
-        self.send_warnings(sink);
+        self.client.send_warnings(sink);
         committed.map(drop)
     }
 
@@ -118,15 +54,15 @@ impl Session {
         let tables = self.txn.open().map(crate::carry::tables_with_new_actions).unwrap_or_default();
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
-        let commit = crate::trips::Commit::begin(self)?;
+        let commit = crate::trips::Commit::begin(&self.client, &self.snapshot(), &self.txn)?;
         let committed = self.commit_store().await;
         if let Err(error) = &committed {
-            self.view.trail.note_failed_commit(error);
+            self.client.view.trail.note_failed_commit(error);
         }
         committed.map_err(crate::trips::Commit::explain)?;
-        self.locks.end_transaction().await;
+        self.client.locks.end_transaction().await;
         if let Some(commit) = commit {
-            commit.end(self);
+            commit.end(&mut self.client);
         }
         if let Some(services) = services {
             services.await_carried_rows(&tables).await?;
@@ -142,19 +78,21 @@ impl Session {
             Box::pin(crate::carry::end_work(self)).await;
         }
         // No crash may leave a commit without its lines.
-        if !self.view.trail.is_clear() {
-            audit::await_lines(self).await?;
+        if !self.client.view.trail.is_clear() {
+            audit::await_lines(&mut self.client).await?;
         }
-        match self.visit.clone() {
-            Some(visit) => visit.before_commit(self).await?,
-            None => crate::sent::learn(self),
+        match self.client.visit.clone() {
+            Some(visit) => visit.before_commit(&mut self.client, &mut self.txn).await?,
+            None => crate::sent::learn(&mut self.client, &mut self.txn),
         }
         if let Some(gid) = self.txn.open().and_then(|t| t.prepares_as.clone()) {
             self.prepare_store(&gid).await?;
         }
         let Some(t) = self.txn.open() else { return Ok(()) };
         let told = match t.attempt.deferred.notifications() {
-            Some(pending) => Some(self.announce(pending).await?),
+            Some(pending) => Some(
+                self.client.announce(&self.snapshot(), &mut self.txn, &mut self.listening, pending).await?,
+            ),
             None => None,
         };
         let Some(t) = self.txn.open() else { return Ok(()) };
@@ -162,21 +100,21 @@ impl Session {
         if (t.attempt.kv.is_none() || t.attempt.kv_read_only)
             && let Some(log) = t.attempt.deferred.log()
         {
-            Box::pin(self.cancel.guard(log.commit_alone(&*self.shared.kv))).await??;
+            Box::pin(self.client.cancel.guard(log.commit_alone(&*self.client.shared.kv))).await??;
         }
         if let Some(kv) = t.attempt.kv.clone() {
             if t.attempt.kv_read_only {
                 kv.commit().await.map_err(sql_error)?;
-                self.last_timestamps.read = kv.read_timestamp().or(self.last_timestamps.read);
-                self.note_reads();
+                self.client.last_timestamps.read = kv.read_timestamp().or(self.client.last_timestamps.read);
+                self.client.note_reads(&self.txn);
             } else {
                 // The view is read first: a failover may follow the commit at once.
-                let view = self.shared.kv.site().view;
+                let view = self.client.shared.kv.site().view;
                 let committed = Box::pin(self.commit_measured(&*kv)).await?;
-                self.last_timestamps.commit = committed.or(self.last_timestamps.commit);
+                self.client.last_timestamps.commit = committed.or(self.client.last_timestamps.commit);
                 match committed {
-                    Some(at) => self.info.lock().causes.note(view, at),
-                    None => self.note_reads(),
+                    Some(at) => self.client.info.lock().causes.note(view, at),
+                    None => self.client.note_reads(&self.txn),
                 }
             }
         }
@@ -186,18 +124,18 @@ impl Session {
             self.txn.open_mut().map(|t| std::mem::take(&mut t.attempt.new_tables)).unwrap_or_default();
         let stated = self.txn.open().map(|t| t.attempt.deferred.stated_statistics()).unwrap_or_default();
         let gid = self.txn.open().and_then(|t| t.prepares_as.as_deref());
-        self.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
+        self.client.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
         self.txn.end();
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
-        self.stamp_commits_apart();
-        self.info.lock().tally.commits += 1;
-        self.origin.count(&self.shared, Event::Commit);
-        self.close_portals(true);
-        self.settings.lock().end_transaction();
+        self.client.stamp_commits_apart();
+        self.client.info.lock().tally.commits += 1;
+        self.client.origin.count(&self.client.shared, Event::Commit);
+        self.client.close_portals(&self.txn, &mut self.portals, true);
+        self.client.settings.lock().end_transaction();
         if let Some(told) = told {
-            self.tell(told).await?;
+            self.client.tell(&mut self.listening, told).await?;
         }
         if !new_tables.is_empty() {
             self.split_new_tables(new_tables).await;
@@ -210,14 +148,14 @@ impl Session {
 
     /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
-        self.note_reads();
+        self.client.note_reads(&self.txn);
         if self.txn.is_idle() {
             return;
         }
-        self.view.trail.end_transaction(Ending::Rollback);
-        self.info.lock().tally.rollbacks += 1;
-        self.origin.count(&self.shared, Event::Rollback);
-        self.close_portals(false);
+        self.client.view.trail.end_transaction(Ending::Rollback);
+        self.client.info.lock().tally.rollbacks += 1;
+        self.client.origin.count(&self.client.shared, Event::Rollback);
+        self.client.close_portals(&self.txn, &mut self.portals, false);
         self.copy = None;
         if let Some(kv) = self.txn.attempt.kv.take() {
             kv.rollback().await;
@@ -225,43 +163,28 @@ impl Session {
         // A commit that has failed holds the catalog's version until the store's rollback.
         self.txn.undo_scaffolds().await;
         if let Some(start) = self.txn.start.take() {
-            self.restore(&start, Undo::Transaction);
+            self.client.restore(
+                &mut self.txn,
+                &mut self.temporary,
+                &mut self.portals,
+                &start,
+                Undo::Transaction,
+            );
         }
         self.txn.end();
-        self.settings.lock().end_transaction();
-        self.locks.end_transaction().await;
-        self.stop_listening();
-    }
-
-    /// Confirms the reads behind an error before the client gets it. They may have seen a commit that is not decided
-    /// yet. If that commit is lost, the error becomes a conflict. A block with a savepoint may continue, so its COMMIT
-    /// checks instead.
-    pub(crate) fn confirm_error(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
-        Box::pin(async move {
-            let e = self.txn.open().and_then(|t| t.guards.take_refusal()).unwrap_or(e);
-            if is_transient(&e) {
-                return e;
-            }
-            let t = self.txn.open().filter(|t| t.attempt.savepoints.is_empty() && !t.attempt.kv_read_only);
-            // A function's handler may catch the error. If none does, the outermost statement confirms it.
-            let t = t.filter(|t| !t.calls.is_nested());
-            let Some(kv) = t.and_then(|t| t.attempt.kv.clone()) else { return e };
-            match self.cancel.guard(kv.rollback_confirmed()).await {
-                Ok(Ok(())) => e,
-                Ok(Err(unconfirmed)) => sql_error(unconfirmed),
-                Err(cancelled) => cancelled,
-            }
-        })
+        self.client.settings.lock().end_transaction();
+        self.client.locks.end_transaction().await;
+        self.client.stop_listening(&mut self.listening);
     }
 
     /// Records an error that goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
         audit::fail(self, e);
-        self.clock.watch_error(e);
-        self.origin.count(&self.shared, Event::Error);
+        self.client.clock.watch_error(e);
+        self.client.origin.count(&self.client.shared, Event::Error);
         if is_retry(e) {
-            self.shared.retries.note_shown();
-            self.note_conflict(e);
+            self.client.shared.retries.note_shown();
+            self.client.note_conflict(&self.txn, e);
         }
     }
 
@@ -284,8 +207,8 @@ impl Session {
                 if is_over {
                     t.attempt.carry = Default::default();
                     t.undo_scaffolds().await;
-                    self.close_portals(false);
-                    self.locks.end_transaction().await;
+                    self.client.close_portals(&self.txn, &mut self.portals, false);
+                    self.client.locks.end_transaction().await;
                 }
             }
             Some(_) => self.roll_back().await,
@@ -297,5 +220,95 @@ impl Session {
     pub(crate) fn check_failed(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let failed = self.txn.is_failed();
         if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
+    }
+}
+
+impl Client {
+    /// Opens an implicit transaction. The store's transaction begins later, with the first statement that needs it.
+    pub(crate) fn open_txn(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals) {
+        (txn.modes, txn.started) = (Modes::new(&self.settings.effective()), self.clock.started);
+        txn.start = Some(self.checkpoint(txn, temporary, portals));
+        txn.pass(Transition::Open);
+        let mut info = self.info.lock();
+        (info.transaction_id, info.has_id) = (None, false);
+        (info.modes, info.transaction_started) = (Some(txn.modes.clone()), Some(self.clock.started));
+        self.view.forget_outside_effects();
+        self.view.trail.begin_transaction();
+    }
+
+    /// Makes the open transaction a block, from whose present state a retry starts.
+    pub(crate) fn open_block(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals) {
+        txn.begin_block();
+        txn.first_step = Some(Box::new(self.checkpoint(txn, temporary, portals)));
+        self.note_modes(txn);
+    }
+
+    /// Publishes the transaction's modes, for `current_setting` and its like.
+    pub(crate) fn note_modes(&self, txn: &Txn) {
+        if txn.open().is_some_and(|t| t.modes.names_level()) {
+            self.clock.conflict.lock().has_named_level = true;
+        }
+        self.info.lock().modes = txn.open().map(|t| t.modes.clone());
+    }
+
+    /// Applies a `transaction_read_only` from `set_config`, which can change only the published modes.
+    pub(crate) fn adopt_read_only(&mut self, txn: &mut Txn) {
+        if let Some(t) = txn.open_mut() {
+            t.modes.read_only |= self.info.lock().modes.as_ref().is_some_and(|modes| modes.read_only);
+        }
+    }
+
+    /// Begins the store's transaction, unless the open one can serve this statement.
+    pub(crate) fn begin_kv(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &Option<Temporaries>,
+        past: &PastCatalog,
+        planned: &PlannedStatement,
+        effective: &Effective,
+    ) -> Result<(), SqlError> {
+        if (txn.calls.command.is_some() && txn.attempt.kv.is_some()) || !txn.needs_new_kv(planned)? {
+            return Ok(());
+        }
+        let moment = past.current.as_ref().map(|past| past.at);
+        // A strong read lies above every commit that has arrived.
+        let is_strong = moment.is_none() && effective.staleness == Default::default();
+        let floors = if is_strong { Floors::default() } else { self.floors(past)? };
+        let kv =
+            txn.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, moment, floors)?;
+        if temporary.is_some() && txn.modes.read_only && planned.as_of.is_none() && !planned.single_operation
+        {
+            // Its writes to temporary tables last only if this transaction commits.
+            txn.attempt.kv_is_spent = false;
+        }
+        self.info.lock().txn = kv.id().filter(|_| !txn.available.is_at_base());
+        txn.attempt.kv = Some(match temporary {
+            Some(temporary) => temporary.beside(kv),
+            None => kv,
+        });
+        txn.begin_guards((&self.shared.kv, &self.view.notices));
+        self.note_tentative_reads(txn);
+        Ok(())
+    }
+
+    /// Confirms the reads behind an error before the client gets it. They may have seen a commit that is not decided
+    /// yet. If that commit is lost, the error becomes a conflict. A block with a savepoint may continue, so its COMMIT
+    /// checks instead.
+    pub(crate) fn confirm_error<'a>(&'a self, txn: &'a Txn, e: SqlError) -> BoxFuture<'a, SqlError> {
+        Box::pin(async move {
+            let e = txn.open().and_then(|t| t.guards.take_refusal()).unwrap_or(e);
+            if is_transient(&e) {
+                return e;
+            }
+            let t = txn.open().filter(|t| t.attempt.savepoints.is_empty() && !t.attempt.kv_read_only);
+            // A function's handler may catch the error. If none does, the outermost statement confirms it.
+            let t = t.filter(|t| !t.calls.is_nested());
+            let Some(kv) = t.and_then(|t| t.attempt.kv.clone()) else { return e };
+            match self.cancel.guard(kv.rollback_confirmed()).await {
+                Ok(Ok(())) => e,
+                Ok(Err(unconfirmed)) => sql_error(unconfirmed),
+                Err(cancelled) => cancelled,
+            }
+        })
     }
 }

@@ -20,15 +20,15 @@ impl Session {
     /// a running timer ignores a new value other than 0.
     pub fn time_transaction(&mut self) {
         let Some(t) = self.txn.open_mut() else { return };
-        let Some(timeout) = self.settings.effective().transaction_timeout else {
+        let Some(timeout) = self.client.settings.effective().transaction_timeout else {
             t.timer = None;
             return;
         };
         if t.timer.is_none() {
             // A transparent retry gets only the time that the earlier attempts have left.
-            let spent = if t.retries() > 0 { self.shared.clock.now() - t.started } else { 0 };
+            let spent = if t.retries() > 0 { self.client.shared.clock.now() - t.started } else { 0 };
             let left = timeout.saturating_sub(Duration::from_micros(spent.try_into().unwrap_or(0)));
-            let (end, cancel) = (tokio::time::sleep(left), self.cancel.clone());
+            let (end, cancel) = (tokio::time::sleep(left), self.client.cancel.clone());
             t.timer = Some(Timer(tokio::spawn(async move {
                 end.await;
                 cancel.time_transaction_out();

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::Locality;
+use meridian_catalog::{CatalogSnapshot, Locality};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Analyzed;
 use meridian_kv_api::trips;
@@ -16,14 +16,16 @@ use meridian_services::statistics::Shape;
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 
-fn spans_regions(session: &Session) -> bool {
-    session.shared.kv.geography().spans_regions()
+fn spans_regions(client: &Client) -> bool {
+    client.shared.kv.geography().spans_regions()
 }
 
-fn is_enforced(session: &Session) -> bool {
-    session.settings.effective().enforces_home_region
+fn is_enforced(client: &Client) -> bool {
+    client.settings.effective().enforces_home_region
 }
 
 #[cold]
@@ -37,12 +39,12 @@ fn outside_home(trip: &Trip) -> SqlError {
 }
 
 /// Forgets the trips that no statement has paid for, such as those of a rollback.
-pub(crate) fn begin_request(session: &mut Session) {
-    session.clock.shown_plan = None;
+pub(crate) fn begin_request(client: &mut Client) {
+    client.clock.shown_plan = None;
     trips::allow();
     trips::take();
-    if session.visit.is_some() {
-        trips::note(Trip::new(Cause::Statement, session.shared.kv.geography().own_region()));
+    if client.visit.is_some() {
+        trips::note(Trip::new(Cause::Statement, client.shared.kv.geography().own_region()));
     }
 }
 
@@ -51,13 +53,13 @@ pub(crate) fn begin_command(session: &Session, plan: &CachedPlan) {
     if let StatementPlan::Session(command) = &plan.planned.plan
         && matches!(command.as_ref(), SessionStatement::Fetch { .. })
     {
-        begin_fetch(session);
+        begin_fetch(&session.client);
     }
 }
 
 /// Precedes a fetch from a portal or a cursor, whose statement has begun earlier.
-pub(crate) fn begin_fetch(session: &Session) {
-    if spans_regions(session) && is_enforced(session) {
+pub(crate) fn begin_fetch(client: &Client) {
+    if spans_regions(client) && is_enforced(client) {
         trips::forbid();
     }
 }
@@ -83,12 +85,12 @@ pub(crate) fn check_statement<T>(
     // These may have taken effect already.
     let is_exempt = matches!(plan.planned.plan, StatementPlan::Ddl(_))
         || plan.planned.changes_cluster()
-        || crate::walk::applies(session, plan);
+        || crate::walk::applies(&session.client, &session.txn, plan);
     if is_exempt || result.is_err() {
         return result;
     }
     if !sink.rewind(start) {
-        session.withdraw_tag(sink);
+        session.client.withdraw_tag(sink);
     }
     Err(error)
 }
@@ -105,25 +107,28 @@ impl Commit {
     ///
     /// # Errors
     /// `enforce_home_region` is on, and the transaction has written a GLOBAL table.
-    pub(crate) fn begin(session: &Session) -> Result<Option<Commit>, SqlError> {
-        let Some(t) = session.txn.open().filter(|_| spans_regions(session)) else {
+    pub(crate) fn begin(
+        client: &Client,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+    ) -> Result<Option<Commit>, SqlError> {
+        let Some(t) = txn.open().filter(|_| spans_regions(client)) else {
             return Ok(None);
         };
         let written = t.attempt.deferred.footprint(|footprint| footprint.written().to_vec());
-        let catalog = session.snapshot();
         let writes_global = written.into_iter().filter_map(|id| catalog.table(id)).any(|table| {
             catalog.regions_of(table).is_some() && catalog.locality_of(table) == Locality::Global
         });
         // A schema change concerns all regions.
-        if is_enforced(session) && t.draft().is_none() {
+        if is_enforced(client) && t.draft().is_none() {
             if writes_global {
                 return Err(outside_home(&Trip::new(Cause::CommitWait, None)));
             }
             trips::guard_commit();
         }
         let shape = match t.is_explicit() {
-            true => t.attempt.kv.as_ref().map(|_| session.shared.statistics.commit().clone()),
-            false => session.clock.last_shape.clone(),
+            true => t.attempt.kv.as_ref().map(|_| client.shared.statistics.commit().clone()),
+            false => client.clock.last_shape.clone(),
         };
         Ok(Some(Commit { shape, writes_global }))
     }
@@ -137,16 +142,16 @@ impl Commit {
     }
 
     /// The transaction has committed.
-    pub(crate) fn end(self, session: &mut Session) {
+    pub(crate) fn end(self, client: &mut Client) {
         if self.writes_global {
             trips::note(Trip::new(Cause::CommitWait, None));
         }
         let trips = trips::take();
         self.shape.iter().for_each(|shape| shape.note_trips(&trips));
-        if let Some(visit) = session.visit.as_ref() {
+        if let Some(visit) = client.visit.as_ref() {
             visit.note_trips(&trips);
         }
-        if let Some(shown) = &mut session.clock.shown_plan {
+        if let Some(shown) = &mut client.clock.shown_plan {
             shown.of_commit = trips;
         }
     }
@@ -182,30 +187,31 @@ pub(crate) fn send_lines(
 
 /// Sends the answer of EXPLAIN ANALYZE.
 pub(crate) fn send_analyzed(
-    session: &mut Session,
+    client: &mut Client,
+    txn: &Txn,
     analyzed: Analyzed,
     rows: Arc<RowDescription>,
     eval: &EvalContext,
     sink: &mut dyn ResultSink,
 ) -> Result<(), SqlError> {
-    let (start, trips) = (sink.position(), spans_regions(session).then(trips::so_far));
+    let (start, trips) = (sink.position(), spans_regions(client).then(trips::so_far));
     send_lines(&analyzed.lines(trips.clone()), &rows, eval, sink)?;
     // A visit keeps no statistics, so its commit would find these trips again.
-    if let Some(visit) = session.visit.as_ref() {
+    if let Some(visit) = client.visit.as_ref() {
         visit.note_trips(&trips::take());
     }
-    if let Some(trips) = trips.filter(|_| session.txn.open().is_some_and(|t| !t.is_explicit())) {
+    if let Some(trips) = trips.filter(|_| txn.open().is_some_and(|t| !t.is_explicit())) {
         let (end, bytes) = (sink.position(), sink.appended(start).map(<[u8]>::to_vec));
         let shown = ShownPlan { analyzed, rows, trips, of_commit: Trips::default(), start, end, bytes };
-        session.clock.shown_plan = Some(Box::new(shown));
+        client.clock.shown_plan = Some(Box::new(shown));
     }
     Ok(())
 }
 
 /// Follows an implicit commit. If EXPLAIN ANALYZE was its last statement, the answer is sent anew with the commit's
 /// trips. A notice names them if the answer has left already.
-pub(crate) fn amend_plan(session: &mut Session, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-    let Some(mut shown) = session.clock.shown_plan.take() else { return Ok(()) };
+pub(crate) fn amend_plan(client: &mut Client, txn: &Txn, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+    let Some(mut shown) = client.clock.shown_plan.take() else { return Ok(()) };
     if shown.of_commit.total() == 0 {
         return Ok(());
     }
@@ -213,9 +219,9 @@ pub(crate) fn amend_plan(session: &mut Session, sink: &mut dyn ResultSink) -> Re
     if is_last && shown.bytes.is_some() && sink.rewind(shown.start) {
         shown.trips.extend(&shown.of_commit);
         let lines = shown.analyzed.lines(Some(shown.trips));
-        return send_lines(&lines, &shown.rows, &session.eval_context(), sink);
+        return send_lines(&lines, &shown.rows, &client.eval_context(txn), sink);
     }
     let message = format!("round trips of the commit: {}", shown.of_commit);
-    session.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+    client.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
     Ok(())
 }

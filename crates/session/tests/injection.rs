@@ -164,7 +164,7 @@ async fn play(session: &mut Session, route: Route, script: &[&str]) -> Option<Ve
 }
 
 /// A node whose sessions call the watched store.
-fn watched(world: &World) -> (World, Arc<Mutex<Calls>>) {
+pub(super) fn watched(world: &World) -> (World, Arc<Mutex<Calls>>) {
     let (kv, calls) = (world.kv.clone(), Arc::<Mutex<Calls>>::default());
     let store = Arc::new(Watched { kv: kv.clone(), calls: calls.clone() });
     let settings = ServerSettings::clone(&world.factory.services().server);

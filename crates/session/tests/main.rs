@@ -11,6 +11,7 @@ mod backup_choice;
 mod backup_keys;
 mod backups;
 mod block_ddl;
+mod budget;
 mod carry;
 mod claims;
 mod collations;
@@ -84,18 +85,10 @@ mod world;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::Arc;
 
-use async_trait::async_trait;
-use meridian_catalog::{CatalogCache, CatalogStore};
-use meridian_datum::{Batch, EvalContext, SqlError, to_text};
-use meridian_kv_api::{Kv, MemoryKv, ReadWriteOptions};
-use meridian_types::Duration;
+use meridian_datum::SqlError;
+use meridian_session::{Flow, Session, SessionFactory};
 
-use meridian_session::{
-    CommandTag, CopyHeader, Flow, ResultSink, RowDescription, ServerSettings, Session, SessionFactory,
-    SessionParams, Severity, SinkClosed,
-};
 use world::{TextSink, World};
 
 fn with_runner(factory: SessionFactory) -> SessionFactory {

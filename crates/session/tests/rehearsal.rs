@@ -238,7 +238,7 @@ async fn another_node_ends_an_undrop() {
     for added in 0..4 {
         let (world, mut s) = dropped().await;
         let names = Names { database: "defaultdb", search_path: &["public".to_owned()], user: "root" };
-        let services = s.schema_services();
+        let services = s.ddl_services();
         let (_, lost) = services.undrop(&["p".to_owned()], None, &names).await.unwrap();
         let job = services.claim_lost_parts(lost.job.unwrap()).await.unwrap().unwrap();
         for part in &lost.parts[..added] {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_session::{BindParams, SLOW, SLOW_LOG, Session, SessionParams};
+use meridian_session::{BindParams, SLOW, Session, SessionParams};
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};

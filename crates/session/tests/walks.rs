@@ -1,6 +1,5 @@
 //! Partitioned DML through crashes of its node and beside writers that change keys (J-1), and the control of its job.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;

@@ -1,31 +1,17 @@
 //! A cluster over the store in memory, and a sink for its answers. Unit tests of `session` and `background` share it.
 
-use async_trait::async_trait;
-use meridian_catalog::CatalogCache;
-use meridian_catalog::CatalogStore;
-use meridian_datum::Batch;
-use meridian_datum::EvalContext;
-use meridian_datum::SqlError;
-use meridian_datum::to_text;
-use meridian_kv_api::Kv;
-use meridian_kv_api::MemoryKv;
-use meridian_kv_api::ReadWriteOptions;
-use meridian_session::CommandTag;
-use meridian_session::CopyHeader;
-use meridian_session::Flow;
-use meridian_session::ResultSink;
-use meridian_session::RowDescription;
-use meridian_session::ServerSettings;
-use meridian_session::Session;
-use meridian_session::SessionFactory;
-use meridian_session::SessionParams;
-use meridian_session::Severity;
-use meridian_session::SinkClosed;
-use meridian_types::Duration;
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::Path;
 use std::sync::Arc;
+
+use async_trait::async_trait;
+use meridian_catalog::{CatalogCache, CatalogStore};
+use meridian_datum::{Batch, EvalContext, SqlError, to_text};
+use meridian_kv_api::{Kv, MemoryKv, ReadWriteOptions};
+use meridian_session::{
+    CommandTag, CopyHeader, ResultSink, RowDescription, ServerSettings, Session, SessionFactory,
+    SessionParams, Severity, SinkClosed,
+};
+use meridian_types::Duration;
 
 /// A sink that writes what the client would see as text.
 #[derive(Default)]

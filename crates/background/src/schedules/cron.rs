@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, ROOT, TableRef};
+use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_schema::{Declaration, Running, ScheduleSource};
-use meridian_session::{
-    CommandTag, LoginBehind, OnBehalf, Origin, SearchPath, Session, SessionFactory, SessionParams,
-};
+use meridian_session::{CommandTag, LoginBehind, OnBehalf, Origin, SearchPath, Session, SessionFactory};
 
 use super::run_statement;
 use crate::sink::NoSink;

@@ -1,13 +1,9 @@
 //! Row TTL: a schedule of a partitioned DELETE, as the table's owner.
 
-use std::sync::Arc;
-
 use meridian_catalog::{CatalogSnapshot, Job, JobWork, TableDesc, TableId, quote_ident, settings_in};
 use meridian_datum::{Result, SqlError};
 use meridian_schema::{Declaration, ScheduleSource};
-use meridian_session::{
-    Flow, LoginBehind, OnBehalf, Origin, ResultSink, SearchPath, Session, SessionFactory, SessionParams,
-};
+use meridian_session::{Flow, LoginBehind, OnBehalf, Origin, ResultSink, SearchPath, Session};
 use meridian_types::Timestamp;
 
 /// These override the database's settings. The expression must mean what it meant when it was checked.

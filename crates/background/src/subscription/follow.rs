@@ -9,7 +9,7 @@ use meridian_kv_api::Kv;
 use meridian_publisher::{Connection, Streamed, Target, commit_time, decode};
 use meridian_session::subscriptions::rights::target_of;
 use meridian_session::subscriptions::{publisher_error, quoted_list};
-use meridian_session::{LoginBehind, OnBehalf, Origin, SearchPath, SessionFactory, SessionParams};
+use meridian_session::{LoginBehind, OnBehalf, Origin, SearchPath, SessionFactory};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 

@@ -19,6 +19,3 @@ mod regions;
 mod resent;
 #[cfg(test)]
 mod tests;
-
-use meridian_datum::{SqlError, SqlState};
-use meridian_publisher::PublisherError;

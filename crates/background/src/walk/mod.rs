@@ -5,22 +5,19 @@
 
 mod size;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Checkpoint, Job, TableId, WalkPlan};
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_binary};
-use meridian_exec::walk::{Window, spans_to_walk};
-use meridian_exec::{CancelHandle, Statement, is_retry, sql_error};
+use meridian_catalog::{Checkpoint, Job, WalkPlan};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::walk::Window;
+use meridian_exec::{CancelHandle, is_retry, sql_error};
 use meridian_keys::JobId;
 use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_plan::ParsedStatement;
-use meridian_plan::batched::refused;
 use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
 use meridian_services::planted::{Bug, has};
-use meridian_session::{Batches, Begun, OnBehalf, Origin, Session, SessionFactory};
+use meridian_session::{Batches, Begun, OnBehalf, Origin, SessionFactory};
 use meridian_types::{Key, Span, limits};
 use tokio::time::Instant;
 

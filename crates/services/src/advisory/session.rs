@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{LockOwner, LockRequest};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::{CancelHandle, Holding, sql_error};
+use meridian_exec::{CancelHandle, sql_error};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::KvError;
 use meridian_types::Timestamp;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::node::{Incarnation, Left, NodeLocks};
-use crate::notices::{Notices, Severity};
+use crate::notices::Notices;
 use crate::planted;
 use crate::planted::Bug;
 

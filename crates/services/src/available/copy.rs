@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use meridian_available::{Context, Dot, Gossip, Log, Message, VersionVector, Write};
 use meridian_catalog::DatabaseId;
-use meridian_kv_api::{CopyHost, KvTxn, LogChange, LogWritten};
+use meridian_kv_api::{CopyHost, LogChange, LogWritten};
 use meridian_types::{Key, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};

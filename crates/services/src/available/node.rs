@@ -9,7 +9,7 @@ use meridian_available::{Log, VersionVector, Write};
 use meridian_catalog::{CatalogSnapshot, DatabaseId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
-use meridian_kv_api::{CopyHost, KvTxn, SiteRole};
+use meridian_kv_api::{CopyHost, SiteRole};
 use meridian_types::{ReadMostly, Timestamp};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};

@@ -19,7 +19,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::available::consistency::Mode;
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// The longest wait for a turn. Its holder may be waiting for its client.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -36,8 +38,8 @@ impl Session {
         if let Some(of_tables) = of_tables
             && let Some(write) = Box::pin(self.log_write(&copy, &txn, keys)).await?
         {
-            self.info.lock().causes.trace_of(copy.database).note_own(&write);
-            Box::pin(self.await_quorum(&copy, &write, of_tables)).await?;
+            self.client.info.lock().causes.trace_of(copy.database).note_own(&write);
+            Box::pin(self.client.await_quorum(&copy, &write, of_tables)).await?;
             copy.host.wait_out(write.stamp.at).await;
         }
         txn.take_writes();
@@ -53,33 +55,39 @@ impl Session {
     ) -> Result<Option<Arc<Write>>> {
         let is_first = self.txn.open().is_some_and(|t| t.retries() == 0);
         if let Some(key) = copy.contended(&keys).filter(|_| is_first) {
-            return Err(self.queue_for(copy, key).await);
+            return Err(self.client.queue_for(&mut self.txn, copy, key).await);
         }
         // The transaction may have become read-only after its writes.
         let planned = PlannedStatement { writes_by_calls: true, ..write_placeholder() };
         let (statement, snapshot) = (self.statement(&Arc::new(planned), Vec::new())?, txn.state());
-        self.shared.check_age(copy, &snapshot)?;
+        self.client.shared.check_age(copy, &snapshot)?;
         let before = Arc::new(CopyTxn::over(snapshot.clone()));
-        let rows =
-            written_rows(&statement, before, keys.clone(), !self.shared.server.cluster.has(Gate::Available4));
+        let rows = written_rows(
+            &statement,
+            before,
+            keys.clone(),
+            !self.client.shared.server.cluster.has(Gate::Available4),
+        );
         let Some(rows) = rows.await? else { return Ok(None) };
-        self.cancel.check()?;
+        self.client.cancel.check()?;
         let (reply, verdict) = oneshot::channel();
         let proposal = Proposal { snapshot, keys, payload: rows.bytes, seen: rows.seen.at, reply };
         copy.proposals.send(proposal).map_err(|_| meridian_exec::outdated_plan())?;
         match verdict.await.map_err(|_| sql_error(KvError::Ambiguous))?? {
-            Verdict::Conflict(key) => Err(self.queue_for(copy, key).await),
+            Verdict::Conflict(key) => Err(self.client.queue_for(&mut self.txn, copy, key).await),
             Verdict::Logged(write) => {
                 self.txn.available.turn = None;
                 Ok(Some(write))
             }
         }
     }
+}
 
+impl Client {
     /// Returns the conflict once it is the transaction's turn at the key. Without locks, a retry could lose for ever.
-    async fn queue_for(&mut self, copy: &LocalCopy, key: Key) -> SqlError {
+    async fn queue_for(&mut self, txn: &mut Txn, copy: &LocalCopy, key: Key) -> SqlError {
         let queue = copy.queue_of(key);
-        let turn = &mut self.txn.available.turn;
+        let turn = &mut txn.available.turn;
         turn.take_if(|held| !Arc::ptr_eq(tokio::sync::OwnedMutexGuard::mutex(held), &queue));
         if turn.is_none() {
             match self.cancel.guard(timeout(TURN_WAIT_MAX, queue.lock_owned())).await {

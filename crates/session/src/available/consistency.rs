@@ -23,7 +23,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
 use crate::catalog_access::Lease;
-use crate::session::Session;
+use crate::client::Client;
 use crate::txn::Txn;
 use crate::txn::redo::Effect;
 
@@ -97,16 +97,16 @@ fn too_late(message: &'static str, hint: &'static str) -> SqlError {
     SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).with_hint(hint)
 }
 
-impl Session {
-    fn wants_available(&self) -> bool {
+impl Client {
+    fn wants_available(&self, txn: &Txn) -> bool {
         self.settings.effective().available.is_wanted
-            && self.replication.is_none()
-            && !self.txn.open().is_some_and(Txn::stays_strict)
+            && !self.is_replication
+            && !txn.open().is_some_and(Txn::stays_strict)
     }
 
     /// The copy that serves the session's next query; `None` if that query is strict.
-    async fn chosen_copy(&mut self) -> Result<Option<(Arc<LocalCopy>, Arc<State>)>> {
-        if !self.wants_available() {
+    async fn chosen_copy(&mut self, txn: &Txn) -> Result<Option<(Arc<LocalCopy>, Arc<State>)>> {
+        if !self.wants_available(txn) {
             return Ok(None);
         }
         let copies = &self.shared.copies;
@@ -118,14 +118,14 @@ impl Session {
     }
 
     /// True if a copy would serve the session's next query.
-    pub(crate) fn is_available(&self) -> bool {
-        self.wants_available() && self.shared.copies.serves(&self.database)
+    pub(crate) fn is_available(&self, txn: &Txn) -> bool {
+        self.wants_available(txn) && self.shared.copies.serves(&self.database)
     }
 
     /// Makes a new strict session on a copy that is cut off look like one on a standby. A driver that wants a writable
     /// node then tries its next host. The mark ends with the first transaction that the node can serve.
-    pub(crate) fn note_cut_off(&self) {
-        if !self.wants_available() {
+    pub(crate) fn note_cut_off(&self, txn: &Txn) {
+        if !self.wants_available(txn) {
             let mut settings = self.settings.lock();
             settings.note_standby(true);
             // The client is told of all settings at start-up.
@@ -134,17 +134,20 @@ impl Session {
     }
 
     /// `SHOW transaction_read_only` under that mark. Some drivers ask so, instead of reading `in_hot_standby`.
-    pub(crate) fn show_cut_off(&self, name: &str) -> Option<String> {
+    pub(crate) fn show_cut_off(&self, txn: &Txn, name: &str) -> Option<String> {
         let is_marked =
             || self.settings.lock().show("in_hot_standby").is_ok_and(|(_, value)| &*value == "on");
-        (name.eq_ignore_ascii_case("transaction_read_only") && is_marked() && !self.is_available())
+        (name.eq_ignore_ascii_case("transaction_read_only") && is_marked() && !self.is_available(txn))
             .then(|| "on".to_owned())
     }
 
     /// The catalog for planning before a transaction has leased one.
-    pub(crate) fn unleased_catalog(&self) -> Arc<CatalogSnapshot> {
+    pub(crate) fn unleased_catalog(&self, txn: &Txn) -> Arc<CatalogSnapshot> {
         let copies = &self.shared.copies;
-        match (copies.is_used() && self.wants_available()).then(|| copies.serving(&self.database)).flatten() {
+        match (copies.is_used() && self.wants_available(txn))
+            .then(|| copies.serving(&self.database))
+            .flatten()
+        {
             Some((_, state)) => state.base.catalog().clone(),
             None => self.shared.known_catalog(),
         }
@@ -165,11 +168,11 @@ impl Session {
     }
 
     /// True if the next statement can be parsed without the schema lease.
-    pub(crate) async fn plans_at_base(&mut self) -> Result<bool> {
-        Ok(self.chosen_copy().await?.is_some() || self.state_if_cut_off().await?.is_some())
+    pub(crate) async fn plans_at_base(&mut self, txn: &Txn) -> Result<bool> {
+        Ok(self.chosen_copy(txn).await?.is_some() || self.state_if_cut_off().await?.is_some())
     }
 
-    fn enter(&mut self, mode: Mode, guard: CatalogGuard) {
+    fn enter(&mut self, txn: &mut Txn, mode: Mode, guard: CatalogGuard) {
         // A role that an older catalog lacks would count as dropped.
         if guard.snapshot().version() >= self.shared.catalog.version() {
             self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
@@ -177,14 +180,14 @@ impl Session {
         if matches!(mode, Mode::Chosen(..)) {
             self.settings.lock().note_standby(false);
         }
-        if let Some(t) = self.txn.open_mut() {
+        if let Some(t) = txn.open_mut() {
             (t.available.mode, t.attempt.lease) = (mode, Some(Lease::new(guard)));
         }
     }
 
     /// Gives the open transaction the catalog of a base. Returns `false` if it needs the schema lease instead.
-    pub(crate) async fn lease_at_base(&mut self) -> Result<bool> {
-        let Some(t) = self.txn.open().filter(|t| !t.is_failed() && !t.stays_strict()) else {
+    pub(crate) async fn lease_at_base(&mut self, txn: &mut Txn) -> Result<bool> {
+        let Some(t) = txn.open().filter(|t| !t.is_failed() && !t.stays_strict()) else {
             return Ok(false);
         };
         if t.available.has_begun() {
@@ -194,46 +197,40 @@ impl Session {
         // A replay has no later chance to wait for the lease. It does without only on its way to SET LOCAL consistency.
         let may_borrow = !has_lease
             && (t.retries() == 0 || (t.available.asked.is_some() && !t.effects.has(Effect::Commit)));
-        if let Some((copy, state)) = self.chosen_copy().await? {
+        if let Some((copy, state)) = self.chosen_copy(txn).await? {
             let guard = state.base.schema.guard.clone();
-            self.enter(Mode::Chosen(copy, state), guard);
+            self.enter(txn, Mode::Chosen(copy, state), guard);
             return Ok(true);
         }
         if may_borrow && let Some(state) = self.state_if_cut_off().await? {
             let guard = CatalogGuard::unleased(self.shared.newer_catalog(&state));
-            self.enter(Mode::CutOff(state), guard);
+            self.enter(txn, Mode::CutOff(state), guard);
             return Ok(true);
         }
-        self.leave_base();
+        txn.leave_base();
         Ok(false)
     }
 
-    fn leave_base(&mut self) {
-        if let Some(t) = self.txn.open_mut().filter(|t| t.available.is_at_base()) {
-            (t.available.mode, t.attempt.lease) = (Mode::Strict, None);
-        }
-    }
-
     /// Before a statement is planned, waits until it can see all that the session has seen or written.
-    pub(crate) async fn heed_consistency(&mut self, parsed: &ParsedStatement) -> Result<()> {
-        if self.is_failed() || parsed.is_session_only() {
+    pub(crate) async fn heed_consistency(&mut self, txn: &mut Txn, parsed: &ParsedStatement) -> Result<()> {
+        if txn.is_failed() || parsed.is_session_only() {
             return Ok(());
         }
-        if self.txn.available.has_begun() {
-            return self.continue_available().await;
+        if txn.available.has_begun() {
+            return self.continue_available(txn).await;
         }
-        if let Some((copy, state)) = self.chosen_copy().await?
+        if let Some((copy, state)) = self.chosen_copy(txn).await?
             && let Some(state) = self.fitting_state(&copy, state).await?
         {
             self.shared.check_age(&copy, &state)?;
             let guard = state.base.schema.guard.clone();
-            self.enter(Mode::Chosen(copy, state), guard);
+            self.enter(txn, Mode::Chosen(copy, state), guard);
             return Ok(());
         }
-        self.leave_base();
-        if self.txn.open().is_some_and(|t| t.attempt.lease.is_none()) {
-            Box::pin(self.lease_strictly()).await?;
-        } else if self.txn.is_idle()
+        txn.leave_base();
+        if txn.open().is_some_and(|t| t.attempt.lease.is_none()) {
+            Box::pin(self.lease_strictly(txn)).await?;
+        } else if txn.is_idle()
             && !matches!(self.shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_)))
         {
             Box::pin(self.await_catalog()).await?;
@@ -246,23 +243,23 @@ impl Session {
         Ok(())
     }
 
-    async fn continue_available(&mut self) -> Result<()> {
-        let Some(Mode::Begun(copy, txn)) = self.txn.open().map(|t| &t.available.mode) else {
+    async fn continue_available(&mut self, txn: &Txn) -> Result<()> {
+        let Some(Mode::Begun(copy, own)) = txn.open().map(|t| &t.available.mode) else {
             return Ok(());
         };
-        let (copy, txn) = (copy.clone(), txn.clone());
-        if !self.wants_available() {
+        let (copy, own) = (copy.clone(), own.clone());
+        if !self.wants_available(txn) {
             let hint = "SET consistency before the transaction's first query.";
             return Err(too_late("an available transaction cannot become strict", hint));
         }
         let needed = self.info.lock().causes.context();
-        if !txn.state().covers(&needed)
-            && !self.await_shown(&copy, &needed).await?.is_some_and(|s| txn.move_to(s))
+        if !own.state().covers(&needed)
+            && !self.await_shown(&copy, &needed).await?.is_some_and(|s| own.move_to(s))
         {
             let hint = "SET after_receipt before the transaction's first query.";
             return Err(too_late("the transaction's snapshot is older than the receipt", hint));
         }
-        self.shared.check_age(&copy, &txn.state())
+        self.shared.check_age(&copy, &own.state())
     }
 
     /// A state with the session's context and, unless the node is cut off, with the schema that the node knows.
@@ -304,6 +301,7 @@ impl Session {
     /// Waits for the context of a receipt. A strict session gets the timestamp from which snapshots have it.
     pub(crate) async fn await_given(
         &mut self,
+        txn: &Txn,
         database: DatabaseId,
         context: &Context,
     ) -> Result<Option<Timestamp>> {
@@ -312,7 +310,7 @@ impl Session {
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("RESET after_receipt, and repeat the work that is missing."));
         }
-        if let Some((copy, _)) = self.chosen_copy().await?
+        if let Some((copy, _)) = self.chosen_copy(txn).await?
             && self.await_shown(&copy, context).await?.is_some()
         {
             return Ok(None);
@@ -321,8 +319,8 @@ impl Session {
     }
 
     /// Adds the state that an available transaction has read to the session's context. `false` for a strict one.
-    pub(crate) fn note_tentative_reads(&self) -> bool {
-        let Some(Mode::Begun(copy, txn)) = self.txn.open().map(|t| &t.available.mode) else {
+    pub(crate) fn note_tentative_reads(&self, txn: &Txn) -> bool {
+        let Some(Mode::Begun(copy, txn)) = txn.open().map(|t| &t.available.mode) else {
             return false;
         };
         let state = txn.state();
@@ -332,5 +330,13 @@ impl Session {
         context.seen = unapplied.chain(state.shown.dots()).collect();
         context.base = context.base.max(state.base.at);
         true
+    }
+}
+
+impl Txn {
+    fn leave_base(&mut self) {
+        if let Some(t) = self.open_mut().filter(|t| t.available.is_at_base()) {
+            (t.available.mode, t.attempt.lease) = (Mode::Strict, None);
+        }
     }
 }

@@ -10,31 +10,34 @@ use meridian_datum::Result;
 
 use super::own_statement;
 use super::reliance::{reads_committed, rely};
+use crate::client::Client;
 use crate::run::portal::Portal;
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// `true` if the last statement may have locked rows without writing them, or opened or closed a cursor.
-pub(crate) fn may_need_securing(session: &Session) -> bool {
-    session.txn.open().is_some_and(|t| {
+pub(crate) fn may_need_securing(txn: &Txn, portals: &Portals) -> bool {
+    txn.open().is_some_and(|t| {
         t.attempt.carry.is_on
             && (t.attempt.deferred.footprint(|footprint| footprint.held().len()) > t.attempt.carry.secured
                 || t.attempt.carry.cursors.is_some()
                 || t.attempt.deferred.has_cursors()
-                || session.portals.any(Portal::has_keys))
+                || portals.any(Portal::has_keys))
     })
 }
 
 /// Ends a statement for which [`may_need_securing`] holds.
 pub(crate) async fn secure(session: &mut Session) -> Result<()> {
-    secure_cursors(session).await?;
+    secure_cursors(&mut session.client, &mut session.txn, &mut session.portals).await?;
     secure_locks(session).await
 }
 
 /// The tables whose rows the open cursors know by their primary keys, for WHERE CURRENT OF.
-pub(super) fn tables_of_cursors(session: &Session) -> Vec<ObjectId> {
-    let Some(t) = session.txn.open() else { return Vec::new() };
+pub(super) fn tables_of_cursors(txn: &Txn, portals: &Portals) -> Vec<ObjectId> {
+    let Some(t) = txn.open() else { return Vec::new() };
     let Some(catalog) = t.attempt.lease.as_ref().map(|lease| lease.committed()) else { return Vec::new() };
-    let portals = session.portals.all().filter(|(_, portal)| portal.has_keys());
+    let portals = portals.all().filter(|(_, portal)| portal.has_keys());
     let mut objects: Vec<ObjectId> =
         portals.flat_map(|(_, portal)| &portal.plan.planned.uses).copied().collect();
     if t.attempt.deferred.has_cursors() {
@@ -49,14 +52,15 @@ pub(super) fn tables_of_cursors(session: &Session) -> Vec<ObjectId> {
 }
 
 /// Holds off other primary keys of the [`tables_of_cursors`].
-async fn secure_cursors(session: &mut Session) -> Result<()> {
-    let Some(t) = session.txn.open().filter(|t| reads_committed(session, t)) else { return Ok(()) };
-    let objects = tables_of_cursors(session);
+async fn secure_cursors(client: &mut Client, txn: &mut Txn, portals: &mut Portals) -> Result<()> {
+    let Some(t) = txn.open().filter(|t| reads_committed(client, t)) else { return Ok(()) };
+    let objects = tables_of_cursors(txn, portals);
     if t.attempt.carry.cursors.as_ref().is_some_and(|known| *known.need.objects.lock() == objects) {
         return Ok(());
     }
-    let reliance = if objects.is_empty() { None } else { Some(rely(session, Impact::KEYS, objects).await?) };
-    session.txn.attempt.carry.cursors = reliance;
+    let reliance =
+        if objects.is_empty() { None } else { Some(rely(client, txn, Impact::KEYS, objects).await?) };
+    txn.attempt.carry.cursors = reliance;
     Ok(())
 }
 
@@ -72,7 +76,7 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
         return Ok(());
     }
     if !is_listed {
-        return keep_in_place(session, tables).await;
+        return keep_in_place(&mut session.client, &mut session.txn, tables).await;
     }
     let Some(catalog) = t.attempt.lease.as_ref().map(|lease| lease.committed()) else { return Ok(()) };
     let is_moving =
@@ -89,14 +93,18 @@ async fn secure_locks(session: &mut Session) -> Result<()> {
 }
 
 /// Makes drops, changes of type and rewrites of these tables wait for the transaction, whose locks could not follow.
-pub(crate) async fn keep_in_place(session: &mut Session, mut tables: Vec<ObjectId>) -> Result<()> {
+pub(crate) async fn keep_in_place(
+    client: &mut Client,
+    txn: &mut Txn,
+    mut tables: Vec<ObjectId>,
+) -> Result<()> {
     // A fixed snapshot outlives no rewrite anyway.
-    let t = session.txn.open().filter(|t| t.attempt.carry.is_on && reads_committed(session, t));
+    let t = txn.open().filter(|t| t.attempt.carry.is_on && reads_committed(client, t));
     let Some(t) = t else { return Ok(()) };
     tables.retain(|id| t.attempt.carry.locks.iter().all(|known| !known.need.objects.lock().contains(id)));
     if !tables.is_empty() {
-        let reliance = rely(session, Impact::READS, tables).await?;
-        session.txn.attempt.carry.locks.push(reliance);
+        let reliance = rely(client, txn, Impact::READS, tables).await?;
+        txn.attempt.carry.locks.push(reliance);
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use meridian_kv_api::{Kv, KvTxn, LockWait, ReadBound, ReadOnlyOptions, ReadWrite
 use tokio::time::Instant;
 
 use super::{ACTIVATIONS_MAX, to_present};
+use crate::client::Client;
 use crate::session::Session;
 
 /// The pause between two looks at the catalog.
@@ -34,11 +35,12 @@ pub(crate) async fn lock_descriptors(session: &mut Session, txn: &dyn KvTxn) -> 
                 .add(&t.attempt.deferred.footprint(|footprint| Claims::missing_actions(footprint.written())));
         }
         // Changes wait here, before they take the version's lock.
-        let claimed = session.cancel.guard(lock_claims(&*session.shared.kv, txn, &claims, &used)).await?;
+        let claimed =
+            session.client.cancel.guard(lock_claims(&*session.client.shared.kv, txn, &claims, &used)).await?;
         claimed.map_err(|error| error.into_sql(sql_error))?;
         // The undo of a scaffold takes no claims, and would wait for the descriptor with the version's lock.
         let has_scaffold = |session: &Session| {
-            let latest = session.shared.catalog.latest();
+            let latest = session.client.shared.catalog.latest();
             used.iter().any(|id| latest.table(TableId(id.0)).is_some_and(|table| table.scaffold.is_some()))
         };
         let begun = Instant::now();
@@ -46,17 +48,17 @@ pub(crate) async fn lock_descriptors(session: &mut Session, txn: &dyn KvTxn) -> 
             if !is_carried || begun.elapsed() > UNDO_WITHIN {
                 return Err(outdated_plan());
             }
-            session.cancel.guard(tokio::time::sleep(PAUSE)).await?;
+            session.client.cancel.guard(tokio::time::sleep(PAUSE)).await?;
         }
         let catalog = session.snapshot();
-        let locked = session.cancel.guard(CatalogStore::lock_unchanged(txn, &catalog, &used)).await?;
+        let locked = session.client.cancel.guard(CatalogStore::lock_unchanged(txn, &catalog, &used)).await?;
         if locked.map_err(|error| error.into_sql(sql_error))? {
             return Ok(used);
         }
         if !is_carried || has_scaffold(session) {
             break;
         }
-        await_stored_version(session).await?;
+        await_stored_version(&mut session.client).await?;
         to_present(session).await?;
     }
     Err(outdated_plan())
@@ -93,8 +95,8 @@ async fn lock_claims(
 }
 
 /// Waits until the stored catalog is in force on this node.
-async fn await_stored_version(session: &mut Session) -> Result<()> {
-    let shared = &session.shared;
+async fn await_stored_version(client: &mut Client) -> Result<()> {
+    let shared = &client.shared;
     let txn = shared.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
     let in_force = async {
         let version = shared.catalog.newest(CatalogStore::version(&*txn).await?.version).await?.version();
@@ -103,5 +105,5 @@ async fn await_stored_version(session: &mut Session) -> Result<()> {
         }
         Ok::<_, CatalogError>(())
     };
-    session.cancel.guard(in_force).await?.map_err(|error| error.into_sql(sql_error))
+    client.cancel.guard(in_force).await?.map_err(|error| error.into_sql(sql_error))
 }

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{can_carry, has_read_in_time, newest_catalog, to_present};
+use crate::client::Client;
 use crate::commands::routines::is_routine;
 use crate::run::step_kind::copies_in;
 use crate::session::Session;
@@ -36,32 +37,32 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Lists a reliance on `objects`, once the changes that go first are in force.
 pub(super) async fn rely(
-    session: &mut Session,
+    client: &mut Client,
+    txn: &Txn,
     impact: Impact,
     objects: Vec<ObjectId>,
 ) -> Result<Arc<Reliance>> {
-    let (t, begun) = (&session.txn, Instant::now());
+    let (t, begun) = (txn, Instant::now());
     let code = (impact == Impact::ALL).then(|| Code {
-        database: session.database.clone(),
+        database: client.database.clone(),
         text: t.attempt.carry.routine.as_ref().map(|plan| plan.text()).unwrap_or_default(),
         deferred: t.attempt.deferred.clone(),
-        is_in_link: session.view.is_in_link.clone(),
+        is_in_link: client.view.is_in_link.clone(),
     });
     let courtesy = match t.attempt.carry.running {
         Some(_) => Courtesy::None,
         None if t.attempt.has_run => Courtesy::Closures,
         None => Courtesy::Waiting { since: begun },
     };
-    let pid = session.info.lock().pid;
+    let pid = client.info.lock().pid;
     let impact = if has(Bug::RelianceHoldsNothing) { Impact::NONE } else { impact };
-    let (need, shared) =
-        (Arc::new(Need { pid, impact, objects: Mutex::new(objects), code }), &session.shared);
-    let (settings, info) = (&session.settings, &session.info);
+    let (need, shared) = (Arc::new(Need { pid, impact, objects: Mutex::new(objects), code }), &client.shared);
+    let (settings, info) = (&client.settings, &client.info);
     let note_wait = |pids, awaits| {
         let mut info = info.lock();
         (info.waits_for, info.awaits) = (pids, awaits);
     };
-    let listed = session.cancel.guard(async {
+    let listed = client.cancel.guard(async {
         loop {
             let changed = shared.reliances.changed.notified();
             match shared.reliances.try_list(&need, courtesy, &shared.catalog.latest()) {
@@ -79,19 +80,19 @@ pub(super) async fn rely(
     listed?
 }
 
-fn is_past_limit(session: &Session) -> bool {
-    let lease = session.txn.attempt.lease.as_ref();
-    lease.is_some_and(|lease| session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit()))
+fn is_past_limit(client: &Client, txn: &Txn) -> bool {
+    let lease = txn.attempt.lease.as_ref();
+    lease.is_some_and(|lease| client.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit()))
 }
 
 /// `true` if the transaction runs at READ COMMITTED, or will.
-pub(super) fn reads_committed(session: &Session, t: &Txn) -> bool {
-    t.modes.reads(session.shared.server.cluster.weakest_isolation()) == Reads::Statement
+pub(super) fn reads_committed(client: &Client, t: &Txn) -> bool {
+    t.modes.reads(client.shared.server.cluster.weakest_isolation()) == Reads::Statement
 }
 
 /// The changes that spoil a query or a write, unless it reads a snapshot that its transaction has anyway.
-fn exposure(session: &Session, t: &Txn, planned: &PlannedStatement) -> Option<Impact> {
-    (!planned.is_read_only || t.retries() > 0 || reads_committed(session, t)).then(|| spoils(planned))
+fn exposure(client: &Client, t: &Txn, planned: &PlannedStatement) -> Option<Impact> {
+    (!planned.is_read_only || t.retries() > 0 || reads_committed(client, t)).then(|| spoils(planned))
 }
 
 fn runs_code(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
@@ -103,7 +104,7 @@ fn runs_code(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
 pub(crate) fn exposure_of_statement(session: &Session, call: &Call) -> Option<Impact> {
     let planned = &call.plan.planned;
     let t = session.txn.open().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
-    let cannot_run_again = || session.view.has_outside_effects() || !t.can_be_marked();
+    let cannot_run_again = || session.client.view.has_outside_effects() || !t.can_be_marked();
     let with_code = |otherwise| {
         let catalog = session.snapshot();
         if planned.uses.iter().any(|id| runs_code(&catalog, *id)) { Impact::ALL } else { otherwise }
@@ -113,15 +114,17 @@ pub(crate) fn exposure_of_statement(session: &Session, call: &Call) -> Option<Im
             matches!(**ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }).then(|| with_code(Impact::READS))
         }
         StatementPlan::Session(command) => match &**command {
-            SessionStatement::Declare { query, .. } => exposure(session, t, query),
-            SessionStatement::LockTable { .. } => reads_committed(session, t).then_some(Impact::READS),
+            SessionStatement::Declare { query, .. } => exposure(&session.client, t, query),
+            SessionStatement::LockTable { .. } => {
+                reads_committed(&session.client, t).then_some(Impact::READS)
+            }
             SessionStatement::SetConstraints { .. } => Some(Impact::ALL),
             // Without code it looks only for the keys of constraints, and the carry does that again.
             SessionStatement::Copy(_) if copies_in(planned) => Some(with_code(Impact::ACTIONS)),
-            SessionStatement::Copy(_) if cannot_run_again() => exposure(session, t, planned),
+            SessionStatement::Copy(_) if cannot_run_again() => exposure(&session.client, t, planned),
             _ => (is_routine(planned) && cannot_run_again()).then_some(Impact::ALL),
         },
-        _ if call.suspends.is_some() || cannot_run_again() => exposure(session, t, planned),
+        _ if call.suspends.is_some() || cannot_run_again() => exposure(&session.client, t, planned),
         _ => None,
     };
     impact.filter(|_| t.can_rely())
@@ -145,8 +148,10 @@ pub(crate) async fn rely_ahead(
             _ => {}
         }
     }
-    let reliance = rely(session, impact, objects).await?;
-    if is_past_limit(session) && Box::pin(newest_catalog(session)).await.is_some() {
+    let reliance = rely(&mut session.client, &session.txn, impact, objects).await?;
+    if is_past_limit(&session.client, &session.txn)
+        && Box::pin(newest_catalog(&mut session.client)).await.is_some()
+    {
         Box::pin(session.lease()).await?;
     }
     session.txn.attempt.carry.running = Some(reliance);
@@ -156,26 +161,25 @@ pub(crate) async fn rely_ahead(
 /// Called before FETCH starts a portal that Bind has made.
 pub(crate) async fn before_portal(session: &mut Session, planned: &PlannedStatement) -> Result<()> {
     let t = session.txn.open().filter(|t| t.may_be_carried() && !t.calls.is_nested() && t.can_rely());
-    match t.and_then(|t| exposure(session, t, planned)) {
+    match t.and_then(|t| exposure(&session.client, t, planned)) {
         Some(impact) => rely_ahead(session, impact, planned).await,
         None => Ok(()),
     }
 }
 
 /// Gives a new portal or cursor its snapshot. Returns the reliance that it must keep, if that is not all that it reads.
-pub(crate) fn begin_portal(session: &mut Session, planned: &PlannedStatement) -> Option<Arc<Reliance>> {
-    let t = &mut session.txn;
-    let kv = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only)?;
+pub(crate) fn begin_portal(txn: &mut Txn, planned: &PlannedStatement) -> Option<Arc<Reliance>> {
+    let kv = txn.attempt.kv.clone().filter(|_| !txn.attempt.kv_read_only)?;
     // A fixed snapshot from before a wait for a lock would end in a conflict.
     if planned.is_read_only || (planned.tag == CommandTag::Select && kv.reads() == Reads::Statement) {
         kv.take_snapshot();
     }
     // A load reads under locks too.
     if !planned.is_read_only || kv.reads() == Reads::Locked || kv.is_large() {
-        return t.attempt.carry.running.clone();
+        return txn.attempt.carry.running.clone();
     }
     // A routine's reliance goes on.
-    t.attempt.carry.running.take_if(|_| !t.calls.is_nested());
+    txn.attempt.carry.running.take_if(|_| !txn.calls.is_nested());
     None
 }
 
@@ -195,7 +199,7 @@ pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Opti
         return Ok(None);
     }
     let used = t.used();
-    let reliance = rely(session, Impact::ALL, used).await?;
+    let reliance = rely(&mut session.client, &session.txn, Impact::ALL, used).await?;
     to_present(session).await.map(|()| Some(reliance))
 }
 
@@ -231,8 +235,8 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
         t.attempt.deferred.footprint(|footprint| footprint.note_unlisted_locks(&used));
     }
     let impact = t.attempt.carry.spoiled_by;
-    let reliance = rely(session, impact, used).await?;
-    if is_past_limit(session) {
+    let reliance = rely(&mut session.client, &session.txn, impact, used).await?;
+    if is_past_limit(&session.client, &session.txn) {
         Box::pin(refuse_if_overtaken(session, &reliance)).await?;
     }
     let t = &mut session.txn;
@@ -245,9 +249,9 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
 }
 
 async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Result<()> {
-    let Some(newest) = newest_catalog(session).await else { return Ok(()) };
-    let has_outside_effects = session.view.has_outside_effects();
-    let may_retry = session.settings.effective().transparent_retries;
+    let Some(newest) = newest_catalog(&mut session.client).await else { return Ok(()) };
+    let has_outside_effects = session.client.view.has_outside_effects();
+    let may_retry = session.client.settings.effective().transparent_retries;
     let t = &mut session.txn;
     let snapshot = t.snapshot_timestamp();
     let Some(lease) = &mut t.attempt.lease else { return Ok(()) };

@@ -12,21 +12,23 @@ use meridian_services::settings::staleness::parse_duration;
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};
+use crate::client::Client;
 use crate::commands::control::not_in_block;
 use crate::factory::SessionFactory;
-use crate::session::Session;
+use crate::txn::Txn;
 
-impl Session {
+impl Client {
     /// Runs the statement, and tells the client how far its job is.
     pub(crate) async fn run_backup(
         &mut self,
+        services: DdlServices,
+        txn: &mut Txn,
         statement: &BackupStatement,
         describes: bool,
         rows: Option<&Arc<RowDescription>>,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
         let tag = statement.tag();
-        let t = &self.txn;
         let makes = matches!(statement.action, BackupAction::Restore { .. } | BackupAction::Undrop { .. });
         let is_job = matches!(
             statement.action,
@@ -36,15 +38,15 @@ impl Session {
                 | BackupAction::Alter { .. }
         );
         if makes || is_job {
-            if t.is_block() || t.attempt.has_run {
+            if txn.is_block() || txn.attempt.has_run {
                 return Err(not_in_block(tag));
             }
-            if makes && t.modes.read_only {
+            if makes && txn.modes.read_only {
                 return Err(read_only_violation(tag));
             }
             // The change that ends a restore waits for transactions on the old catalog, of which this one must not be
             // one.
-            self.release_lease().await;
+            txn.release_lease().await;
         }
         let at = self.moment_of(statement.as_of)?;
         let (notices, mut said) = tokio::sync::mpsc::unbounded_channel();
@@ -60,7 +62,7 @@ impl Session {
             warnings: &warnings,
         };
         let statement_text = self.info.lock().query.clone();
-        let services = DdlServices { statement_text, notices: Some(notices), ..self.ddl_services() };
+        let services = DdlServices { statement_text, notices: Some(notices), ..services };
         let found = {
             let effective = self.settings.effective().into_owned();
             let database = self.database.clone();
@@ -92,7 +94,7 @@ impl Session {
         let types: Vec<DataType> = rows.fields.iter().map(|f| f.data_type.clone()).collect();
         let mut batch = Batch::with_capacity(&types, found.len());
         found.iter().for_each(|row| batch.push_row(row));
-        sink.batch(rows, &batch, &self.eval_context())?;
+        sink.batch(rows, &batch, &self.eval_context(txn))?;
         Ok(tag)
     }
 

@@ -25,7 +25,7 @@ impl Session {
                 self.check_deferred(false).await?;
             }
         } else {
-            self.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
+            self.client.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
         }
         Ok("SET CONSTRAINTS")
     }
@@ -43,7 +43,7 @@ impl Session {
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
         let checked = self.serve(std::pin::pin!(statement.look_at_deferred(is_end))).await;
         match checked {
-            Err(e) => Err(self.confirm_error(e).await),
+            Err(e) => Err(self.client.confirm_error(&self.txn, e).await),
             done => done,
         }
     }

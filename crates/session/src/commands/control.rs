@@ -6,15 +6,20 @@ mod two_phase;
 
 use std::sync::Arc;
 
-use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
+use meridian_catalog::CatalogSnapshot;
+use meridian_datum::{DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
 use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
 use meridian_services::modes::{Modes, isolation_name, isolation_of};
 use meridian_types::Timestamp;
 
-use crate::api::{CommandTag, Flow, ResultSink, RowDescription, Severity};
+use crate::api::{CommandTag, Flow, ResultSink, Severity};
+use crate::client::Client;
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::temporary::Temporaries;
+use crate::txn::Txn;
 use crate::txn::journal::Call;
 
 fn no_transaction() -> SqlError {
@@ -57,27 +62,27 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let (describes, rows) = (call.describes, call.rows.as_ref());
-        self.adopt_read_only();
-        self.check_command_on_standby(statement)?;
+        self.client.adopt_read_only(&mut self.txn);
+        self.client.check_command_on_standby(&self.txn, statement)?;
         let tag = match statement {
             SessionStatement::Empty => {
                 sink.empty_query();
                 return Ok(Flow::Done);
             }
             SessionStatement::Show(name) => {
-                let value = self.show(name)?;
-                call.send([vec![value.as_str().into()]], &self.eval_context(), sink)?;
+                let value = self.client.show(&self.txn, name)?;
+                call.send([vec![value.as_str().into()]], &self.client.eval_context(&self.txn), sink)?;
                 "SHOW"
             }
             SessionStatement::ShowCluster(name) => {
-                let value = self.shared.server.cluster.show(name)?;
-                call.send([vec![value.as_str().into()]], &self.eval_context(), sink)?;
+                let value = self.client.shared.server.cluster.show(name)?;
+                call.send([vec![value.as_str().into()]], &self.client.eval_context(&self.txn), sink)?;
                 "SHOW"
             }
             SessionStatement::ShowAll => {
-                let all = self.settings.lock().all();
+                let all = self.client.settings.lock().all();
                 let lines = all.iter().map(|(name, value)| [name, value, ""].map(Datum::from).into());
-                call.send(lines, &self.eval_context(), sink)?;
+                call.send(lines, &self.client.eval_context(&self.txn), sink)?;
                 "SHOW"
             }
             SessionStatement::Execute { name, args, types, calls, explain } => {
@@ -86,7 +91,7 @@ impl Session {
                 return Box::pin(self.execute_prepared(named, args, describes, rows, sink)).await;
             }
             SessionStatement::Subscription(statement) => {
-                Box::pin(self.run_subscription(statement, sink)).await?;
+                Box::pin(self.client.run_subscription(&self.snapshot(), &self.txn, statement, sink)).await?;
                 statement.tag()
             }
             SessionStatement::LargeObjects { oids, change, tag } => {
@@ -96,18 +101,18 @@ impl Session {
                     sink,
                 ))
                 .await?;
-                self.send_warnings(sink);
+                self.client.send_warnings(sink);
                 *tag
             }
             SessionStatement::Do { block } => {
                 Box::pin(self.run_do(block, sink)).await?;
-                self.send_warnings(sink);
+                self.client.send_warnings(sink);
                 "DO"
             }
             SessionStatement::Call { routine, args, .. } => {
                 let row = Box::pin(self.run_procedure(routine, args, call.params.clone(), sink)).await?;
-                self.send_warnings(sink);
-                call.send([row], &self.eval_context(), sink)?;
+                self.client.send_warnings(sink);
+                call.send([row], &self.client.eval_context(&self.txn), sink)?;
                 "CALL"
             }
             SessionStatement::Fetch { name, direction, is_move } => {
@@ -115,35 +120,49 @@ impl Session {
                 return Ok(Flow::Done);
             }
             SessionStatement::Close(name) => self.close_cursor(name.as_deref())?,
-            SessionStatement::Begin(modes) => self.begin_block(modes, sink)?,
+            SessionStatement::Begin(modes) => {
+                self.client.begin_block(&mut self.txn, &self.temporary, &self.portals, modes, sink)?
+            }
             SessionStatement::Commit { chain } => self.commit_block(*chain, sink).await?,
             SessionStatement::Rollback { chain } => self.roll_back_block(*chain, sink).await?,
             SessionStatement::PrepareTransaction(gid) => Box::pin(self.prepare_block(gid, sink)).await?,
-            SessionStatement::CommitPrepared(gid) => Box::pin(self.finish_prepared(gid, true)).await?,
-            SessionStatement::RollbackPrepared(gid) => Box::pin(self.finish_prepared(gid, false)).await?,
-            SessionStatement::Savepoint(name) => self.savepoint(name)?,
-            SessionStatement::Release(name) => self.release(name)?,
-            SessionStatement::RollbackTo(name) => self.roll_back_to(name).await?,
-            SessionStatement::SetTransaction(modes) => self.set_transaction(modes, sink)?,
-            SessionStatement::SetSessionCharacteristics(modes) => self.set_characteristics(modes)?,
+            SessionStatement::CommitPrepared(gid) => {
+                Box::pin(self.client.finish_prepared(&self.snapshot(), &self.txn, gid, true)).await?
+            }
+            SessionStatement::RollbackPrepared(gid) => {
+                Box::pin(self.client.finish_prepared(&self.snapshot(), &self.txn, gid, false)).await?
+            }
+            SessionStatement::Savepoint(name) => {
+                self.client.savepoint(&mut self.txn, &self.temporary, &self.portals, name)?
+            }
+            SessionStatement::Release(name) => self.client.release(&mut self.txn, name)?,
+            SessionStatement::RollbackTo(name) => {
+                self.client.roll_back_to(&mut self.txn, &mut self.temporary, &mut self.portals, name).await?
+            }
+            SessionStatement::SetTransaction(modes) => {
+                self.client.set_transaction(&mut self.txn, modes, sink)?
+            }
+            SessionStatement::SetSessionCharacteristics(modes) => self.client.set_characteristics(modes)?,
             SessionStatement::SetConstraints { constraints, is_deferred } => {
                 self.set_constraints(constraints.as_deref(), *is_deferred, sink).await?
             }
             SessionStatement::Set { name, value, local } => {
-                self.as_setter(|setter| setter.check(name, value.as_deref()))?;
-                self.set(name, value.as_deref(), *local, sink)?
+                self.client.as_setter(&self.snapshot(), |setter| setter.check(name, value.as_deref()))?;
+                self.client.set(&mut self.txn, name, value.as_deref(), *local, sink)?
             }
-            SessionStatement::Reset(name) => self.reset(name.as_deref())?,
+            SessionStatement::Reset(name) => self.client.reset(&self.snapshot(), name.as_deref())?,
             SessionStatement::Prepare { name, types, statement } => {
                 self.load_past_catalog(statement).await?;
                 self.prepare(name, types, statement.clone())?
             }
-            SessionStatement::Deallocate(name) => self.deallocate(name.as_deref())?,
+            SessionStatement::Deallocate(name) => {
+                self.client.deallocate(&mut self.statements, name.as_deref())?
+            }
             SessionStatement::Discard(what) => {
                 let tag = self.discard(*what)?;
                 if *what == Discard::All {
                     self.deferred().listen(Listening::ToNothing);
-                    self.locks.unlock_all().await;
+                    self.client.locks.unlock_all().await;
                 }
                 tag
             }
@@ -152,9 +171,14 @@ impl Session {
             }
             SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {
-                    let surveyed = self.cancel.guard(self.shared.cluster.await_surveys()).await?;
+                    let surveyed =
+                        self.client.cancel.guard(self.client.shared.cluster.await_surveys()).await?;
                     surveyed.map_err(meridian_exec::sql_error)?;
-                    self.shared.note_upkeep_of(&self.database, tables, meridian_kv_api::Upkeep::Vacuum);
+                    self.client.shared.note_upkeep_of(
+                        &self.client.database,
+                        tables,
+                        meridian_kv_api::Upkeep::Vacuum,
+                    );
                 }
                 if *analyze {
                     Box::pin(self.analyze_tables(tables, columns)).await?;
@@ -168,7 +192,7 @@ impl Session {
                 }
                 if *command == "REINDEX" {
                     Box::pin(crate::commands::event_triggers::around_reindex(self, indexes, sink)).await?;
-                    self.send_warnings(sink);
+                    self.client.send_warnings(sink);
                 }
                 command
             }
@@ -184,12 +208,20 @@ impl Session {
                 if self.txn.is_explicit() {
                     return Err(not_in_block("SET CLUSTER SETTING"));
                 }
-                crate::audit::set_cluster_setting(self, name, value.as_deref()).await?;
+                crate::audit::set_cluster_setting(&mut self.client, name, value.as_deref()).await?;
                 "SET"
             }
             SessionStatement::Job { action, job } => self.control_job(*action, *job).await?,
             SessionStatement::Backup(statement) => {
-                Box::pin(self.run_backup(statement, describes, rows, sink)).await?
+                Box::pin(self.client.run_backup(
+                    self.ddl_services(),
+                    &mut self.txn,
+                    statement,
+                    describes,
+                    rows,
+                    sink,
+                ))
+                .await?
             }
             SessionStatement::Copy(_) => panic!("COPY is run by the executor"),
             SessionStatement::Declare { name, options, query } => {
@@ -212,52 +244,6 @@ impl Session {
         &t.attempt.deferred
     }
 
-    fn show(&self, name: &str) -> Result<String, SqlError> {
-        let shown = self.show_cut_off(name).or_else(|| self.txn.open()?.modes.show(name));
-        if let Some(value) = shown.or_else(|| self.show_causes(name)) {
-            return Ok(value);
-        }
-        let lower = name.to_ascii_lowercase();
-        Ok(match lower.as_str() {
-            "commit_timestamp" | "spanner.commit_timestamp" => {
-                self.last_timestamps.commit.map_or_else(String::new, timestamp_text)
-            }
-            "read_timestamp" | "spanner.read_timestamp" => {
-                let open = self.txn.attempt.kv.as_ref().and_then(|kv| kv.read_timestamp());
-                open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
-            }
-            "guarded_tables" => self.txn.open().map(|t| t.guards.names()).unwrap_or_default(),
-            _ => self.settings.lock().show(name)?.1.to_string(),
-        })
-    }
-
-    fn begin_block(
-        &mut self,
-        modes: &TransactionModes,
-        sink: &mut dyn ResultSink,
-    ) -> Result<&'static str, SqlError> {
-        let t = &mut self.txn;
-        if t.is_explicit() {
-            let e =
-                SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
-            // A nested BEGIN still applies its modes to the open block.
-            t.check_modes(modes)?;
-            t.modes.apply(modes);
-            self.note_modes();
-            self.notice(sink, Severity::Warning, &e);
-            return Ok(modes.tag());
-        }
-        t.check_modes(modes)?;
-        // A block cannot continue on a snapshot that was taken for one statement.
-        if t.attempt.kv_read_only && t.attempt.kv_is_spent {
-            t.attempt.kv = None;
-        }
-        t.attempt.kv_is_spent = false;
-        t.modes.apply(modes);
-        self.open_block();
-        Ok(modes.tag())
-    }
-
     async fn commit_block(
         &mut self,
         chain: bool,
@@ -269,7 +255,7 @@ impl Session {
             if chain {
                 return Err(only_in_block("COMMIT AND CHAIN"));
             }
-            self.notice(sink, Severity::Warning, &no_transaction());
+            self.client.notice(sink, Severity::Warning, &no_transaction());
         }
         let tag = if failed {
             self.roll_back().await;
@@ -285,7 +271,7 @@ impl Session {
             "COMMIT"
         };
         if chain {
-            self.chain(modes);
+            self.client.chain(&mut self.txn, &self.temporary, &self.portals, modes);
         }
         Ok(tag)
     }
@@ -301,128 +287,27 @@ impl Session {
             if chain {
                 return Err(only_in_block("ROLLBACK AND CHAIN"));
             }
-            self.notice(sink, Severity::Warning, &no_transaction());
+            self.client.notice(sink, Severity::Warning, &no_transaction());
         }
         self.roll_back().await;
         if chain {
-            self.chain(modes);
+            self.client.chain(&mut self.txn, &self.temporary, &self.portals, modes);
         }
         Ok("ROLLBACK")
-    }
-
-    /// AND CHAIN: begins a block with the modes of the previous one.
-    fn chain(&mut self, mut modes: Modes) {
-        modes.pinned = None;
-        self.open_txn();
-        self.txn.modes = modes;
-        self.open_block();
-    }
-
-    fn set_transaction(
-        &mut self,
-        modes: &TransactionModes,
-        sink: &mut dyn ResultSink,
-    ) -> Result<&'static str, SqlError> {
-        let t = &mut self.txn;
-        if !t.is_block() {
-            self.notice(sink, Severity::Warning, &only_in_block("SET TRANSACTION"));
-            return Ok("SET");
-        }
-        self.change_modes(modes)
-    }
-
-    fn change_modes(&mut self, modes: &TransactionModes) -> Result<&'static str, SqlError> {
-        let t = &mut self.txn;
-        t.check_modes(modes)?;
-        t.modes.apply(modes);
-        self.note_modes();
-        Ok("SET")
-    }
-
-    fn set_characteristics(&mut self, modes: &TransactionModes) -> Result<&'static str, SqlError> {
-        if modes.as_of.is_some() {
-            return Err(SqlError::unsupported("AS OF SYSTEM TIME as a session characteristic"));
-        }
-        let mut settings = self.settings.lock();
-        if let Some(i) = modes.isolation {
-            settings.set("default_transaction_isolation", Some(isolation_name(i)), false)?;
-        }
-        if let Some(r) = modes.read_only {
-            settings.set("default_transaction_read_only", Some(if r { "on" } else { "off" }), false)?;
-        }
-        if let Some(d) = modes.deferrable {
-            settings.set("default_transaction_deferrable", Some(if d { "on" } else { "off" }), false)?;
-        }
-        Ok("SET")
-    }
-
-    fn set(
-        &mut self,
-        name: &str,
-        value: Option<&str>,
-        local: bool,
-        sink: &mut dyn ResultSink,
-    ) -> Result<&'static str, SqlError> {
-        self.settings.lock().check_reset(name, value)?;
-        let modes = TransactionModes::default();
-        match name.to_ascii_lowercase().as_str() {
-            "transaction_isolation" => {
-                let level = value.unwrap_or("serializable").to_ascii_lowercase();
-                // A trial assignment validates the value.
-                let mark = self.settings.lock().mark();
-                let mut settings = self.settings.lock();
-                let checked = settings.set(name, Some(&level), true);
-                settings.restore(&mark);
-                drop(settings);
-                checked?;
-                return self.change_modes(&TransactionModes { isolation: isolation_of(&level), ..modes });
-            }
-            name @ ("transaction_read_only" | "transaction_deferrable") => {
-                let wanted =
-                    value.map_or(Some(false), meridian_services::settings::parse_bool).ok_or_else(|| {
-                        SqlError::invalid_parameter(format!("parameter \"{name}\" requires a Boolean value"))
-                    })?;
-                let modes = match name {
-                    "transaction_read_only" => TransactionModes { read_only: Some(wanted), ..modes },
-                    _ => TransactionModes { deferrable: Some(wanted), ..modes },
-                };
-                return self.change_modes(&modes);
-            }
-            _ => {}
-        }
-        let is_block = self.txn.is_block();
-        if local && !is_block {
-            self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
-        }
-        self.settings.lock().set(name, value, local)?;
-        self.note_superuser();
-        Ok("SET")
-    }
-
-    fn reset(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
-        match name {
-            None => self.settings.lock().reset_all(),
-            Some(name) => {
-                self.as_setter(|setter| setter.check(name, None))?;
-                self.settings.lock().set(name, None, false)?;
-            }
-        }
-        self.note_superuser();
-        Ok("RESET")
     }
 
     fn discard(&mut self, what: Discard) -> Result<&'static str, SqlError> {
         Ok(match what {
             Discard::All => {
-                self.sequences.discard();
+                self.client.sequences.discard();
                 self.portals.clear();
                 self.statements.by_name.clear();
-                self.note_prepared();
+                self.client.note_prepared(&mut self.statements);
                 self.plans.clear();
                 self.discard_temporary();
-                self.settings.lock().discard_all();
-                self.info.lock().causes = Default::default();
-                self.note_superuser();
+                self.client.settings.lock().discard_all();
+                self.client.info.lock().causes = Default::default();
+                self.client.note_superuser();
                 "DISCARD ALL"
             }
             Discard::Plans => {
@@ -430,7 +315,7 @@ impl Session {
                 "DISCARD PLANS"
             }
             Discard::Sequences => {
-                self.sequences.discard();
+                self.client.sequences.discard();
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
@@ -463,12 +348,173 @@ impl Session {
         };
         let planned = Arc::new(meridian_services::unattended::write_placeholder());
         let statement = self.statement(&planned, Vec::new())?;
-        meridian_introspection::check_dump_of_tables(tables, &*self.view)?;
+        meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
-        crate::carry::keep_in_place(self, tables.iter().map(|table| table.id.into()).collect()).await?;
+        crate::carry::keep_in_place(
+            &mut self.client,
+            &mut self.txn,
+            tables.iter().map(|table| table.id.into()).collect(),
+        )
+        .await?;
         self.txn.guards.note_lock_table(tables);
         Ok("LOCK TABLE")
+    }
+}
+
+impl Client {
+    fn show(&self, txn: &Txn, name: &str) -> Result<String, SqlError> {
+        let shown = self.show_cut_off(txn, name).or_else(|| txn.open()?.modes.show(name));
+        if let Some(value) = shown.or_else(|| self.show_causes(name)) {
+            return Ok(value);
+        }
+        let lower = name.to_ascii_lowercase();
+        Ok(match lower.as_str() {
+            "commit_timestamp" | "spanner.commit_timestamp" => {
+                self.last_timestamps.commit.map_or_else(String::new, timestamp_text)
+            }
+            "read_timestamp" | "spanner.read_timestamp" => {
+                let open = txn.attempt.kv.as_ref().and_then(|kv| kv.read_timestamp());
+                open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
+            }
+            "guarded_tables" => txn.open().map(|t| t.guards.names()).unwrap_or_default(),
+            _ => self.settings.lock().show(name)?.1.to_string(),
+        })
+    }
+
+    fn begin_block(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+        modes: &TransactionModes,
+        sink: &mut dyn ResultSink,
+    ) -> Result<&'static str, SqlError> {
+        if txn.is_explicit() {
+            let e =
+                SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress");
+            // A nested BEGIN still applies its modes to the open block.
+            txn.check_modes(modes)?;
+            txn.modes.apply(modes);
+            self.note_modes(txn);
+            self.notice(sink, Severity::Warning, &e);
+            return Ok(modes.tag());
+        }
+        txn.check_modes(modes)?;
+        // A block cannot continue on a snapshot that was taken for one statement.
+        if txn.attempt.kv_read_only && txn.attempt.kv_is_spent {
+            txn.attempt.kv = None;
+        }
+        txn.attempt.kv_is_spent = false;
+        txn.modes.apply(modes);
+        self.open_block(txn, temporary, portals);
+        Ok(modes.tag())
+    }
+
+    /// AND CHAIN: begins a block with the modes of the previous one.
+    fn chain(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals, mut modes: Modes) {
+        modes.pinned = None;
+        self.open_txn(txn, temporary, portals);
+        txn.modes = modes;
+        self.open_block(txn, temporary, portals);
+    }
+
+    fn set_transaction(
+        &mut self,
+        txn: &mut Txn,
+        modes: &TransactionModes,
+        sink: &mut dyn ResultSink,
+    ) -> Result<&'static str, SqlError> {
+        if !txn.is_block() {
+            self.notice(sink, Severity::Warning, &only_in_block("SET TRANSACTION"));
+            return Ok("SET");
+        }
+        self.change_modes(txn, modes)
+    }
+
+    fn change_modes(&mut self, txn: &mut Txn, modes: &TransactionModes) -> Result<&'static str, SqlError> {
+        txn.check_modes(modes)?;
+        txn.modes.apply(modes);
+        self.note_modes(txn);
+        Ok("SET")
+    }
+
+    fn set_characteristics(&mut self, modes: &TransactionModes) -> Result<&'static str, SqlError> {
+        if modes.as_of.is_some() {
+            return Err(SqlError::unsupported("AS OF SYSTEM TIME as a session characteristic"));
+        }
+        let mut settings = self.settings.lock();
+        if let Some(i) = modes.isolation {
+            settings.set("default_transaction_isolation", Some(isolation_name(i)), false)?;
+        }
+        if let Some(r) = modes.read_only {
+            settings.set("default_transaction_read_only", Some(if r { "on" } else { "off" }), false)?;
+        }
+        if let Some(d) = modes.deferrable {
+            settings.set("default_transaction_deferrable", Some(if d { "on" } else { "off" }), false)?;
+        }
+        Ok("SET")
+    }
+
+    fn set(
+        &mut self,
+        txn: &mut Txn,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+        sink: &mut dyn ResultSink,
+    ) -> Result<&'static str, SqlError> {
+        self.settings.lock().check_reset(name, value)?;
+        let modes = TransactionModes::default();
+        match name.to_ascii_lowercase().as_str() {
+            "transaction_isolation" => {
+                let level = value.unwrap_or("serializable").to_ascii_lowercase();
+                // A trial assignment validates the value.
+                let mark = self.settings.lock().mark();
+                let mut settings = self.settings.lock();
+                let checked = settings.set(name, Some(&level), true);
+                settings.restore(&mark);
+                drop(settings);
+                checked?;
+                return self
+                    .change_modes(txn, &TransactionModes { isolation: isolation_of(&level), ..modes });
+            }
+            name @ ("transaction_read_only" | "transaction_deferrable") => {
+                let wanted =
+                    value.map_or(Some(false), meridian_services::settings::parse_bool).ok_or_else(|| {
+                        SqlError::invalid_parameter(format!("parameter \"{name}\" requires a Boolean value"))
+                    })?;
+                let modes = match name {
+                    "transaction_read_only" => TransactionModes { read_only: Some(wanted), ..modes },
+                    _ => TransactionModes { deferrable: Some(wanted), ..modes },
+                };
+                return self.change_modes(txn, &modes);
+            }
+            _ => {}
+        }
+        let is_block = txn.is_block();
+        if local && !is_block {
+            self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
+        }
+        self.settings.lock().set(name, value, local)?;
+        self.note_superuser();
+        Ok("SET")
+    }
+
+    fn reset(
+        &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        name: Option<&str>,
+    ) -> Result<&'static str, SqlError> {
+        match name {
+            None => self.settings.lock().reset_all(),
+            Some(name) => {
+                self.as_setter(catalog, |setter| setter.check(name, None))?;
+                self.settings.lock().set(name, None, false)?;
+            }
+        }
+        self.note_superuser();
+        Ok("RESET")
     }
 }

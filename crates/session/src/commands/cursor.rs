@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{Batch, Datum, SqlError, SqlState};
-use meridian_exec::is_retry;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};
 use meridian_plan::{PlannedStatement, StatementPlan};
@@ -19,14 +18,16 @@ use meridian_services::activity::CursorInfo;
 
 use crate::api::{CommandTag, Format, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::commands::control::only_in_block;
 use crate::protocol::extended::{cannot_be_run, duplicate_portal};
 use crate::protocol::statements::Prepared;
-use crate::run::answer::drain;
 use crate::run::portal::{Hold, Portal, PortalState};
+use crate::run::portals::Portals;
 use crate::run::rows::{Feed, Form};
 use crate::run::running::Running;
 use crate::session::Session;
+use crate::txn::Txn;
 
 fn plan_of_cursor(query: &PlannedStatement) -> Arc<CachedPlan> {
     Arc::new(CachedPlan::new(query.clone(), None, None, &CatalogSnapshot::default(), None))
@@ -84,14 +85,14 @@ impl Session {
         let (begun, plan) = (self.begin(query, params).await?, plan_of_cursor(query));
         let locks = !query.is_read_only && !query.writes_by_calls;
         let running = self.start_taped(begun, if locks { Some(false) } else { scroll }, hold).await?;
-        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
+        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         let hold = if hold { Hold::IfCommitted } else { Hold::Transaction };
         let mut portal = Portal::running(prepared, plan, running, hold);
         if is_binary {
             portal.rows = portal.plan.rows_as(&[Format::Binary]);
         }
         self.portals.insert(name, portal);
-        self.note_cursors();
+        self.client.note_cursors(&self.txn, &self.portals);
         Ok(())
     }
 
@@ -108,76 +109,6 @@ impl Session {
             self.portals.insert(&name, portal);
         }
         outcome
-    }
-
-    /// Refuses a schema change while a cursor or a running query of the transaction reads what it is about.
-    pub(crate) fn check_unused(&self, ddl: &Ddl) -> Result<(), SqlError> {
-        let (what, tables) = tables_to_itself(ddl);
-        let is_used = |table: &&TableRef| {
-            self.portals.any(|portal| portal.uses(table.id))
-                || self.txn.open().is_some_and(|t| t.calls.uses(table, &self.snapshot()))
-        };
-        let Some(used) = tables.into_iter().find(is_used) else {
-            return Ok(());
-        };
-        let message = format!(
-            "cannot {what} \"{}\" because it is being used by active queries in this session",
-            used.name
-        );
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
-    }
-
-    /// Shows the cursors in `pg_cursors`.
-    pub(crate) fn note_cursors(&self) {
-        let named = self.portals.all().filter(|(name, _)| !name.is_empty());
-        let mut cursors: Vec<CursorInfo> = named
-            .map(|(name, portal)| CursorInfo {
-                name: name.to_owned(),
-                statement: portal.prepared.text().clone(),
-                is_holdable: portal.is_holdable(),
-                is_binary: portal.is_binary(),
-                is_scrollable: portal.is_scrollable(),
-                created: portal.prepared.created,
-                place: Some(portal.place()),
-            })
-            .collect();
-        if let Some(t) = self.txn.open().filter(|t| t.attempt.deferred.has_cursors()) {
-            let of_functions = t.attempt.deferred.cursors(|cursors| cursors.open.clone());
-            cursors.extend(of_functions.into_iter().map(|(name, cursor)| CursorInfo {
-                name,
-                statement: cursor.query().0.clone(),
-                is_holdable: false,
-                is_binary: false,
-                is_scrollable: cursor.scrolls,
-                created: t.started,
-                place: None,
-            }));
-        }
-        let mut info = self.info.lock();
-        if !(cursors.is_empty() && info.cursors.is_empty()) {
-            info.cursors = cursors;
-        }
-    }
-
-    /// A transaction ends: portals do, but for those that outlive it.
-    pub(crate) fn close_portals(&mut self, committed: bool) {
-        let has_cursors = self.portals.all().any(|(name, _)| !name.is_empty());
-        self.portals.retain(|p| p.survives(committed));
-        if has_cursors {
-            self.note_cursors();
-        }
-    }
-
-    /// What FETCH from this cursor gives, where there is one.
-    pub(crate) fn cursor_rows(&self, name: &str) -> Option<Arc<RowDescription>> {
-        match self.portals.get(name) {
-            Some(portal) => portal.plan.rows.clone(),
-            None => {
-                let cursor =
-                    self.txn.open()?.attempt.deferred.cursors(|cursors| cursors.open.get(name).cloned())?;
-                plan_of_cursor(&cursor.query().1).rows.clone()
-            }
-        }
     }
 
     /// The query of a cursor with the columns that FETCH gives, for a routine.
@@ -214,7 +145,7 @@ impl Session {
         }
         let (plan, statement) = (plan_of_cursor(&query), Arc::new(self.statement(&query, Vec::new())?));
         let running = Running::over(statement, all, (cursor.at as u64, cursor.place()), Some(cursor.scrolls));
-        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.now()));
+        let prepared = Arc::new(Prepared::new(text, None, plan.clone(), true, self.client.now()));
         self.portals.insert(name, Portal::running(prepared, plan, running, Hold::Transaction));
         Ok(())
     }
@@ -244,9 +175,9 @@ impl Session {
         }
         let fetched = self.pull(&mut portal, direction, (!is_move).then_some(&*rows), sink).await;
         self.portals.put_back(name, portal, &fetched);
-        self.note_cursors();
+        self.client.note_cursors(&self.txn, &self.portals);
         let count = fetched?;
-        self.send_warnings(sink);
+        self.client.send_warnings(sink);
         sink.complete(if is_move { CommandTag::Move(count) } else { CommandTag::Fetch(count) });
         Ok(())
     }
@@ -265,7 +196,7 @@ impl Session {
         {
             crate::carry::before_portal(self, &portal.plan.planned).await?;
             portal.plan = self.refresh(&portal.plan)?;
-            self.note_commits_apart(&portal.plan.planned);
+            self.client.note_commits_apart(&self.txn, &portal.plan.planned);
             let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;
             portal.state = PortalState::Running(Box::new(self.start_taped(begun, Some(false), false).await?));
         }
@@ -280,7 +211,7 @@ impl Session {
         let reads = running.is_reading();
         let (is_forward, wanted) = self.serve(std::pin::pin!(running.aim(direction))).await?;
         if reads {
-            self.check_read()?;
+            self.client.check_read(&self.txn, &self.past)?;
         }
         let (statement, form) = (
             running.statement.clone(),
@@ -299,16 +230,96 @@ impl Session {
         match name {
             None => {
                 self.portals.clear();
-                self.note_cursors();
+                self.client.note_cursors(&self.txn, &self.portals);
                 Ok("CLOSE CURSOR ALL")
             }
             Some(name) => match self.portals.remove(name) {
                 Some(_) => {
-                    self.note_cursors();
+                    self.client.note_cursors(&self.txn, &self.portals);
                     Ok("CLOSE CURSOR")
                 }
                 None => Err(unknown_cursor(name)),
             },
+        }
+    }
+}
+
+impl Client {
+    /// Refuses a schema change while a cursor or a running query of the transaction reads what it is about.
+    pub(crate) fn check_unused(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        portals: &Portals,
+        ddl: &Ddl,
+    ) -> Result<(), SqlError> {
+        let (what, tables) = tables_to_itself(ddl);
+        let is_used = |table: &&TableRef| {
+            portals.any(|portal| portal.uses(table.id))
+                || txn.open().is_some_and(|t| t.calls.uses(table, catalog))
+        };
+        let Some(used) = tables.into_iter().find(is_used) else {
+            return Ok(());
+        };
+        let message = format!(
+            "cannot {what} \"{}\" because it is being used by active queries in this session",
+            used.name
+        );
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, message))
+    }
+
+    /// Shows the cursors in `pg_cursors`.
+    pub(crate) fn note_cursors(&self, txn: &Txn, portals: &Portals) {
+        let named = portals.all().filter(|(name, _)| !name.is_empty());
+        let mut cursors: Vec<CursorInfo> = named
+            .map(|(name, portal)| CursorInfo {
+                name: name.to_owned(),
+                statement: portal.prepared.text().clone(),
+                is_holdable: portal.is_holdable(),
+                is_binary: portal.is_binary(),
+                is_scrollable: portal.is_scrollable(),
+                created: portal.prepared.created,
+                place: Some(portal.place()),
+            })
+            .collect();
+        if let Some(t) = txn.open().filter(|t| t.attempt.deferred.has_cursors()) {
+            let of_functions = t.attempt.deferred.cursors(|cursors| cursors.open.clone());
+            cursors.extend(of_functions.into_iter().map(|(name, cursor)| CursorInfo {
+                name,
+                statement: cursor.query().0.clone(),
+                is_holdable: false,
+                is_binary: false,
+                is_scrollable: cursor.scrolls,
+                created: t.started,
+                place: None,
+            }));
+        }
+        let mut info = self.info.lock();
+        if !(cursors.is_empty() && info.cursors.is_empty()) {
+            info.cursors = cursors;
+        }
+    }
+
+    /// A transaction ends: portals do, but for those that outlive it.
+    pub(crate) fn close_portals(&mut self, txn: &Txn, portals: &mut Portals, committed: bool) {
+        let has_cursors = portals.all().any(|(name, _)| !name.is_empty());
+        portals.retain(|p| p.survives(committed));
+        if has_cursors {
+            self.note_cursors(txn, portals);
+        }
+    }
+}
+
+impl Txn {
+    /// What FETCH from this cursor gives, where there is one.
+    pub(crate) fn cursor_rows(&self, portals: &Portals, name: &str) -> Option<Arc<RowDescription>> {
+        match portals.get(name) {
+            Some(portal) => portal.plan.rows.clone(),
+            None => {
+                let cursor =
+                    self.open()?.attempt.deferred.cursors(|cursors| cursors.open.get(name).cloned())?;
+                plan_of_cursor(&cursor.query().1).rows.clone()
+            }
         }
     }
 }

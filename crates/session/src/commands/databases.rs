@@ -1,29 +1,31 @@
 //! DROP DATABASE waits for the sessions of the database.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::DatabaseId;
+use meridian_catalog::{CatalogSnapshot, DatabaseId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{SessionView, check_may_signal};
 use meridian_kv_api::Signal;
 
-use crate::session::Session;
+use crate::client::Client;
 
 /// A client that has just left may still be counted. PostgreSQL is as patient.
 const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(50);
 
-impl Session {
+impl Client {
     /// Waits until no node has a session in a database. With `force` they are ended.
     ///
     /// # Errors
     /// 55006 where they stay; 42501 where one is not the caller's to end.
     pub(crate) async fn wait_until_unused(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
         database: DatabaseId,
         force: bool,
     ) -> Result<(), SqlError> {
-        let (role, catalog, view) = (self.role(), self.snapshot(), self.view.clone());
+        let (role, view) = (self.role(), self.view.clone());
         let Some(database) = catalog.database_by_id(database) else { return Ok(()) };
         let mut left = PATIENCE;
         loop {
@@ -36,10 +38,10 @@ impl Session {
                 return Err(in_use(&database.name, others.len()));
             }
             if force {
-                let caller = &self.identity.authority(&role, &catalog, &self.database).authority;
+                let caller = &self.identity.authority(&role, catalog, &self.database).authority;
                 others
                     .iter()
-                    .try_for_each(|other| check_may_signal(caller, &catalog, other, Signal::Terminate))?;
+                    .try_for_each(|other| check_may_signal(caller, catalog, other, Signal::Terminate))?;
                 for other in &others {
                     self.cancel.guard(view.signal(other, Signal::Terminate)).await??;
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use meridian_catalog::{ColumnId, Draft, Stated, TableId, TableRef};
-use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, Explain, OutputColumn};
@@ -15,10 +15,11 @@ use meridian_services::modes::read_only_violation;
 use meridian_services::planted;
 use meridian_services::planted::Bug;
 
-use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
+use crate::api::{CommandTag, ResultSink, Severity};
 use crate::cache::{CachedPlan, Defer};
+use crate::client::{Client, Origin};
 use crate::commands::control::not_in_block;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::journal::Call;
 use crate::txn::redo::Effect;
@@ -89,26 +90,26 @@ impl CachedPlan {
 
 impl Session {
     /// Collects the node's services and the session's settings for a schema change.
-    pub(crate) fn ddl_services(&self) -> DdlServices {
-        let effective = self.settings.effective().into_owned();
-        let (statement_job, activate_at) = match &self.origin {
+    pub fn ddl_services(&self) -> DdlServices {
+        let effective = self.client.settings.effective().into_owned();
+        let (statement_job, activate_at) = match &self.client.origin {
             Origin::Job { job, activate_at } => (Some(job.clone()), *activate_at),
             Origin::Client | Origin::Node | Origin::Runner(_) => (None, None),
         };
         DdlServices {
-            kv: self.shared.kv.clone(),
-            cluster: self.shared.cluster.clone(),
-            catalog: self.shared.catalog.clone(),
-            cancel: self.cancel.clone(),
+            kv: self.client.shared.kv.clone(),
+            cluster: self.client.shared.cluster.clone(),
+            catalog: self.client.shared.catalog.clone(),
+            cancel: self.client.cancel.clone(),
             owner: effective.role.clone(),
             shards_per_table: effective.shards_per_table,
-            session: self.view.clone(),
-            context: self.context(),
-            random: self.volatile.seed(self.clock.started).random,
-            memory: self.shared.memory_limits(&effective, self.memory.supervisor.account()),
-            pace: self.shared.server.cluster.pace(),
+            session: self.client.view.clone(),
+            context: self.client.context(&self.txn),
+            random: self.client.volatile.seed(self.client.clock.started).random,
+            memory: self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),
+            pace: self.client.shared.server.cluster.pace(),
             statement_text: "".into(),
-            job_session: self.job_session(),
+            job_session: self.client.job_session(),
             notices: None,
             claimants: None,
             statement_job,
@@ -120,74 +121,6 @@ impl Session {
             scaffolding: Scaffolding { refuses_locking: effective.refuses_locking, ..Default::default() },
             temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
         }
-    }
-
-    /// Decides whether the statement is deferred to a job. If so, its result becomes the job's id.
-    pub(crate) fn defer(
-        &self,
-        parsed: &ParsedStatement,
-        planned: &mut PlannedStatement,
-        eval: &EvalContext,
-    ) -> Result<Option<Defer>, SqlError> {
-        let scheduled = parsed.scheduled(eval)?;
-        let mode = self.settings.effective().defers_schema_changes;
-        let defer = match (scheduled, &planned.plan) {
-            (Some((at, statement)), StatementPlan::Ddl(ddl)) => match **ddl {
-                Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
-                    return Err(SqlError::unsupported("AT TIMESTAMP with a statement that changes rows"));
-                }
-                Ddl::Regions { dropped: Some(_), .. } => {
-                    return Err(SqlError::unsupported("AT TIMESTAMP with DROP REGION"));
-                }
-                _ => Some(Defer { statement, at: Some(at) }),
-            },
-            (Some(_), _) => return Err(SqlError::unsupported("AT TIMESTAMP with this statement")),
-            (None, StatementPlan::Ddl(ddl)) if mode => {
-                let is_long =
-                    matches!(**ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::DropIndex { .. });
-                let is_in_block = self.txn.is_explicit();
-                (is_long && !is_in_block).then(|| Defer { statement: parsed.text.clone(), at: None })
-            }
-            (None, _) => None,
-        };
-        if defer.is_some() {
-            let id = OutputColumn::new("job_id", DataType::Int8);
-            planned.columns = Some([id].into());
-        }
-        Ok(defer)
-    }
-
-    /// Creates the job of a deferred schema change, and sends its id.
-    pub(crate) async fn defer_ddl(
-        &mut self,
-        defer: &Defer,
-        call: &Call,
-        sink: &mut dyn ResultSink,
-    ) -> Result<(), SqlError> {
-        let plan = &call.plan;
-        let t = &self.txn;
-        let Tag::Plain(name) = plan.planned.tag else {
-            return Err(SqlError::internal("schema changes have plain tags"));
-        };
-        if t.modes.read_only {
-            return Err(read_only_violation(name));
-        }
-        if t.is_explicit() {
-            return Err(not_in_block("a schema change that becomes a job"));
-        }
-        let table = match &plan.planned.plan {
-            StatementPlan::Ddl(ddl) => match &**ddl {
-                Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } => table.name.as_str(),
-                _ => "",
-            },
-            _ => "",
-        };
-        let statement_text = defer.statement.clone();
-        let services = DdlServices { statement_text, ..self.ddl_services() };
-        let id = services.defer(table, defer.at).await?;
-        call.send([vec![Datum::Int(id.get() as i64)]], &self.eval_context(), sink)?;
-        self.complete(sink, CommandTag::Plain(name));
-        Ok(())
     }
 
     /// Runs a schema change, inside the transaction or online as [`Txn::includes`] decides.
@@ -212,38 +145,38 @@ impl Session {
             return Err(not_in_block(name));
         }
         let is_part = t.includes(ddl);
-        self.check_role_exists()?;
-        self.check_settings_of_roles(ddl)?;
-        crate::audit::check_role_settings(self, ddl)?;
+        self.client.check_role_exists(&self.snapshot())?;
+        self.client.check_settings_of_roles(&self.snapshot(), ddl)?;
+        crate::audit::check_role_settings(&self.client, &self.snapshot(), ddl)?;
         if matches!(ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::Several(_)) {
             // Their jobs call the functions of defaults, checks and keys.
-            let (role, catalog) = (self.role(), self.snapshot());
-            self.authorize(&plan.planned, &role, &catalog)?;
+            let (role, catalog) = (self.client.role(), self.snapshot());
+            self.client.authorize(&mut self.txn, &plan.planned, &role, &catalog)?;
         }
         if let Ddl::DropDatabase { database, force } = ddl {
             // Privileges are checked before FORCE ends other sessions.
-            let (role, catalog) = (self.role(), self.snapshot());
-            self.authorize(&plan.planned, &role, &catalog)?;
-            self.refuse_prepared_in(*database).await?;
-            self.wait_until_unused(*database, *force).await?;
+            let (role, catalog) = (self.client.role(), self.snapshot());
+            self.client.authorize(&mut self.txn, &plan.planned, &role, &catalog)?;
+            self.client.refuse_prepared_in(*database).await?;
+            self.client.wait_until_unused(&self.snapshot(), *database, *force).await?;
         }
         if let Ddl::RenameDatabase { database, .. } = ddl {
-            self.refuse_prepared_in(*database).await?;
-            self.wait_until_unused(*database, false).await?;
+            self.client.refuse_prepared_in(*database).await?;
+            self.client.wait_until_unused(&self.snapshot(), *database, false).await?;
         }
         // Fails if an advisory lock of this session may have passed to another.
-        self.locks.bound()?;
+        self.client.locks.bound()?;
         Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
         let outcome = if is_part {
             self.run_ddl_in_block(ddl, plan, sink).await?
         } else {
-            self.release_lease().await;
-            self.run_ddl_online(ddl, plan, sink).await?
+            self.txn.release_lease().await;
+            self.client.run_ddl_online(self.ddl_services(), ddl, plan, sink).await?
         };
-        self.send_warnings(sink);
+        self.client.send_warnings(sink);
         for notice in &outcome.notices {
             let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
-            self.notice(sink, Severity::Notice, &notice);
+            self.client.notice(sink, Severity::Notice, &notice);
         }
         if let Ddl::CreateIndex { more, .. } = ddl {
             // Each merged statement gets its own tag.
@@ -257,20 +190,6 @@ impl Session {
         Ok(())
     }
 
-    /// Releases the schema lease and the store's transaction, and keeps the settings. An online change waits for all
-    /// transactions on the old catalog, so it would wait for its own.
-    pub(crate) async fn release_lease(&mut self) {
-        let t = &mut self.txn;
-        assert!(!t.attempt.has_run, "a transaction that has done something has the change as its part");
-        t.attempt.lease = None;
-        // An earlier attempt may have run the statement as a part of the transaction.
-        t.undo_scaffolds().await;
-        t.attempt.changed_catalog = None;
-        if let Some(kv) = t.attempt.kv.take() {
-            kv.rollback().await;
-        }
-    }
-
     /// Merges a CREATE INDEX with those on the same table that follow it directly. One scan then builds all the
     /// indexes, or none. Also returns the number of statements merged into the first.
     pub(crate) fn merge_following_indexes(
@@ -279,7 +198,9 @@ impl Session {
         following: &[Arc<ParsedStatement>],
     ) -> (CachedPlan, usize) {
         let Some(Ddl::CreateIndex { table, .. }) = index_change(&plan) else { return (plan, 0) };
-        if index_change(&plan).is_some_and(|ddl| self.has_event_triggers(ddl, "CREATE INDEX")) {
+        if index_change(&plan)
+            .is_some_and(|ddl| self.client.has_event_triggers(&self.snapshot(), ddl, "CREATE INDEX"))
+        {
             return (plan, 0);
         }
         let mut names = BTreeSet::new();
@@ -296,31 +217,6 @@ impl Session {
         }
         let taken = more.len();
         if taken == 0 { (plan, 0) } else { (plan.with_indexes(more, &following[..taken]), taken) }
-    }
-
-    /// Runs a schema change online, and sends its progress as notices.
-    async fn run_ddl_online(
-        &mut self,
-        ddl: &Ddl,
-        plan: &CachedPlan,
-        sink: &mut dyn ResultSink,
-    ) -> Result<DdlOutcome, SqlError> {
-        let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
-        let sends_notices = self.settings.effective().sends_notices;
-        let (claimants, mut claiming) = tokio::sync::mpsc::unbounded_channel();
-        let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
-        let (notices, claimants) = (Some(notices), Some(claimants));
-        let services = DdlServices { statement_text, planned_on, notices, claimants, ..self.ddl_services() };
-        let change = services.run(ddl, &plan.planned);
-        tokio::pin!(change);
-        loop {
-            tokio::select! {
-                biased;
-                outcome = &mut change => return outcome,
-                Some(txn) = claiming.recv() => self.info.lock().txn = Some(txn),
-                Some(text) = progress.recv() => send_progress(text, sends_notices, sink).await,
-            }
-        }
     }
 
     async fn run_ddl_in_block(
@@ -348,7 +244,7 @@ impl Session {
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =
             if plan.stands_alone() { BTreeSet::new() } else { planned.guarded_tables(&statement.catalog) };
-        if let Some(txn) = t.guard(tables, (&self.shared.kv, &self.view.notices)) {
+        if let Some(txn) = t.guard(tables, (&self.client.shared.kv, &self.client.view.notices)) {
             let observer = statement.eval.observer.clone();
             statement = statement.observed(txn, observer);
         }
@@ -364,7 +260,7 @@ impl Session {
         let committed = t.attempt.lease.as_ref().expect("the catalog is leased").committed().clone();
         let is_last = !t.is_explicit() && !t.has_more && !t.calls.is_nested();
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
-        let sends_notices = self.settings.effective().sends_notices;
+        let sends_notices = self.client.settings.effective().sends_notices;
         let (statement_text, notices) = (plan.text(), Some(notices));
         let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services) };
         let mut change = services.run_in_transaction(ddl, &statement, &committed);
@@ -435,7 +331,7 @@ impl Session {
         named: &[TableRef],
         columns: &[(TableId, Vec<ColumnId>)],
     ) -> Result<(), SqlError> {
-        let (own, shared) = (self.snapshot(), self.shared.catalog.latest());
+        let (own, shared) = (self.snapshot(), self.client.shared.catalog.latest());
         let shared = shared.without_scaffolds().unwrap_or(shared);
         let is_committed =
             |table: &&TableRef| shared.table(table.id).is_some_and(|t| t.version >= table.version);
@@ -443,27 +339,28 @@ impl Session {
             if named.is_empty() { own.tables().collect() } else { named.iter().collect() };
         let mut complete = Vec::new();
         for table in all {
-            if self.has_private_catalog() || !is_committed(&table) {
-                self.shared.written.ask(table.id);
+            if self.txn.has_draft() || !is_committed(&table) {
+                self.client.shared.written.ask(table.id);
             } else if columns.iter().all(|(id, _)| *id != table.id) {
                 complete.push(table.id);
             }
         }
         let now: Vec<TableRef> = named.iter().filter(is_committed).cloned().collect();
         if named.is_empty() || !now.is_empty() {
-            self.ddl_services().analyze(&self.database, &now, columns).await?;
-            let after = self.shared.catalog.latest();
+            self.ddl_services().analyze(&self.client.database, &now, columns).await?;
+            let after = self.client.shared.catalog.latest();
             for id in complete {
                 let [before, after] =
                     [&shared, &after].map(|at| at.statistics(id).map_or(0, |known| known.rows as u64));
-                self.shared.written.deduct(id, before.abs_diff(after));
+                self.client.shared.written.deduct(id, before.abs_diff(after));
             }
-            self.shared.note_upkeep_of(&self.database, &now, meridian_kv_api::Upkeep::Analyze);
+            self.client.shared.note_upkeep_of(&self.client.database, &now, meridian_kv_api::Upkeep::Analyze);
             let analyzed: Vec<&TableRef> =
                 if named.is_empty() { own.tables().collect() } else { now.iter().collect() };
-            self.shared
+            self.client
+                .shared
                 .learner
-                .note(&self.shared.catalog.latest(), analyzed.into_iter().map(|table| table.id));
+                .note(&self.client.shared.catalog.latest(), analyzed.into_iter().map(|table| table.id));
         }
         Ok(())
     }
@@ -474,7 +371,7 @@ impl Session {
         let services = self.ddl_services();
         if let Err(error) = services.state_statistics(stated).await {
             let warning = SqlError::new(SqlState::WARNING, "the restored statistics were not stored");
-            self.view.notices.warn(warning.with_detail(error.message.to_string()));
+            self.client.view.notices.warn(warning.with_detail(error.message.to_string()));
         }
     }
 
@@ -486,6 +383,119 @@ impl Session {
             if let Err(error) = services.split(table).await {
                 tracing::warn!(%error, "a new or truncated table was not split");
             }
+        }
+    }
+}
+
+impl Client {
+    /// Decides whether the statement is deferred to a job. If so, its result becomes the job's id.
+    pub(crate) fn defer(
+        &self,
+        txn: &Txn,
+        parsed: &ParsedStatement,
+        planned: &mut PlannedStatement,
+        eval: &EvalContext,
+    ) -> Result<Option<Defer>, SqlError> {
+        let scheduled = parsed.scheduled(eval)?;
+        let mode = self.settings.effective().defers_schema_changes;
+        let defer = match (scheduled, &planned.plan) {
+            (Some((at, statement)), StatementPlan::Ddl(ddl)) => match **ddl {
+                Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
+                    return Err(SqlError::unsupported("AT TIMESTAMP with a statement that changes rows"));
+                }
+                Ddl::Regions { dropped: Some(_), .. } => {
+                    return Err(SqlError::unsupported("AT TIMESTAMP with DROP REGION"));
+                }
+                _ => Some(Defer { statement, at: Some(at) }),
+            },
+            (Some(_), _) => return Err(SqlError::unsupported("AT TIMESTAMP with this statement")),
+            (None, StatementPlan::Ddl(ddl)) if mode => {
+                let is_long =
+                    matches!(**ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::DropIndex { .. });
+                let is_in_block = txn.is_explicit();
+                (is_long && !is_in_block).then(|| Defer { statement: parsed.text.clone(), at: None })
+            }
+            (None, _) => None,
+        };
+        if defer.is_some() {
+            let id = OutputColumn::new("job_id", DataType::Int8);
+            planned.columns = Some([id].into());
+        }
+        Ok(defer)
+    }
+
+    /// Creates the job of a deferred schema change, and sends its id.
+    pub(crate) async fn defer_ddl(
+        &mut self,
+        services: DdlServices,
+        txn: &Txn,
+        defer: &Defer,
+        call: &Call,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
+        let plan = &call.plan;
+        let Tag::Plain(name) = plan.planned.tag else {
+            return Err(SqlError::internal("schema changes have plain tags"));
+        };
+        if txn.modes.read_only {
+            return Err(read_only_violation(name));
+        }
+        if txn.is_explicit() {
+            return Err(not_in_block("a schema change that becomes a job"));
+        }
+        let table = match &plan.planned.plan {
+            StatementPlan::Ddl(ddl) => match &**ddl {
+                Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } => table.name.as_str(),
+                _ => "",
+            },
+            _ => "",
+        };
+        let statement_text = defer.statement.clone();
+        let services = DdlServices { statement_text, ..services };
+        let id = services.defer(table, defer.at).await?;
+        call.send([vec![Datum::Int(id.get() as i64)]], &self.eval_context(txn), sink)?;
+        self.complete(sink, CommandTag::Plain(name));
+        Ok(())
+    }
+
+    /// Runs a schema change online, and sends its progress as notices.
+    async fn run_ddl_online(
+        &mut self,
+        services: DdlServices,
+        ddl: &Ddl,
+        plan: &CachedPlan,
+        sink: &mut dyn ResultSink,
+    ) -> Result<DdlOutcome, SqlError> {
+        let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let sends_notices = self.settings.effective().sends_notices;
+        let (claimants, mut claiming) = tokio::sync::mpsc::unbounded_channel();
+        let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
+        let (notices, claimants) = (Some(notices), Some(claimants));
+        let services = DdlServices { statement_text, planned_on, notices, claimants, ..services };
+        let change = services.run(ddl, &plan.planned);
+        tokio::pin!(change);
+        loop {
+            tokio::select! {
+                biased;
+                outcome = &mut change => return outcome,
+                Some(txn) = claiming.recv() => self.info.lock().txn = Some(txn),
+                Some(text) = progress.recv() => send_progress(text, sends_notices, sink).await,
+            }
+        }
+    }
+}
+
+impl Txn {
+    /// Releases the schema lease and the store's transaction, and keeps the settings. An online change waits for all
+    /// transactions on the old catalog, so it would wait for its own.
+    pub(crate) async fn release_lease(&mut self) {
+        assert!(!self.attempt.has_run, "a transaction that has done something has the change as its part");
+        self.attempt.lease = None;
+        // An earlier attempt may have run the statement as a part of the transaction.
+        self.undo_scaffolds().await;
+        self.attempt.changed_catalog = None;
+        if let Some(kv) = self.attempt.kv.take() {
+            kv.rollback().await;
         }
     }
 }
@@ -504,7 +514,7 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
     let t = &mut session.txn;
-    t.guard(tables, (&session.shared.kv, &session.view.notices));
+    t.guard(tables, (&session.client.shared.kv, &session.client.view.notices));
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,
         None => Ok(()),

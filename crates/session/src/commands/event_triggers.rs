@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{DdlEvent, EventTriggerDesc, IndexId, Object, TableId};
+use meridian_catalog::{CatalogSnapshot, DdlEvent, EventTriggerDesc, IndexId, Object, TableId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::routine::grown;
-use meridian_exec::{Firing, SessionView, is_retry};
+use meridian_exec::{Firing, SessionView};
 use meridian_plan::StatementPlan;
 use meridian_plan::ddl::Ddl;
 use meridian_plan::ddl::events::{Made, of_large_objects, reindexed};
@@ -19,8 +19,9 @@ use meridian_plan::session::LargeObjectChange;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
+use crate::client::{Client, Origin};
 use crate::commands::routines::Answer;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::journal::Request;
 use crate::txn::redo::Effect;
@@ -29,11 +30,11 @@ use crate::txn::redo::Effect;
 const DEPTH_MAX: u32 = 32;
 
 /// `true` if a command with this tag calls the trigger in this session.
-fn fires(session: &Session, trigger: &EventTriggerDesc, tag: &str) -> bool {
-    let effective = session.settings.effective().into_owned();
+fn fires(client: &Client, trigger: &EventTriggerDesc, tag: &str) -> bool {
+    let effective = client.settings.effective().into_owned();
     // REINDEX calls triggers since PostgreSQL 17. Under 15 it calls only those that name it.
     let is_known = tag != "REINDEX" || effective.rights_version.is_18() || !trigger.tags.is_empty();
-    effective.fires_event_triggers && is_known && trigger.fires(tag, session.view.is_replica())
+    effective.fires_event_triggers && is_known && trigger.fires(tag, client.view.is_replica())
 }
 
 /// Calls the login triggers of a client's new session, in a transaction of their own.
@@ -47,23 +48,23 @@ pub fn fire_login_triggers<'a>(
     Box::pin(async move {
         let catalog = session.snapshot();
         let is_called = catalog
-            .event_triggers(&session.database)
-            .any(|t| t.event == DdlEvent::Login && fires(session, t, "LOGIN"));
+            .event_triggers(&session.client.database)
+            .any(|t| t.event == DdlEvent::Login && fires(&session.client, t, "LOGIN"));
         if !is_called {
             return Ok(());
         }
         // Notices may overtake the buffer, but must follow AuthenticationOk.
         sink.flush().await.map_err(|e| SqlError::new(SqlState::CONNECTION_FAILURE, e.to_string()))?;
-        session.begin_statement("".into());
-        session.open_txn();
+        session.client.begin_statement("".into());
+        session.client.open_txn(&mut session.txn, &session.temporary, &session.portals);
         let done = session.submit(Request::Login, sink).await.map(drop);
         if let Err(error) = &done {
             crate::audit::fail(session, error);
             session.fail().await;
         }
-        session.view.trail.written().await;
+        session.client.view.trail.written().await;
         // The greeting reports all settings, with those that a trigger has set.
-        session.settings.lock().changed_reports();
+        session.client.settings.lock().changed_reports();
         session.note_idle();
         done
     })
@@ -81,7 +82,7 @@ pub(crate) fn try_login<'a>(
             Box::pin(session.commit()).await
         };
         let done = meridian_exec::contained(attempt).await;
-        session.send_warnings(sink);
+        session.client.send_warnings(sink);
         done
     })
 }
@@ -94,13 +95,13 @@ pub(crate) async fn around_reindex(
 ) -> Result<(), SqlError> {
     let catalog = session.snapshot();
     let is_called = catalog
-        .event_triggers(&session.database)
-        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(session, t, "REINDEX"));
+        .event_triggers(&session.client.database)
+        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(&session.client, t, "REINDEX"));
     if !is_called {
         return Ok(());
     }
     session.lease().await?;
-    let depth = session.next_event_depth()?;
+    let depth = session.txn.next_event_depth()?;
     session.fire(Firing::new(DdlEvent::Start, "REINDEX", depth), sink).await?;
     let commands = reindexed(&session.snapshot(), indexes);
     session.fire(Firing { commands, ..Firing::new(DdlEvent::End, "REINDEX", depth) }, sink).await
@@ -114,13 +115,13 @@ pub(crate) async fn around_large_objects(
 ) -> Result<(), SqlError> {
     let catalog = session.snapshot();
     let is_called = catalog
-        .event_triggers(&session.database)
-        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(session, t, tag));
+        .event_triggers(&session.client.database)
+        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(&session.client, t, tag));
     if !is_called || session.txn.modes.read_only {
         return session.alter_large_objects(oids, change, tag).await;
     }
     session.lease().await?;
-    let depth = session.next_event_depth()?;
+    let depth = session.txn.next_event_depth()?;
     session.fire(Firing::new(DdlEvent::Start, tag, depth), sink).await?;
     session.alter_large_objects(oids, change, tag).await?;
     let commands = of_large_objects(tag, oids);
@@ -143,7 +144,7 @@ impl Session {
             (_, Tag::Plain(tag)) => *tag,
             _ => "",
         };
-        if self.txn.modes.read_only || !self.has_event_triggers(ddl, tag) {
+        if self.txn.modes.read_only || !self.client.has_event_triggers(&self.snapshot(), ddl, tag) {
             return Box::pin(self.run_ddl(ddl, plan, sink)).await;
         }
         let has_more = self.txn.has_more;
@@ -154,31 +155,18 @@ impl Session {
         done
     }
 
-    /// `true` if the change may call a trigger.
-    pub(crate) fn has_event_triggers(&self, ddl: &Ddl, tag: &str) -> bool {
-        let may_occur = |event| match event {
-            DdlEvent::Start | DdlEvent::End => true,
-            DdlEvent::Rewrite => !ddl.rewritten().is_empty(),
-            DdlEvent::Drop => tag.starts_with("DROP") || tag.starts_with("ALTER"),
-            DdlEvent::Login => false,
-        };
-        let catalog = self.snapshot();
-        catalog.event_triggers(&self.database).any(|t| may_occur(t.event) && fires(self, t, tag))
-            && ddl.calls_event_triggers(tag, &catalog)
-    }
-
     async fn run_between_triggers(
         &mut self,
         tag: &'static str,
         plan: &Arc<CachedPlan>,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let is_online = matches!(self.origin, Origin::Job { .. })
+        let is_online = matches!(self.client.origin, Origin::Job { .. })
             // Dropping an index reads no row, so it can wait in the transaction for the triggers' consent.
             || (plan.stands_alone() && !matches!(change_of(plan)?, Ddl::DropIndex { .. }));
         let is_online = is_online && !self.txn.attempt.has_run;
         self.txn.has_more = !is_online;
-        let depth = self.next_event_depth()?;
+        let depth = self.txn.next_event_depth()?;
         let firing = |event| Firing::new(event, tag, depth);
         // Schema changes of the triggers have parameters of their own.
         let params = std::mem::take(&mut self.txn.calls.params);
@@ -208,24 +196,15 @@ impl Session {
         }
         self.fire(Firing { commands, ..firing(DdlEvent::End) }, sink).await?;
         if let Some(tag) = completion {
-            self.complete(sink, tag);
+            self.client.complete(sink, tag);
         }
         Ok(())
-    }
-
-    fn next_event_depth(&mut self) -> Result<u32, SqlError> {
-        let depth = self.txn.attempt.deferred.firing().map_or(0, |outer| outer.depth + 1);
-        if depth > DEPTH_MAX {
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
-        }
-        Ok(depth)
     }
 
     /// Continues the statement in a new transaction. From here on it is not retried.
     async fn commit_and_go_on(&mut self) -> Result<(), SqlError> {
         Box::pin(self.commit()).await?;
-        self.open_txn();
+        self.client.open_txn(&mut self.txn, &self.temporary, &self.portals);
         self.txn.effects.add(Effect::Commit);
         self.lease().await
     }
@@ -233,8 +212,8 @@ impl Session {
     /// Calls the triggers of an event in the order of their names.
     async fn fire(&mut self, firing: Firing, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         let catalog = self.snapshot();
-        let mut triggers: Vec<_> = catalog.event_triggers(&self.database).collect();
-        triggers.retain(|t| t.event == firing.event && fires(self, t, firing.tag));
+        let mut triggers: Vec<_> = catalog.event_triggers(&self.client.database).collect();
+        triggers.retain(|t| t.event == firing.event && fires(&self.client, t, firing.tag));
         triggers.sort_by(|a, b| a.head.name.cmp(&b.head.name));
         let (deferred, firing) = (self.txn.attempt.deferred.clone(), Arc::new(firing));
         let outer = deferred.firing();
@@ -249,6 +228,31 @@ impl Session {
             done?;
         }
         Ok(())
+    }
+}
+
+impl Client {
+    /// `true` if the change may call a trigger.
+    pub(crate) fn has_event_triggers(&self, catalog: &Arc<CatalogSnapshot>, ddl: &Ddl, tag: &str) -> bool {
+        let may_occur = |event| match event {
+            DdlEvent::Start | DdlEvent::End => true,
+            DdlEvent::Rewrite => !ddl.rewritten().is_empty(),
+            DdlEvent::Drop => tag.starts_with("DROP") || tag.starts_with("ALTER"),
+            DdlEvent::Login => false,
+        };
+        catalog.event_triggers(&self.database).any(|t| may_occur(t.event) && fires(self, t, tag))
+            && ddl.calls_event_triggers(tag, catalog)
+    }
+}
+
+impl Txn {
+    fn next_event_depth(&self) -> Result<u32, SqlError> {
+        let depth = self.attempt.deferred.firing().map_or(0, |outer| outer.depth + 1);
+        if depth > DEPTH_MAX {
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+                .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
+        }
+        Ok(depth)
     }
 }
 

@@ -22,7 +22,7 @@ impl Session {
         change: &LargeObjectChange,
         tag: &'static str,
     ) -> Result<(), SqlError> {
-        self.adopt_read_only();
+        self.client.adopt_read_only(&mut self.txn);
         if self.txn.open().is_some_and(|t| t.modes.read_only) {
             return Err(read_only_violation(tag));
         }
@@ -51,7 +51,8 @@ impl Session {
                     let txn = if is_part {
                         self.statement(planned, Vec::new())?.txn.clone()
                     } else {
-                        self.shared
+                        self.client
+                            .shared
                             .kv
                             .begin_read_only(ReadOnlyOptions {
                                 bound: ReadBound::Strong,
@@ -59,7 +60,7 @@ impl Session {
                             })
                             .into()
                     };
-                    check_unused(&*txn, &self.cancel, &self.snapshot(), name).await?;
+                    check_unused(&*txn, &self.client.cancel, &self.snapshot(), name).await?;
                 }
                 Ok(())
             }

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
-use meridian_exec::routine::{
-    Call, Host, Outcome, Query, Row, Wanted, call, leave_early, run_block, run_statement,
-};
+use meridian_exec::routine::{Call, Host, Outcome, Query, Row, Wanted, call, leave_early, run_block};
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
 use meridian_plan::session::SessionStatement;
@@ -47,7 +45,7 @@ impl Session {
 
     /// Like [`Session::routine_statement`], with parameters.
     fn statement_with(&mut self, params: Vec<Datum>) -> Result<Statement, SqlError> {
-        self.adopt_read_only();
+        self.client.adopt_read_only(&mut self.txn);
         let t = &self.txn;
         // Evaluating expressions must be allowed in a read-only transaction.
         let planned = PlannedStatement { is_read_only: t.modes.read_only, ..write_placeholder() };
@@ -75,7 +73,7 @@ impl Session {
             t.has_more = has_more;
         }
         if done.is_ok() && !self.txn.calls.is_nested() {
-            self.take_late_locks().await?;
+            self.client.take_late_locks(&self.txn).await?;
         }
         done
     }
@@ -103,12 +101,12 @@ impl Session {
         drop(caller);
         let is_atomic = !routine.desc.is_procedure || entered.is_some();
         let owner = entered.as_ref().and_then(|call| call.owner.clone());
-        let outer = owner.map(|owner| self.settings.lock().set_owner(Some(owner)));
+        let outer = owner.map(|owner| self.client.settings.lock().set_owner(Some(owner)));
         let run = async |host: &mut TopLevel<'_>| meridian_exec::contained(call(host, routine, values)).await;
         let done = self.host(sink, is_atomic, run).await;
         // The caller's role is restored after an error too.
         if let Some(outer) = outer {
-            self.settings.lock().set_owner(outer);
+            self.client.settings.lock().set_owner(outer);
         }
         done.map(|mut rows| rows.pop().unwrap_or_default())
     }
@@ -150,7 +148,7 @@ impl TopLevel<'_> {
             }
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
-        session.send_warnings(self.sink);
+        session.client.send_warnings(self.sink);
         if !is_routine(planned)
             && !matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::Show(_)))
         {
@@ -186,30 +184,38 @@ impl Host for TopLevel<'_> {
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
         let audited = crate::audit::begin(self.session, &query.planned, || query.text.clone())?;
         let result = self.hand_over(query, params, wanted).await;
-        crate::audit::end(self.session, audited, result.as_ref().err(), false);
+        crate::audit::end(&self.session.client, audited, result.as_ref().err(), false);
         // A loop must not fill the queue of the audit log faster than it is written.
-        if !self.session.view.trail.is_clear() {
-            crate::audit::await_lines(self.session).await?;
+        if !self.session.client.view.trail.is_clear() {
+            crate::audit::await_lines(&mut self.session.client).await?;
         }
         result
     }
 
     async fn mark(&mut self) -> Result<(), SqlError> {
         self.has_just_begun = false;
-        self.session.mark(MARK);
+        self.session.client.mark(&mut self.session.txn, &self.session.temporary, &self.session.portals, MARK);
         Ok(())
     }
 
     async fn undo(&mut self) -> Result<(), SqlError> {
-        self.session.roll_back_to_mark(MARK).await?;
-        self.session.release_mark(MARK)?;
+        self.session
+            .client
+            .roll_back_to_mark(
+                &mut self.session.txn,
+                &mut self.session.temporary,
+                &mut self.session.portals,
+                MARK,
+            )
+            .await?;
+        self.session.client.release_mark(&mut self.session.txn, MARK)?;
         let next = self.session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement);
         Ok(())
     }
 
     async fn keep(&mut self) -> Result<(), SqlError> {
-        self.session.release_mark(MARK)
+        self.session.client.release_mark(&mut self.session.txn, MARK)
     }
 
     async fn end(&mut self, commits: bool, chain: bool) -> Result<(), SqlError> {
@@ -226,9 +232,10 @@ impl Host for TopLevel<'_> {
                 false => "cannot roll back while a subtransaction is active",
             });
         }
-        session.view.stay()?;
+        session.client.view.stay()?;
         // What has reached another server lasts like a commit.
-        let has_committed = t.effects.has(Effect::Commit) || commits || session.view.has_outside_effects();
+        let has_committed =
+            t.effects.has(Effect::Commit) || commits || session.client.view.has_outside_effects();
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
         let routine = t.attempt.carry.routine.clone();
@@ -238,8 +245,8 @@ impl Host for TopLevel<'_> {
         } else {
             Box::pin(session.roll_back()).await;
         }
-        session.open_txn();
-        let now = session.now();
+        session.client.open_txn(&mut session.txn, &session.temporary, &session.portals);
+        let now = session.client.now();
         let t = &mut session.txn;
         (t.started, t.has_more) = (now, true);
         if has_committed {
@@ -250,7 +257,7 @@ impl Host for TopLevel<'_> {
         if let Some(modes) = modes {
             t.modes = modes;
         }
-        session.note_modes();
+        session.client.note_modes(&session.txn);
         session.lease().await?;
         Box::pin(crate::carry::continue_routine(session)).await?;
         let next = session.routine_statement()?;
@@ -262,19 +269,19 @@ impl Host for TopLevel<'_> {
     fn tell(&mut self, level: Level, message: SqlError) {
         if let Some(severity) = severity(level) {
             // Messages of the functions that it has called come first.
-            self.session.send_warnings(self.sink);
-            self.session.notice(self.sink, severity, &message);
-            self.session.view.notices.alarm.set();
+            self.session.client.send_warnings(self.sink);
+            self.session.client.notice(self.sink, severity, &message);
+            self.session.client.view.notices.alarm.set();
         }
     }
 
     async fn drain(&mut self) -> Result<(), SqlError> {
-        if self.session.view.notices.alarm.is_due() {
-            crate::commands::routines::commands::send_ahead(self.session, self.sink).await;
+        if self.session.client.view.notices.alarm.is_due() {
+            crate::commands::routines::commands::send_ahead(&mut self.session.client, self.sink).await;
         }
         if self.sink.is_full() {
             Box::pin(crate::carry::before_lasting_effect(self.session)).await?;
-            self.session.stop_late_locks().await?;
+            self.session.client.stop_late_locks(&mut self.session.txn).await?;
         }
         crate::run::answer::drain(self.sink).await
     }

@@ -7,12 +7,12 @@ use meridian_exec::SessionView;
 use meridian_introspection::SessionInfo;
 use meridian_plan::routine::syntax::Level;
 
-use crate::session::Session;
+use crate::client::Client;
 
 /// Warnings for one query string, which may have millions of literals.
 const WARNINGS_MAX: usize = 100;
 
-impl Session {
+impl Client {
     /// A client's query string in the standard syntax of strings.
     pub(crate) fn conforming(&self, text: Arc<str>) -> Result<Arc<str>, SqlError> {
         let is_on = |name| self.view.setting(name).is_none_or(|value| value == "on");

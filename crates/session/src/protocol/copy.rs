@@ -2,15 +2,10 @@
 
 use async_trait::boxed;
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::copy::CopyIn;
-use meridian_exec::is_retry;
-use meridian_services::copied::Copied;
 
-use crate::api::{CommandTag, Flow, ResultSink};
+use crate::api::{Flow, ResultSink};
 use crate::session::Session;
-use crate::txn::digest::Digesting;
-use crate::txn::journal::{Call, Ending, Lost, Request, Step};
-use crate::volatile::Seed;
+use crate::txn::journal::{Ending, Request};
 
 fn not_copying() -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, "COPY data was sent without COPY")
@@ -27,7 +22,7 @@ impl Session {
         self.copy.as_ref().ok_or_else(not_copying)?;
         let result = self.submit(Request::CopyData(data.to_vec()), sink).await;
         if let Err(e) = &result {
-            crate::audit::end_copy(self, Some(e));
+            crate::audit::end_copy(&self.client, Some(e));
             self.note_error(e);
             self.fail().await;
             self.note_idle();
@@ -43,7 +38,7 @@ impl Session {
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         self.copy.as_ref().ok_or_else(not_copying)?;
         let mut result = self.submit(Request::CopyDone, sink).await;
-        crate::audit::end_copy(self, result.as_ref().err());
+        crate::audit::end_copy(&self.client, result.as_ref().err());
         if self.script.is_some() {
             if result.is_ok() {
                 result = self.run_script(sink).await;
@@ -67,7 +62,7 @@ impl Session {
         if let Some(input) = self.copy.take() {
             input.abandon().await;
         }
-        crate::audit::end_copy(self, Some(&error));
+        crate::audit::end_copy(&self.client, Some(&error));
         self.txn.journal.end_copy(None, Ending::Interrupted);
         self.fail().await;
         self.note_idle();

@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use async_trait::boxed;
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{
     CodePage, DataType, Datum, EvalContext, SqlError, SqlState, client_text, parse_binary, parse_text,
 };
-use meridian_exec::is_retry;
-use meridian_plan::planned::CommandTag as Tag;
-use meridian_plan::{ParsedStatement, StatementPlan};
+use meridian_plan::ParsedStatement;
 
-use crate::api::{BindParams, CommandTag, Flow, Format, ResultSink, RowDescription, StatementDescription};
+use crate::api::{BindParams, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::protocol::statements::{Prepared, duplicate_statement};
 use crate::run::answer::command_tag;
 use crate::run::portal::{Portal, PortalState};
-use crate::run::running::Running;
 use crate::session::Session;
-use crate::txn::in_failed_transaction;
-use crate::txn::journal::{Call, Request};
+use crate::txn::journal::Request;
+use crate::txn::{Txn, in_failed_transaction};
 
 fn cannot_insert_several() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
@@ -45,8 +44,8 @@ impl Session {
     /// Errors of parsing and planning; 42P05 for a name in use.
     #[boxed]
     pub async fn parse(&mut self, name: &str, sql: &str, param_oids: &[u32]) -> Result<(), SqlError> {
-        let text = self.watch_parse(sql);
-        self.begin_statement(text.clone());
+        let text = self.client.watch_parse(sql);
+        self.client.begin_statement(text.clone());
         let result = match self.fresh_catalog().await {
             Ok(()) => self.parse_inner(name, text, param_oids).await,
             Err(e) => Err(e),
@@ -79,25 +78,27 @@ impl Session {
         } else {
             self.check_held()?;
         }
-        let declared =
-            param_oids.iter().map(|&oid| self.declared_type(oid)).collect::<Result<Vec<_>, _>>()?;
-        let text = self.conforming(text)?;
+        let declared = param_oids
+            .iter()
+            .map(|&oid| self.client.declared_type(&self.snapshot(), oid))
+            .collect::<Result<Vec<_>, _>>()?;
+        let text = self.client.conforming(text)?;
         let (parsed, plan) = match self.cached(&text, &declared) {
             Some((parsed, plan)) => (Some(parsed), plan),
             None => {
-                let mut statements = self.parse_text(&text).map_err(|e| self.unless_failed(e))?;
+                let mut statements = self.client.parse_text(&text).map_err(|e| self.txn.unless_failed(e))?;
                 if statements.len() > 1 {
                     return Err(cannot_insert_several());
                 }
                 match statements.pop().map(Arc::new) {
                     None => (None, Arc::new(CachedPlan::empty())),
-                    Some(parsed) if self.is_planned_late(&parsed) => {
+                    Some(parsed) if self.client.is_planned_late(&parsed) => {
                         let plan = Arc::new(CachedPlan::late(&parsed, &declared));
                         (Some(parsed), plan)
                     }
                     Some(parsed) => {
                         self.load_past_catalog(&parsed).await?;
-                        let plan = self.plan(&parsed, &declared).map_err(|e| self.unless_failed(e))?;
+                        let plan = self.plan(&parsed, &declared).map_err(|e| self.txn.unless_failed(e))?;
                         let plan = self.cache_plan(&text, &declared, &parsed, plan);
                         (Some(parsed), plan)
                     }
@@ -105,24 +106,18 @@ impl Session {
             }
         };
         self.check_failed(&plan.planned)?;
-        let prepared = Prepared::new(text, parsed, plan, false, self.now());
+        let prepared = Prepared::new(text, parsed, plan, false, self.client.now());
         self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
-            self.note_prepared();
+            self.client.note_prepared(&mut self.statements);
         }
         Ok(())
-    }
-
-    /// `true` if planning waits until Execute. A deferred schema change is planned at once, because Describe must
-    /// report its `job_id` column.
-    fn is_planned_late(&self, parsed: &ParsedStatement) -> bool {
-        parsed.is_planned_late() && !parsed.is_scheduled() && !self.settings.effective().defers_schema_changes
     }
 
     /// The plan of a prepared statement, replaced if it is outdated.
     pub(crate) fn current_plan(&self, prepared: &Prepared) -> Result<Arc<CachedPlan>, SqlError> {
         let mut plan = prepared.plan.lock();
-        if self.is_current(&plan) || self.is_failed() {
+        if self.is_current(&plan) || self.txn.is_failed() {
             return Ok(plan.clone());
         }
         let fresh = self.refresh(&plan)?;
@@ -156,14 +151,14 @@ impl Session {
         params: BindParams<'_>,
     ) -> Result<(), SqlError> {
         // A cancellation that came while the session was idle must not stop planning.
-        self.cancel.reset();
-        self.start_timeout();
+        self.client.cancel.reset();
+        self.client.start_timeout();
         let result = self.bind_inner(portal, statement, params).await;
         if result.is_err()
             && let Ok(prepared) = self.statements.find(statement)
         {
             // The error belongs to this statement, and not to the one that ran last.
-            self.info.lock().query = prepared.text().clone();
+            self.client.info.lock().query = prepared.text().clone();
         }
         self.end_message(result).await
     }
@@ -229,63 +224,13 @@ impl Session {
         let params = if types.is_empty() {
             Vec::new()
         } else {
-            meridian_datum::interruptible(usize::MAX, || self.decode_params(types, bind))?
+            meridian_datum::interruptible(usize::MAX, || {
+                self.client.decode_params(&self.snapshot(), &self.txn, types, bind)
+            })?
         };
         let rows = plan.rows_as(bind.result_formats);
         self.portals.insert(portal, Portal::new(prepared, plan, params, rows));
         Ok(())
-    }
-
-    fn decode_params(&self, types: &[DataType], bind: BindParams<'_>) -> Result<Vec<Datum>, SqlError> {
-        if bind.parameter_formats.len() > 1 && bind.parameter_formats.len() != types.len() {
-            let message = format!(
-                "bind message has {} parameter formats but {} parameters",
-                bind.parameter_formats.len(),
-                types.len()
-            );
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
-        }
-        // No statement has begun yet, so `'now'` is the start of the transaction or else the present.
-        // Numbers and strings can't name the time, so they spare a reading of the clock.
-        let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
-        let now = if is_timeless { self.clock.started } else { self.now() };
-        let clock = self.volatile.clock(now, self.txn.open().map(|t| t.started));
-        let profile = self.settings.effective().profile.clone();
-        let eval = meridian_exec::RunContext { profile, clock }.eval(0);
-        let mut out = Vec::with_capacity(types.len());
-        for (i, (ty, value)) in types.iter().zip(bind.parameters).enumerate() {
-            let format = match bind.parameter_formats {
-                [] => Format::Text,
-                [one] => *one,
-                many => many[i],
-            };
-            let recoded = match (eval.formats.page, value, format) {
-                (Some(page), Some(bytes), Format::Text) => Some(page.decode(bytes)?),
-                (Some(page), Some(bytes), Format::Binary) => {
-                    Some(page.recode_binary(CodePage::decode, bytes, ty)?)
-                }
-                _ => None,
-            };
-            out.push(match (recoded.as_deref().or(*value), format) {
-                (None, _) => Datum::Null,
-                (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
-                (Some(bytes), Format::Text) => self.text_param(&eval, client_text(bytes)?, ty)?,
-            });
-        }
-        Ok(out)
-    }
-
-    /// Decodes a text parameter. Object names are looked up in the catalog.
-    fn text_param(&self, eval: &EvalContext, text: &str, ty: &DataType) -> Result<Datum, SqlError> {
-        let is_name = ty.is_oid_like() && *ty != DataType::Oid;
-        if !is_name {
-            return parse_text(eval, text, ty);
-        }
-        let path = self.settings.effective().search_path.clone();
-        let snapshot = self.snapshot();
-        let oid =
-            meridian_introspection::parse_reg(&snapshot, &self.database, &path, &self.role(), text, ty)?;
-        Ok(Datum::Int(i64::from(oid)))
     }
 
     /// Describe of a portal.
@@ -300,7 +245,7 @@ impl Session {
     /// its manual says otherwise.
     pub fn close_statement(&mut self, name: &str) {
         if self.statements.by_name.remove(name).is_some() && !name.is_empty() {
-            self.note_prepared();
+            self.client.note_prepared(&mut self.statements);
         }
     }
 
@@ -328,7 +273,7 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let result = self.execute_inner(portal, max_rows, sink).await;
         if let Err(error) = &result {
-            self.send_notices_before(error, sink);
+            self.client.send_notices_before(error, sink);
         }
         self.end_message(result).await
     }
@@ -341,11 +286,11 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let Some(mut portal) = self.portals.remove(name) else {
             // The block's failure may have closed the portal.
-            return Err(if self.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
+            return Err(if self.txn.is_failed() { in_failed_transaction() } else { unknown_portal(name) });
         };
-        self.watch_execute(portal.prepared.text());
-        self.begin_statement(portal.prepared.text().clone());
-        if !matches!(portal.state, PortalState::New) && self.is_failed() && !portal.is_held_over() {
+        self.client.watch_execute(portal.prepared.text());
+        self.client.begin_statement(portal.prepared.text().clone());
+        if !matches!(portal.state, PortalState::New) && self.txn.is_failed() && !portal.is_held_over() {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
         }
@@ -358,19 +303,19 @@ impl Session {
             self.portals.insert(name, portal);
             return Box::pin(self.submit(Request::Fetch { portal: name.to_owned(), max_rows }, sink)).await;
         }
-        if crate::sent::may_send(self)
+        if crate::sent::may_send(&self.client, &self.txn)
             && let Some(request) = crate::sent::of_portal(self, &portal, max_rows, sink)
             && request.send(self, sink).await?
         {
             return Ok(Flow::Done);
         }
         if self.txn.is_idle() {
-            self.open_txn();
+            self.client.open_txn(&mut self.txn, &self.temporary, &self.portals);
         }
         self.lease().await?;
         self.txn.has_more = !self.sync_follows;
         if let Some(parsed) = &portal.prepared.parsed {
-            if !self.is_failed() {
+            if !self.txn.is_failed() {
                 self.txn.check_alone(parsed)?;
             }
             self.load_past_catalog(parsed).await?;
@@ -397,17 +342,17 @@ impl Session {
     /// The commit's error, after all possible retries.
     #[boxed]
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
-        self.clock.resume_watch();
+        self.client.clock.resume_watch();
         // The wait for the client's Sync does not count against the commit.
-        self.start_timeout();
+        self.client.start_timeout();
         let result = self.end_implicit(sink).await;
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;
         }
-        self.report_settings(sink);
+        self.client.report_settings(sink);
         self.note_idle();
-        result.map_err(|e| self.for_client(e))
+        result.map_err(|e| self.client.for_client(e))
     }
 
     /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
@@ -417,17 +362,6 @@ impl Session {
         self.fail().await;
     }
 
-    /// The type that a client declared by its oid.
-    fn declared_type(&self, oid: u32) -> Result<DataType, SqlError> {
-        if matches!(oid, 0 | 705) {
-            return Ok(DataType::Unknown);
-        }
-        let ty = DataType::from_oid(oid, -1).or_else(|| self.snapshot().user_type(oid).map(|ty| ty.base()));
-        ty.ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
-        })
-    }
-
     /// Ends a message of the extended protocol. An error fails the transaction.
     async fn end_message<T>(&mut self, result: Result<T, SqlError>) -> Result<T, SqlError> {
         if let Err(e) = &result {
@@ -435,6 +369,87 @@ impl Session {
             Box::pin(self.fail()).await;
         }
         self.pause_watch();
-        result.map_err(|e| self.for_client(e))
+        result.map_err(|e| self.client.for_client(e))
+    }
+}
+
+impl Client {
+    /// `true` if planning waits until Execute. A deferred schema change is planned at once, because Describe must
+    /// report its `job_id` column.
+    fn is_planned_late(&self, parsed: &ParsedStatement) -> bool {
+        parsed.is_planned_late() && !parsed.is_scheduled() && !self.settings.effective().defers_schema_changes
+    }
+
+    fn decode_params(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        types: &[DataType],
+        bind: BindParams<'_>,
+    ) -> Result<Vec<Datum>, SqlError> {
+        if bind.parameter_formats.len() > 1 && bind.parameter_formats.len() != types.len() {
+            let message = format!(
+                "bind message has {} parameter formats but {} parameters",
+                bind.parameter_formats.len(),
+                types.len()
+            );
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+        }
+        // No statement has begun yet, so `'now'` is the start of the transaction or else the present.
+        // Numbers and strings can't name the time, so they spare a reading of the clock.
+        let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
+        let now = if is_timeless { self.clock.started } else { self.now() };
+        let clock = self.volatile.clock(now, txn.open().map(|t| t.started));
+        let profile = self.settings.effective().profile.clone();
+        let eval = meridian_exec::RunContext { profile, clock }.eval(0);
+        let mut out = Vec::with_capacity(types.len());
+        for (i, (ty, value)) in types.iter().zip(bind.parameters).enumerate() {
+            let format = match bind.parameter_formats {
+                [] => Format::Text,
+                [one] => *one,
+                many => many[i],
+            };
+            let recoded = match (eval.formats.page, value, format) {
+                (Some(page), Some(bytes), Format::Text) => Some(page.decode(bytes)?),
+                (Some(page), Some(bytes), Format::Binary) => {
+                    Some(page.recode_binary(CodePage::decode, bytes, ty)?)
+                }
+                _ => None,
+            };
+            out.push(match (recoded.as_deref().or(*value), format) {
+                (None, _) => Datum::Null,
+                (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
+                (Some(bytes), Format::Text) => self.text_param(catalog, &eval, client_text(bytes)?, ty)?,
+            });
+        }
+        Ok(out)
+    }
+
+    /// Decodes a text parameter. Object names are looked up in the catalog.
+    fn text_param(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        eval: &EvalContext,
+        text: &str,
+        ty: &DataType,
+    ) -> Result<Datum, SqlError> {
+        let is_name = ty.is_oid_like() && *ty != DataType::Oid;
+        if !is_name {
+            return parse_text(eval, text, ty);
+        }
+        let path = self.settings.effective().search_path.clone();
+        let oid = meridian_introspection::parse_reg(catalog, &self.database, &path, &self.role(), text, ty)?;
+        Ok(Datum::Int(i64::from(oid)))
+    }
+
+    /// The type that a client declared by its oid.
+    fn declared_type(&self, catalog: &Arc<CatalogSnapshot>, oid: u32) -> Result<DataType, SqlError> {
+        if matches!(oid, 0 | 705) {
+            return Ok(DataType::Unknown);
+        }
+        let ty = DataType::from_oid(oid, -1).or_else(|| catalog.user_type(oid).map(|ty| ty.base()));
+        ty.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
+        })
     }
 }

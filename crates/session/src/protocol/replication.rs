@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use async_trait::boxed;
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    Authority, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
+    Authority, CatalogSnapshot, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
 use meridian_exec::{ChangeStream, Slots, lsn_text, sql_error};
@@ -32,7 +32,9 @@ use meridian_stream::{Lsn, Reply, StreamMessage, keepalive, parse_reply, xlog_da
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// How long a stream rests that has told everything, at least.
 const REST: Duration = Duration::from_millis(100);
@@ -84,15 +86,90 @@ fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
 }
 
 impl Session {
+    /// Appends the next part of the stream that runs, and says for how long there is nothing more.
+    ///
+    /// # Errors
+    /// The stream can't go on. It is over then.
+    pub fn next_changes<'a>(
+        &'a mut self,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<Duration, SqlError>> {
+        Box::pin(async move {
+            let result = self.client.try_next_changes(&mut self.replication, sink).await;
+            if let Err(error) = &result {
+                crate::audit::fail(self, error);
+                self.stop_reading().await;
+            }
+            result
+        })
+    }
+
+    /// The setting `wal_sender_timeout`: for how long a subscriber may be silent.
+    pub fn sender_timeout(&self) -> Option<Duration> {
+        self.client.settings.effective().sender_timeout
+    }
+
+    /// Takes in what a subscriber says of itself.
+    ///
+    /// # Errors
+    /// 08P01 for what is no such message.
+    pub fn heed_subscriber(&mut self, data: &[u8]) -> Result<(), SqlError> {
+        let now = self.client.shared.kv.now().map_err(sql_error)?.earliest();
+        let Some(reading) = self.replication.reading.as_mut() else { return Ok(()) };
+        let reply =
+            parse_reply(data).map_err(|e| SqlError::new(SqlState::PROTOCOL_VIOLATION, e.to_string()))?;
+        (reading.heard, reading.asked) = (Instant::now(), None);
+        if let Reply::Status { flushed, wants_reply, .. } = reply {
+            reading.owes_reply |= wants_reply;
+            // What is still to come nobody has.
+            reading.slot.confirm(flushed.seen().min(now));
+        }
+        Ok(())
+    }
+
+    /// The stream ends, by the subscriber's wish where there is a sink to say so.
+    ///
+    /// # Errors
+    /// What it has can't be written down.
+    #[boxed]
+    pub async fn end_changes(&mut self, sink: Option<&mut (dyn ResultSink + '_)>) -> Result<(), SqlError> {
+        let reading = self.replication.reading.take();
+        let released = match reading {
+            Some(reading) => self.replication.let_go(reading.slot).await,
+            None => Ok(()),
+        };
+        if let Some(sink) = sink.filter(|_| released.is_ok()) {
+            sink.copy_out_done();
+            // PostgreSQL's subscriber waits for both.
+            sink.complete(CommandTag::Copy(0));
+            sink.complete(CommandTag::Plain("START_REPLICATION"));
+        }
+        self.note_idle();
+        released
+    }
+
+    async fn stop_reading(&mut self) {
+        if let Some(reading) = self.replication.reading.take() {
+            // Where it can't be told, the lease ends by itself.
+            let _told = self.replication.let_go(reading.slot).await;
+        }
+        self.note_idle();
+    }
+}
+
+impl Client {
     /// Carries out a text that is a command of replication; `None` where it is SQL.
     pub(crate) fn run_replication<'a>(
         &'a mut self,
+        catalog: &'a Arc<CatalogSnapshot>,
+        txn: &'a mut Txn,
+        replication: &'a mut Replication,
         text: &'a str,
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<Option<Flow>, SqlError>> {
         Box::pin(async move {
             let Some(command) = command::parse(text)? else { return Ok(None) };
-            if self.is_failed() {
+            if txn.is_failed() {
                 return Err(crate::txn::in_failed_transaction());
             }
             meridian_exec::refuse_on_standby(&*self.shared.kv, "logical replication")?;
@@ -105,23 +182,32 @@ impl Session {
             }
             let tag = match command {
                 Command::IdentifySystem => {
-                    self.identify(sink)?;
+                    self.identify(catalog, txn, sink)?;
                     "IDENTIFY_SYSTEM"
                 }
                 Command::ReadSlot(name) => {
-                    self.read_slot(&name, sink).await?;
+                    self.read_slot(txn, &name, sink).await?;
                     "READ_REPLICATION_SLOT"
                 }
                 Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
-                    self.create_slot(&name, &plugin, is_temporary, snapshot, sink).await?;
+                    self.create_slot(catalog, txn, replication, &name, &plugin, is_temporary, snapshot, sink)
+                        .await?;
                     "CREATE_REPLICATION_SLOT"
                 }
                 Command::DropSlot { name, waits } => {
-                    self.drop_slot(&name, waits).await?;
+                    self.drop_slot(replication, &name, waits).await?;
                     "DROP_REPLICATION_SLOT"
                 }
                 Command::Start { slot, from, options } => {
-                    self.start_replication(&slot, from, &PluginOptions::of(&options)?).await?;
+                    self.start_replication(
+                        catalog,
+                        txn,
+                        replication,
+                        &slot,
+                        from,
+                        &PluginOptions::of(&options)?,
+                    )
+                    .await?;
                     sink.copy_both();
                     return Ok(Some(Flow::CopyBoth));
                 }
@@ -141,13 +227,14 @@ impl Session {
     }
 
     /// Refuses a role that may not follow changes.
-    pub(crate) fn check_may_replicate(&self) -> Result<(), SqlError> {
-        let (role, catalog) = (self.role(), self.snapshot());
-        check_may_replicate(&Authority::of(&catalog, &role, &self.database, self.identity.is_unlisted))
+    pub(crate) fn check_may_replicate(&self, catalog: &Arc<CatalogSnapshot>) -> Result<(), SqlError> {
+        let role = self.role();
+        check_may_replicate(&Authority::of(catalog, &role, &self.database, self.identity.is_unlisted))
     }
 
     fn send_row(
         &self,
+        txn: &Txn,
         fields: &Arc<RowDescription>,
         row: &[Datum],
         sink: &mut dyn ResultSink,
@@ -156,12 +243,17 @@ impl Session {
         let mut batch = Batch::with_capacity(&types, 1);
         batch.push_row(row);
         sink.describe(fields);
-        sink.batch(fields, &batch, &self.eval_context())
+        sink.batch(fields, &batch, &self.eval_context(txn))
     }
 
-    fn identify(&self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+    fn identify(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        sink: &mut dyn ResultSink,
+    ) -> Result<(), SqlError> {
         let now = self.shared.kv.now().map_err(sql_error)?;
-        let database = self.snapshot().database(&self.database).map(|d| d.id.0).unwrap_or_default();
+        let database = catalog.database(&self.database).map(|d| d.id.0).unwrap_or_default();
         let text = DataType::Text;
         let fields = text_fields(&[
             ("systemid", text.clone()),
@@ -176,10 +268,10 @@ impl Session {
             Datum::from(lsn_text(now.earliest())),
             Datum::from(&*self.database),
         ];
-        self.send_row(&fields, &row, sink)
+        self.send_row(txn, &fields, &row, sink)
     }
 
-    async fn read_slot(&mut self, name: &str, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+    async fn read_slot(&mut self, txn: &Txn, name: &str, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         let fields = text_fields(&[
             ("slot_type", DataType::Text),
             ("restart_lsn", DataType::Text),
@@ -192,11 +284,14 @@ impl Session {
             }
             None => [Datum::Null, Datum::Null, Datum::Null],
         };
-        self.send_row(&fields, &row, sink)
+        self.send_row(txn, &fields, &row, sink)
     }
 
     async fn create_slot(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &mut Txn,
+        replication: &mut Replication,
         name: &str,
         plugin: &str,
         is_temporary: bool,
@@ -205,8 +300,8 @@ impl Session {
     ) -> Result<(), SqlError> {
         check_slot_name(name)?;
         check_slot_plugin(plugin)?;
-        self.check_snapshot(snapshot)?;
-        let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
+        txn.check_snapshot(snapshot)?;
+        let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         self.cancel.guard(self.slots().await_prepared(database)).await??;
         // What was answered before is in the copy; all else comes as changes.
         let now = self.shared.kv.now().map_err(sql_error)?;
@@ -230,12 +325,11 @@ impl Session {
         self.cancel.guard(slots.create(&slot)).await??;
         if is_temporary {
             let keeper = SlotKeeper::new(slots, &slot, reader);
-            self.replication.get_or_insert_default().temporary.push(keeper);
+            replication.temporary.push(keeper);
         }
         if snapshot == Snapshot::Use {
             let modes = TransactionModes { as_of: Some(AsOf::At(at)), ..TransactionModes::default() };
-            let t = &mut self.txn;
-            t.modes.apply(&modes);
+            txn.modes.apply(&modes);
         }
         let fields = text_fields(&[
             ("slot_name", DataType::Text),
@@ -248,41 +342,16 @@ impl Session {
             Snapshot::Use | Snapshot::Nothing => Datum::Null,
         };
         let point = Datum::from(Lsn::after(at).to_string());
-        self.send_row(&fields, &[Datum::from(name), point, exported, Datum::from(plugin)], sink)
+        self.send_row(txn, &fields, &[Datum::from(name), point, exported, Datum::from(plugin)], sink)
     }
 
-    fn check_snapshot(&self, snapshot: Snapshot) -> Result<(), SqlError> {
-        let block = self.txn.open().filter(|t| t.is_explicit());
-        let refuse = |state, option: &str, must: &str| {
-            let message = format!("CREATE_REPLICATION_SLOT ... (SNAPSHOT '{option}') must {must}");
-            Err(SqlError::new(state, message))
-        };
-        match (snapshot, block) {
-            (Snapshot::Export, Some(_)) => {
-                refuse(SqlState::ACTIVE_SQL_TRANSACTION, "export", "not be called inside a transaction")
-            }
-            (Snapshot::Use, None) => {
-                refuse(SqlState::NO_ACTIVE_SQL_TRANSACTION, "use", "be called inside a transaction")
-            }
-            (Snapshot::Use, Some(t)) => {
-                let level = isolation_of(&t.modes.isolation);
-                if !matches!(level, Some(Isolation::RepeatableRead | Isolation::Serializable)) {
-                    let must = "be called in REPEATABLE READ isolation mode transaction";
-                    return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", must);
-                }
-                if t.attempt.has_run {
-                    return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", "be called before any query");
-                }
-                Ok(())
-            }
-            (Snapshot::Export | Snapshot::Nothing, _) => Ok(()),
-        }
-    }
-
-    async fn drop_slot(&mut self, name: &str, waits: bool) -> Result<(), SqlError> {
-        if let Some(replication) = &mut self.replication
-            && let Some(at) = replication.temporary.iter().position(|slot| slot.name == name)
-        {
+    async fn drop_slot(
+        &mut self,
+        replication: &mut Replication,
+        name: &str,
+        waits: bool,
+    ) -> Result<(), SqlError> {
+        if let Some(at) = replication.temporary.iter().position(|slot| slot.name == name) {
             return replication.temporary.swap_remove(at).release().await;
         }
         let slots = self.slots();
@@ -298,18 +367,20 @@ impl Session {
 
     async fn start_replication(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        replication: &mut Replication,
         name: &str,
         from: Lsn,
         options: &PluginOptions,
     ) -> Result<(), SqlError> {
-        if self.txn.is_explicit() {
+        if txn.is_explicit() {
             let message = "START_REPLICATION cannot run inside a transaction block";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
+        let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         self.cancel.guard(self.slots().check_history(name, from.seen())).await??;
         let (slots, reader) = (self.slots(), self.slot_reader());
-        let replication = self.replication.get_or_insert_default();
         let own = replication.temporary.iter().position(|slot| slot.name == name);
         let slot = self.cancel.guard(slots.take(name, database, reader)).await??;
         let keeper = match own {
@@ -319,7 +390,7 @@ impl Session {
         // A subscriber may have more than it had confirmed. It never has less.
         let after = from.seen().max(slot.confirmed);
         let regions = meridian_introspection::shows_regions(&*self.view);
-        let changes = options.stream(&self.shared, (database, regions), after, self.eval_context());
+        let changes = options.stream(&self.shared, (database, regions), after, self.eval_context(txn));
         let reading = Reading {
             changes,
             slot: keeper,
@@ -330,39 +401,24 @@ impl Session {
             heard: Instant::now(),
             asked: None,
         };
-        self.replication.get_or_insert_default().reading = Some(reading);
+        replication.reading = Some(reading);
         // A stream has no end that it could miss.
         self.cancel.set_timeout(None);
         Ok(())
     }
 
-    /// Appends the next part of the stream that runs, and says for how long there is nothing more.
-    ///
-    /// # Errors
-    /// The stream can't go on. It is over then.
-    pub fn next_changes<'a>(
-        &'a mut self,
-        sink: &'a mut dyn ResultSink,
-    ) -> BoxFuture<'a, Result<Duration, SqlError>> {
-        Box::pin(async move {
-            let result = self.try_next_changes(sink).await;
-            if let Err(error) = &result {
-                crate::audit::fail(self, error);
-                self.stop_reading().await;
-            }
-            result
-        })
-    }
-
-    async fn try_next_changes(&mut self, sink: &mut dyn ResultSink) -> Result<Duration, SqlError> {
+    async fn try_next_changes(
+        &mut self,
+        replication: &mut Replication,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Duration, SqlError> {
         let clock = self.now();
         // The stream also reads the catalog of the next timestamp, which must have come.
         let until = self.shared.kv.now().map_err(sql_error)?.earliest().prev();
         // A subscriber that says nothing is asked for a sign of life after half of the time, and has the other half to give one.
-        let patience = self.sender_timeout().map(|timeout| timeout / 2);
+        let patience = self.settings.effective().sender_timeout.map(|timeout| timeout / 2);
         let is_over = |since: Instant| patience.is_some_and(|patience| since.elapsed() > patience);
-        let replication = self.replication.as_mut();
-        let reading = replication.and_then(|r| r.reading.as_mut()).expect("a stream runs");
+        let reading = replication.reading.as_mut().expect("a stream runs");
         reading.slot.check()?;
         if reading.asked.is_some_and(is_over) {
             let message = "terminating walsender process due to replication timeout";
@@ -406,73 +462,52 @@ impl Session {
         }
         Ok(if is_idle { REST.max(begun.elapsed() * REST_FACTOR) } else { Duration::ZERO })
     }
+}
 
-    /// The setting `wal_sender_timeout`: for how long a subscriber may be silent.
-    pub fn sender_timeout(&self) -> Option<Duration> {
-        self.settings.effective().sender_timeout
-    }
-
-    /// Takes in what a subscriber says of itself.
-    ///
-    /// # Errors
-    /// 08P01 for what is no such message.
-    pub fn heed_subscriber(&mut self, data: &[u8]) -> Result<(), SqlError> {
-        let now = self.shared.kv.now().map_err(sql_error)?.earliest();
-        let Some(reading) = self.replication.as_mut().and_then(|r| r.reading.as_mut()) else { return Ok(()) };
-        let reply =
-            parse_reply(data).map_err(|e| SqlError::new(SqlState::PROTOCOL_VIOLATION, e.to_string()))?;
-        (reading.heard, reading.asked) = (Instant::now(), None);
-        if let Reply::Status { flushed, wants_reply, .. } = reply {
-            reading.owes_reply |= wants_reply;
-            // What is still to come nobody has.
-            reading.slot.confirm(flushed.seen().min(now));
-        }
-        Ok(())
-    }
-
-    /// The stream ends, by the subscriber's wish where there is a sink to say so.
-    ///
-    /// # Errors
-    /// What it has can't be written down.
-    #[boxed]
-    pub async fn end_changes(&mut self, sink: Option<&mut (dyn ResultSink + '_)>) -> Result<(), SqlError> {
-        let reading = self.replication.as_mut().and_then(|r| r.reading.take());
-        let released = match reading {
-            Some(reading) => self.let_go(reading.slot).await,
-            None => Ok(()),
+impl Txn {
+    fn check_snapshot(&self, snapshot: Snapshot) -> Result<(), SqlError> {
+        let block = self.open().filter(|t| t.is_explicit());
+        let refuse = |state, option: &str, must: &str| {
+            let message = format!("CREATE_REPLICATION_SLOT ... (SNAPSHOT '{option}') must {must}");
+            Err(SqlError::new(state, message))
         };
-        if let Some(sink) = sink.filter(|_| released.is_ok()) {
-            sink.copy_out_done();
-            // PostgreSQL's subscriber waits for both.
-            sink.complete(CommandTag::Copy(0));
-            sink.complete(CommandTag::Plain("START_REPLICATION"));
+        match (snapshot, block) {
+            (Snapshot::Export, Some(_)) => {
+                refuse(SqlState::ACTIVE_SQL_TRANSACTION, "export", "not be called inside a transaction")
+            }
+            (Snapshot::Use, None) => {
+                refuse(SqlState::NO_ACTIVE_SQL_TRANSACTION, "use", "be called inside a transaction")
+            }
+            (Snapshot::Use, Some(t)) => {
+                let level = isolation_of(&t.modes.isolation);
+                if !matches!(level, Some(Isolation::RepeatableRead | Isolation::Serializable)) {
+                    let must = "be called in REPEATABLE READ isolation mode transaction";
+                    return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", must);
+                }
+                if t.attempt.has_run {
+                    return refuse(SqlState::ACTIVE_SQL_TRANSACTION, "use", "be called before any query");
+                }
+                Ok(())
+            }
+            (Snapshot::Export | Snapshot::Nothing, _) => Ok(()),
         }
-        self.note_idle();
-        released
     }
+}
 
+impl Replication {
     async fn let_go(&mut self, slot: SlotKeeper) -> Result<(), SqlError> {
         if slot.is_temporary {
             // It stays until the session ends.
-            self.replication.get_or_insert_default().temporary.push(slot);
+            self.temporary.push(slot);
             return Ok(());
         }
         slot.release().await
     }
 
-    async fn stop_reading(&mut self) {
-        if let Some(reading) = self.replication.as_mut().and_then(|r| r.reading.take()) {
-            // Where it can't be told, the lease ends by itself.
-            let _told = self.let_go(reading.slot).await;
-        }
-        self.note_idle();
-    }
-
     /// Gives up all slots: the session ends.
     pub(crate) async fn leave_replication(&mut self) {
-        let Some(replication) = self.replication.take() else { return };
-        let reading = replication.reading.map(|reading| reading.slot);
-        for slot in replication.temporary.into_iter().chain(reading) {
+        let reading = self.reading.take().map(|reading| reading.slot);
+        for slot in self.temporary.drain(..).chain(reading) {
             let _told = slot.release().await;
         }
     }

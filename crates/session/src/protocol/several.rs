@@ -17,13 +17,12 @@
 use std::sync::Arc;
 
 use async_trait::boxed;
-use futures::future::BoxFuture;
 use meridian_datum::SqlError;
-use meridian_exec::is_retry;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, StatementPlan};
 
 use crate::api::{Flow, ResultSink};
+use crate::protocol::statements::PreparedStatements;
 use crate::run::step_kind::Kind;
 use crate::session::Session;
 use crate::txn::journal::{Call, Lost, Request};
@@ -60,7 +59,7 @@ impl Session {
             // Only a transaction that begins here can be restarted from here.
             let (first, begins) = (script.next, self.txn.is_idle());
             if begins {
-                self.open_txn();
+                self.client.open_txn(&mut self.txn, &self.temporary, &self.portals);
                 self.txn.begin_implicit_block();
             }
             if self.submit(Request::Script { first, begins }, sink).await? == Flow::CopyIn {
@@ -99,7 +98,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(Flow, usize), SqlError> {
         let statement = &left[0];
-        self.start_timeout();
+        self.client.start_timeout();
         self.lease().await?;
         let t = &self.txn;
         if !t.is_explicit() && !t.attempt.has_run && t.outlook == Outlook::Unknown {
@@ -107,7 +106,7 @@ impl Session {
             self.txn.outlook = outlook;
         }
         self.load_past_catalog(statement).await?;
-        let plan = self.plan(statement, &[]).map_err(|e| self.unless_failed(e))?;
+        let plan = self.plan(statement, &[]).map_err(|e| self.txn.unless_failed(e))?;
         let (plan, more) = self.merge_following_indexes(plan, &left[1..]);
         let plan = Arc::new(plan);
         self.txn.has_more = left.len() > 1 + more;
@@ -144,16 +143,19 @@ impl Session {
         }
         let plan = |ctx: PlanContext<'_>| meridian_plan::plan_statement(&ctx, statement);
         // Planning may fail only because the earlier statements have not run yet.
-        let Ok(planned) = self.context().plan(&self.snapshot(), &self.database, plan) else {
+        let Ok(planned) = self.client.context(&self.txn).plan(&self.snapshot(), &self.client.database, plan)
+        else {
             return Access::MayWrite;
         };
         match &planned.plan {
-            StatementPlan::Session(s) => self.control_effect(s, planned.is_read_only),
+            StatementPlan::Session(s) => self.statements.control_effect(s, planned.is_read_only),
             _ if planned.is_read_only => Access::Reads,
             _ => Access::MayWrite,
         }
     }
+}
 
+impl PreparedStatements {
     fn control_effect(&self, statement: &SessionStatement, is_read_only: bool) -> Access {
         match statement {
             SessionStatement::Commit { .. }
@@ -163,7 +165,7 @@ impl Session {
                 Access::MayWrite
             }
             SessionStatement::Execute { name, .. } => {
-                let found = self.statements.by_name.get(name);
+                let found = self.by_name.get(name);
                 let only_reads = found.is_some_and(|prepared| prepared.plan.lock().planned.is_read_only);
                 if only_reads { Access::Reads } else { Access::MayWrite }
             }

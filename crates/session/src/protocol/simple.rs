@@ -21,8 +21,9 @@ use meridian_datum::{DataType, Datum, SqlError, parse_text};
 use meridian_plan::{Literal, ParsedStatement, Template};
 
 use crate::cache;
-use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 use crate::txn::journal::Call;
 
 /// The contents of a query string.
@@ -42,20 +43,25 @@ fn is_read_by_type_alone(ty: &DataType) -> bool {
 impl Session {
     /// Finds or makes the plan of a single statement. Several statements are only parsed.
     pub(crate) async fn prepare_simple(&mut self, text: Arc<str>) -> Result<Query, SqlError> {
-        let text = self.conforming(text)?;
+        let text = self.client.conforming(text)?;
         let sql = &*text;
         if let Some((_, plan)) = self.cached(&text, &[]) {
             return Ok(Query::One(Call::described(plan, Vec::new())));
         }
         // A job stores the text of its statement, and a template has that of an earlier one.
-        let template = Template::of(sql).filter(|_| !self.settings.effective().partitions_dml);
+        let template = Template::of(sql).filter(|_| !self.client.settings.effective().partitions_dml);
         if let Some(template) = &template
             && let Some(found) = self.by_template(template, &text)
         {
             return Ok(Query::One(found));
         }
-        let mut statements: Vec<Arc<ParsedStatement>> =
-            self.parse_text(sql).map_err(|e| self.unless_failed(e))?.into_iter().map(Arc::new).collect();
+        let mut statements: Vec<Arc<ParsedStatement>> = self
+            .client
+            .parse_text(sql)
+            .map_err(|e| self.txn.unless_failed(e))?
+            .into_iter()
+            .map(Arc::new)
+            .collect();
         if statements.len() > 1 {
             return Ok(Query::Several(statements));
         }
@@ -66,7 +72,7 @@ impl Session {
         {
             return Ok(Query::One(found));
         }
-        let plan = self.plan(&parsed, &[]).map_err(|e| self.unless_failed(e))?;
+        let plan = self.plan(&parsed, &[]).map_err(|e| self.txn.unless_failed(e))?;
         let is_passing = template.is_some_and(|template| self.plans.is_passing(&template.text, sql));
         let plan = if is_passing { Arc::new(plan) } else { self.cache_plan(&text, &[], &parsed, plan) };
         Ok(Query::One(Call::described(plan, Vec::new())))
@@ -75,7 +81,7 @@ impl Session {
     fn by_template(&mut self, template: &Template, text: &Arc<str>) -> Option<Call> {
         let key: Arc<str> = template.text.as_str().into();
         let (_, plan) = self.cached(&key, &template.types)?;
-        let params = self.literals(template, &plan.planned.param_types)?;
+        let params = self.client.literals(&self.txn, template, &plan.planned.param_types)?;
         Some(Call { literal: Some(text.clone()), ..Call::described(plan, params) })
     }
 
@@ -87,12 +93,12 @@ impl Session {
         parsed: &ParsedStatement,
         text: &Arc<str>,
     ) -> Option<Call> {
-        if self.has_private_catalog() || self.is_failed() {
+        if self.txn.has_draft() || self.txn.is_failed() {
             return None;
         }
         let key: Arc<str> = template.text.as_str().into();
-        let is_forced =
-            self.settings.effective().plan_choice == meridian_services::settings::profile::Choice::Generic;
+        let is_forced = self.client.settings.effective().plan_choice
+            == meridian_services::settings::profile::Choice::Generic;
         match self.plans.note_template(&key) {
             cache::Template::Known => {}
             cache::Template::New if is_forced => {}
@@ -109,21 +115,9 @@ impl Session {
             self.plans.mark_unfit(&key);
             return None;
         };
-        let params = self.literals(template, &plan.planned.param_types)?;
+        let params = self.client.literals(&self.txn, template, &plan.planned.param_types)?;
         let plan = self.cache_plan(&key, &template.types, &parsed, plan);
         Some(Call { literal: Some(text.clone()), ..Call::described(plan, params) })
-    }
-
-    /// Converts the literals to the plan's parameter types; `None` if one is invalid.
-    fn literals(&self, template: &Template, types: &[DataType]) -> Option<Vec<Datum>> {
-        let mut eval = None;
-        let literals = template.literals.iter().zip(types);
-        literals
-            .map(|(literal, ty)| match literal {
-                Literal::Int(n) => Some(Datum::Int(*n)),
-                Literal::Text(s) => parse_text(eval.get_or_insert_with(|| self.eval_context()), s, ty).ok(),
-            })
-            .collect()
     }
 
     /// Leases the catalog, and plans again if the plan is outdated on the leased version.
@@ -132,7 +126,7 @@ impl Session {
         let Some((parsed, types)) = &call.plan.source else { return Ok(()) };
         self.load_past_catalog(parsed).await?;
         let is_current = call.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
-        if is_current && self.past.has_moments_of(&call.plan) || self.is_failed() {
+        if is_current && self.past.has_moments_of(&call.plan) || self.txn.is_failed() {
             if call.plan.magnitudes.is_some() {
                 call.plan = self.plan_for(call.plan.clone(), &call.params)?;
             }
@@ -148,5 +142,21 @@ impl Session {
         };
         *call = Call::described(Arc::new(plan), params);
         Ok(())
+    }
+}
+
+impl Client {
+    /// Converts the literals to the plan's parameter types; `None` if one is invalid.
+    fn literals(&self, txn: &Txn, template: &Template, types: &[DataType]) -> Option<Vec<Datum>> {
+        let mut eval = None;
+        let literals = template.literals.iter().zip(types);
+        literals
+            .map(|(literal, ty)| match literal {
+                Literal::Int(n) => Some(Datum::Int(*n)),
+                Literal::Text(s) => {
+                    parse_text(eval.get_or_insert_with(|| self.eval_context(txn)), s, ty).ok()
+                }
+            })
+            .collect()
     }
 }

@@ -13,8 +13,11 @@ use meridian_services::statistics::{Class, Sender};
 use tokio::time::Instant;
 
 use crate::cache::CachedPlan;
+use crate::catalog_access::PastCatalog;
+use crate::client::Client;
 use crate::commands::control::timestamp_text;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// Gives the line once the query has run.
 type Verdict = Box<dyn FnOnce() -> Option<String> + Send>;
@@ -41,21 +44,14 @@ impl Session {
         if !explain.form.costs || query.tag != CommandTag::Select || query.uses.is_empty() {
             return outer.explain_lines(explain, None);
         }
-        let verdict = match self.cache_mode(plan, query).and_then(|_| self.kept_result(plan, outer)) {
+        let verdict = match self
+            .cache_mode(plan, query)
+            .and_then(|_| self.client.kept_result(&self.txn, plan, outer))
+        {
             Ok(entry) => format!("kept, {}", validity(&entry)),
             Err(reason) => not_cached(reason),
         };
         outer.explain_lines(explain, Some(&verdict))
-    }
-
-    /// The result of the explained query, or why the last execution of its shape has left none.
-    fn kept_result(&self, plan: &CachedPlan, statement: &Statement) -> Result<Arc<Entry>, Reason> {
-        let (parsed, _) = plan.source.as_ref().ok_or(Reason::Parameters)?;
-        let (profile, application) = (&*self.context().profile, &*self.clock.application);
-        let sender = Sender { catalog: &statement.catalog, database: &self.database, profile, application };
-        let habits = &self.shared.statistics.shape(parsed.identity()[0], Class::Select, &sender).results;
-        let (key, _) = self.result_key(plan, statement, None, habits).ok_or(Reason::Parameters)?;
-        self.shared.results.peek(&key).ok_or_else(|| habits.reason().unwrap_or(Reason::New))
     }
 
     /// Prepares the execution of the statement that `outer` explains.
@@ -74,9 +70,9 @@ impl Session {
                 return Ok((statement, Box::new(move || line)));
             }
         };
-        let known = self.describe_entry(plan, &statement).await?;
+        let known = self.client.describe_entry(&self.txn, &self.past, plan, &statement).await?;
         let (inputs, txn, notices) =
-            (Arc::new(Inputs::default()), statement.txn.clone(), self.view.notices.clone());
+            (Arc::new(Inputs::default()), statement.txn.clone(), self.client.view.notices.clone());
         let (statement, begun) = (statement.observed(txn, Some(inputs.clone())), Instant::now());
         let verdict = move || {
             Some(known.unwrap_or_else(|| match inputs.unfit.get() {
@@ -88,14 +84,28 @@ impl Session {
         };
         Ok((statement, Box::new(verdict)))
     }
+}
+
+impl Client {
+    /// The result of the explained query, or why the last execution of its shape has left none.
+    fn kept_result(&self, txn: &Txn, plan: &CachedPlan, statement: &Statement) -> Result<Arc<Entry>, Reason> {
+        let (parsed, _) = plan.source.as_ref().ok_or(Reason::Parameters)?;
+        let (profile, application) = (&*self.context(txn).profile, &*self.clock.application);
+        let sender = Sender { catalog: &statement.catalog, database: &self.database, profile, application };
+        let habits = &self.shared.statistics.shape(parsed.identity()[0], Class::Select, &sender).results;
+        let (key, _) = self.result_key(txn, plan, statement, None, habits).ok_or(Reason::Parameters)?;
+        self.shared.results.peek(&key).ok_or_else(|| habits.reason().unwrap_or(Reason::New))
+    }
 
     async fn describe_entry(
         &mut self,
+        txn: &Txn,
+        past: &PastCatalog,
         plan: &CachedPlan,
         statement: &Statement,
     ) -> Result<Option<String>, SqlError> {
-        let Ok(entry) = self.kept_result(plan, statement) else { return Ok(None) };
-        let (freshness, _earlier) = (self.freshness()?, statement.txn.take_traffic());
+        let Ok(entry) = self.kept_result(txn, plan, statement) else { return Ok(None) };
+        let (freshness, _earlier) = (self.freshness(txn, past)?, statement.txn.take_traffic());
         Ok(Some(match look(&entry, statement, freshness).await? {
             Look::Holds(_) => {
                 let shards = statement.txn.take_traffic().shards;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{Datum, Result, encode_values};
 use meridian_exec::{Statement, sql_error};
 use meridian_introspection::SessionInfo;
-use meridian_kv_api::{KvTxn, ReadBound};
+use meridian_kv_api::ReadBound;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::results::look::{AGE_MAX, AGE_UNNAMED, Freshness};
 use meridian_services::results::planted::Bug;
@@ -14,7 +14,10 @@ use meridian_types::Duration;
 
 use crate::api::{Format, RowDescription};
 use crate::cache::CachedPlan;
+use crate::catalog_access::PastCatalog;
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 
 const KEY_BYTES_MAX: usize = 64 << 10;
 
@@ -28,24 +31,19 @@ fn push(key: &mut Vec<u8>, text: &str) {
 }
 
 impl Session {
-    /// `true` in a read-only transaction of bounded staleness. Only there can a cached point query save a message.
-    pub(crate) fn reads_stale(&self) -> bool {
-        self.txn.open().is_some_and(|t| t.attempt.began_stale && t.attempt.kv_read_only)
-    }
-
     /// The mode in which `planned` uses the cache. It is the query of `plan`, or the one that `plan` explains.
     pub(super) fn cache_mode(&self, plan: &CachedPlan, planned: &PlannedStatement) -> Result<Mode, Reason> {
         let t = &self.txn;
         let refuse = |applies: bool, reason: Reason| if applies { Err(reason) } else { Ok(()) };
         refuse(!planned.is_read_only || planned.has_effects, Reason::Locks)?;
         refuse(!t.attempt.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
-        let effective = self.settings.effective().into_owned();
+        let effective = self.client.settings.effective().into_owned();
         refuse(
-            effective.result_cache == Mode::Off || self.shared.server.cluster.results_percent() == 0,
+            effective.result_cache == Mode::Off || self.client.shared.server.cluster.results_percent() == 0,
             Reason::Off,
         )?;
         refuse(self.past.current.is_some(), Reason::Past)?;
-        refuse(!matches!(planned.plan, StatementPlan::Query(_)) && !self.reads_stale(), Reason::Point)?;
+        refuse(!matches!(planned.plan, StatementPlan::Query(_)) && !self.txn.reads_stale(), Reason::Point)?;
         refuse(planned.uses.is_empty(), Reason::NoTable)?;
         refuse(self.private_catalog().is_some(), Reason::OwnCatalog)?;
         refuse(!t.attempt.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
@@ -53,10 +51,25 @@ impl Session {
         refuse(!plan.is_planned_under(&effective.profile), Reason::Replan)?;
         Ok(effective.result_cache)
     }
+}
 
+impl Txn {
+    /// `true` in a read-only transaction of bounded staleness. Only there can a cached point query save a message.
+    pub(crate) fn reads_stale(&self) -> bool {
+        self.open().is_some_and(|t| t.attempt.began_stale && t.attempt.kv_read_only)
+    }
+
+    /// `true` if the statement has its snapshot to itself, and no frontier dictates it.
+    pub(super) fn may_move_snapshot(&self) -> bool {
+        self.open().is_some_and(|t| t.attempt.kv_is_spent && t.frontier().is_none())
+    }
+}
+
+impl Client {
     /// The key of a query, and how many of the settings in `habits` it has. Without `rows`, all columns are text.
     pub(super) fn result_key(
         &self,
+        txn: &Txn,
         plan: &CachedPlan,
         statement: &Statement,
         rows: Option<&Arc<RowDescription>>,
@@ -75,7 +88,7 @@ impl Session {
         key.extend(statement.catalog.version().to_le_bytes());
         key.extend(self.shared.kv.site_epoch().to_le_bytes());
         // A stale reader must not wait for a strong one, which a partition may hold up.
-        key.push(self.reads_stale().into());
+        key.push(txn.reads_stale().into());
         key.push(statement.session.is_unlisted().into());
         let role: &str = if cache.has(Bug::KeyLacksRole) { "" } else { &effective.role };
         for part in [&*self.database, role, &*given, text, hints] {
@@ -106,25 +119,18 @@ impl Session {
         }
         (key.len() <= KEY_BYTES_MAX).then_some((key, names.len()))
     }
-}
-
-impl Session {
-    /// `true` if the statement has its snapshot to itself, and no frontier dictates it.
-    pub(super) fn may_move_snapshot(&self) -> bool {
-        self.txn.open().is_some_and(|t| t.attempt.kv_is_spent && t.frontier().is_none())
-    }
 
     /// `None` if the statement must read at its transaction's timestamp.
-    pub(super) fn freshness(&self) -> Result<Option<Freshness>> {
-        let Some(t) = self.txn.open().filter(|_| self.may_move_snapshot()) else { return Ok(None) };
+    pub(super) fn freshness(&self, txn: &Txn, past: &PastCatalog) -> Result<Option<Freshness>> {
+        let Some(t) = txn.open().filter(|_| txn.may_move_snapshot()) else { return Ok(None) };
         let now = self.shared.kv.now().map_err(sql_error)?;
         let mut freshness = Freshness { least: now.latest(), age: Duration::ZERO, arrival: now.earliest() };
-        if self.reads_stale() {
+        if txn.reads_stale() {
             let staleness = self.settings.effective().staleness;
             let floors = if self.shared.results.has(Bug::HitIgnoresReceipt) {
                 Default::default()
             } else {
-                self.floors()?
+                self.floors(past)?
             };
             if let ReadBound::AtLeast(least) = t.stale_bound(staleness, floors, now) {
                 freshness.age = staleness.age().unwrap_or(AGE_UNNAMED).min(AGE_MAX);

@@ -15,9 +15,11 @@ use meridian_services::results::{COSTLY, Fill, Habits, Reason, look};
 use tokio::time::Instant;
 
 use crate::api::{CommandTag, ResultSink, RowDescription};
-use crate::cache::CachedPlan;
+use crate::catalog_access::PastCatalog;
+use crate::client::Client;
 use crate::run::begin::Begun;
 use crate::session::Session;
+use crate::txn::Txn;
 use crate::txn::journal::Call;
 
 /// Results that are replaced as fast as a reader can look at them do not hold it up for more rounds.
@@ -84,18 +86,18 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
         let Query { call, habits, eagerness, .. } = query;
-        let mut fill = match self.search_cache(query, &statement).await? {
+        let mut fill = match self.client.search_cache(&mut self.txn, &self.past, query, &statement).await? {
             Found::Entry(entry, outcome) => {
-                self.check_read()?;
+                self.client.check_read(&self.txn, &self.past)?;
                 call.describe(sink);
                 sink.encoded(&entry.rows);
-                self.shared.results.count(habits, outcome);
+                self.client.shared.results.count(habits, outcome);
                 self.drain(sink).await?;
-                self.complete(sink, CommandTag::Select(entry.count));
+                self.client.complete(sink, CommandTag::Select(entry.count));
                 return Ok(());
             }
             Found::Lease(lease, settings) => {
-                if self.may_move_snapshot() && statement.txn.read_timestamp().is_some() {
+                if self.txn.may_move_snapshot() && statement.txn.read_timestamp().is_some() {
                     // A timestamp from after the lease serves all readers that came before it.
                     statement = self.begin(&call.plan.planned, call.params.clone()).await?;
                 }
@@ -108,26 +110,34 @@ impl Session {
                 None
             }
         };
-        self.shared.results.count(habits, Outcome::Miss);
+        self.client.shared.results.count(habits, Outcome::Miss);
         let begun = Instant::now();
         self.run_query(call, statement, fill.as_mut(), sink).await?;
         let took = begun.elapsed();
         habits.note_cost(took);
         if let Some(fill) = fill {
             let is_costly = eagerness == Eagerness::Always || took >= COSTLY;
-            habits.set_reason(fill.finish(habits, self.clock.row_count, is_costly).err());
+            habits.set_reason(fill.finish(habits, self.client.clock.row_count, is_costly).err());
             self.drain(sink).await?;
         }
         Ok(())
     }
+}
 
-    async fn search_cache(&mut self, query: Query<'_>, statement: &Statement) -> Result<Found> {
-        let freshness = self.freshness()?;
+impl Client {
+    async fn search_cache(
+        &mut self,
+        txn: &mut Txn,
+        past: &PastCatalog,
+        query: Query<'_>,
+        statement: &Statement,
+    ) -> Result<Found> {
+        let freshness = self.freshness(txn, past)?;
         // A second execution lies above a snapshot that cannot move.
         let mut waits_left = if freshness.is_some() { 2 } else { 1 };
         for _ in 0..ROUNDS_MAX {
             let Some((key, settings)) =
-                self.result_key(&query.call.plan, statement, Some(query.rows), query.habits)
+                self.result_key(txn, &query.call.plan, statement, Some(query.rows), query.habits)
             else {
                 return Ok(Found::Nothing(Reason::Parameters));
             };
@@ -147,7 +157,7 @@ impl Session {
             };
             match look::look(&entry, statement, freshness).await? {
                 Look::Holds(snapshot) => {
-                    self.txn.attempt.kv = Some(snapshot);
+                    txn.attempt.kv = Some(snapshot);
                     self.shared.results.note_hit(&entry, freshness);
                     return Ok(Found::Entry(entry, outcome));
                 }

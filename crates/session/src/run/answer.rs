@@ -1,27 +1,11 @@
 //! The parts of an answer beside its rows: the tag and the notices.
 
-use std::pin::pin;
-use std::sync::Arc;
-
-use futures::future::BoxFuture;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
-use meridian_exec::copy::{CopyIn, CopyOut};
-use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
-use meridian_kv_api::Reads;
-use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
-use meridian_plan::planned::{CommandTag as Tag, Explain};
-use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
-use meridian_services::modes::read_only_violation;
-use meridian_services::results::{Fill, Reason};
-use meridian_services::settings::staleness::Staleness;
+use meridian_plan::PlannedStatement;
+use meridian_plan::planned::CommandTag as Tag;
 
-use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
-use crate::cache::CachedPlan;
-use crate::carry;
-use crate::commands::routines::is_routine;
-use crate::run::portal::Portal;
-use crate::session::Session;
+use crate::api::{CommandTag, ResultSink, Severity};
+use crate::client::Client;
 use crate::txn::journal::Call;
 
 /// The tag of a statement that sent `rows` and wrote `affected` rows.
@@ -45,7 +29,7 @@ pub(crate) async fn drain(sink: &mut dyn ResultSink) -> Result<(), SqlError> {
     Ok(())
 }
 
-impl Session {
+impl Client {
     /// Sends a command tag, and remembers its position in case the implicit commit fails.
     pub(crate) fn complete(&mut self, sink: &mut dyn ResultSink, tag: CommandTag) {
         self.send_warnings(sink);

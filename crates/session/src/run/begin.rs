@@ -1,29 +1,20 @@
 //! The checks before a statement, in their one order: a failed block, memory, region, rights of a command, open cursors,
 //! access mode, rights.
 
-use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use meridian_datum::{Datum, SqlError, SqlState};
-use meridian_exec::copy::{CopyIn, CopyOut};
-use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
+use meridian_datum::{Datum, SqlError};
+use meridian_exec::{Environment, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
-use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
-use meridian_plan::planned::{CommandTag as Tag, Explain};
+use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::modes::read_only_violation;
-use meridian_services::results::{Fill, Reason};
 use meridian_services::settings::staleness::Staleness;
 
-use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
-use crate::cache::CachedPlan;
-use crate::carry;
-use crate::commands::routines::is_routine;
+use crate::api::ResultSink;
 use crate::run::portal::Portal;
 use crate::session::Session;
-use crate::txn::journal::Call;
 use crate::txn::redo::Effect;
 
 /// A statement that has passed all checks. The executor starts from nothing else.
@@ -80,15 +71,15 @@ impl Session {
         planned: &PlannedStatement,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        self.settings.catch_up();
+        self.client.settings.catch_up();
         self.check_failed(planned)?;
         self.check_room(planned)?;
-        self.visit.as_ref().map_or(Ok(()), |visit| visit.admit(planned))?;
+        self.client.visit.as_ref().map_or(Ok(()), |visit| visit.admit(planned))?;
         self.txn.available.check(planned)?;
-        self.send_notices(planned, sink);
+        self.client.send_notices(planned, sink);
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {
-            let (role, catalog) = (self.role(), self.snapshot());
-            self.authorize(planned, &role, &catalog)?;
+            let (role, catalog) = (self.client.role(), self.snapshot());
+            self.client.authorize(&mut self.txn, planned, &role, &catalog)?;
         }
         Ok(())
     }
@@ -123,10 +114,10 @@ impl Session {
     ) -> Result<Statement, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
             // The protocol and savepoints move and close cursors too. The statement's functions may name any of them.
-            if !self.info.lock().cursors.is_empty() {
-                self.note_cursors();
+            if !self.client.info.lock().cursors.is_empty() {
+                self.client.note_cursors(&self.txn, &self.portals);
             }
-            self.adopt_read_only();
+            self.client.adopt_read_only(&mut self.txn);
             // A standby splits and moves its own shards.
             let is_of_site = |t: &crate::txn::Txn| t.frontier().is_some() && planned.changes_cluster();
             if self.txn.open().is_some_and(|t| t.modes.read_only && !is_of_site(t))
@@ -135,23 +126,24 @@ impl Session {
             {
                 return Err(read_only_violation(command_name(planned)));
             }
-            self.info.lock().has_id = true;
+            self.client.info.lock().has_id = true;
         }
-        let effective = self.settings.effective().into_owned();
+        let effective = self.client.settings.effective().into_owned();
         if effective.receipts.is_monotonic {
             // Each statement of a pipeline may have its own snapshot.
-            self.note_reads();
+            self.client.note_reads(&self.txn);
         }
         if effective.enforces_home_region {
             meridian_kv_api::trips::forbid();
         }
-        self.begin_kv(planned, &effective)?;
-        let eval = self.eval_context();
-        let memory =
-            MemoryAccount::new(self.shared.memory_limits(&effective, self.memory.supervisor.account()));
+        self.client.begin_kv(&mut self.txn, &self.temporary, &self.past, planned, &effective)?;
+        let eval = self.client.eval_context(&self.txn);
+        let memory = MemoryAccount::new(
+            self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),
+        );
         let catalog = self.snapshot();
-        self.authorize(planned, &effective.role, &catalog)?;
-        let is_audited = crate::audit::classes(self) != 0;
+        self.client.authorize(&mut self.txn, planned, &effective.role, &catalog)?;
+        let is_audited = crate::audit::classes(&self.client) != 0;
         let t = &mut self.txn;
         t.attempt.has_run = true;
         t.available.check(planned)?;
@@ -187,7 +179,7 @@ impl Session {
             None => {}
         }
         if t.calls.command.is_none() && !t.attempt.kv_read_only && t.begin_carried_statement(planned) {
-            let mut mark = Box::new(self.checkpoint());
+            let mut mark = Box::new(self.client.checkpoint(&self.txn, &self.temporary, &self.portals));
             (mark.kv, mark.released_in) = self.txn.attempt.kv.clone().map(|kv| (kv.savepoint(), kv)).unzip();
             self.txn.attempt.carry.mark = Some(mark);
             self.txn.effects.forget(Effect::RoutineCommand);
@@ -200,11 +192,11 @@ impl Session {
         t.attempt.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
         let environment = Environment {
             txn,
-            kv: self.shared.kv.clone(),
-            cluster: self.shared.cluster.clone(),
+            kv: self.client.shared.kv.clone(),
+            cluster: self.client.shared.cluster.clone(),
             catalog,
-            session: self.view.clone(),
-            cancel: self.cancel.clone(),
+            session: self.client.view.clone(),
+            cancel: self.client.cancel.clone(),
             memory,
             eval,
             params,

@@ -43,10 +43,10 @@ impl Session {
             let finished = self.serve(pin!(input.finish())).await;
             crate::carry::end_work(self).await;
             let rows = finished.and_then(|rows| crate::trips::check().map(|()| rows));
-            rows.map(|rows| self.complete(sink, CommandTag::Copy(rows))).map(|()| Flow::Done)
+            rows.map(|rows| self.client.complete(sink, CommandTag::Copy(rows))).map(|()| Flow::Done)
         };
         match outcome {
-            Err(error) => Err(self.confirm_error(error).await),
+            Err(error) => Err(self.client.confirm_error(&self.txn, error).await),
             done => done,
         }
     }

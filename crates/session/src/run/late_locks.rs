@@ -9,7 +9,7 @@ use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
 use meridian_services::settings::Effective;
 
 use crate::api::{Flow, ResultSink};
-use crate::session::Session;
+use crate::client::Client;
 use crate::txn::Txn;
 use crate::txn::journal::{Lost, Request, Step, is_transient};
 use crate::txn::redo::Effect;
@@ -80,26 +80,28 @@ impl Txn {
     }
 }
 
-impl Session {
+impl Txn {
     /// Allows late locks. Returns `false` within another statement, which then takes them.
     pub(crate) fn begin_late_locks(&mut self) -> bool {
-        let Some(t) = self.txn.open_mut() else { return false };
+        let Some(t) = self.open_mut() else { return false };
         t.calls.is_first = !t.attempt.has_run;
         !std::mem::replace(&mut t.calls.takes_late_locks, true)
     }
+}
 
+impl Client {
     /// Takes the locks that are late so far. Output that rests on them should follow, since a retry must withdraw it.
-    pub(crate) async fn take_late_locks(&mut self) -> Result<(), SqlError> {
-        let kv = self.txn.attempt.kv.as_ref();
+    pub(crate) async fn take_late_locks(&mut self, txn: &Txn) -> Result<(), SqlError> {
+        let kv = txn.attempt.kv.as_ref();
         let Some(kv) = kv.filter(|kv| kv.has_late_locks()).cloned() else { return Ok(()) };
         self.cancel.guard(kv.take_late_locks()).await?.map_err(sql_error)
     }
 
     /// Takes the late locks and allows the statement no more, because it is about to send output.
-    pub(crate) async fn stop_late_locks(&mut self) -> Result<(), SqlError> {
-        self.txn.confirm_far_guesses();
-        self.take_late_locks().await?;
-        if let Some(t) = self.txn.open_mut().filter(|t| t.calls.takes_late_locks) {
+    pub(crate) async fn stop_late_locks(&mut self, txn: &mut Txn) -> Result<(), SqlError> {
+        txn.confirm_far_guesses();
+        self.take_late_locks(txn).await?;
+        if let Some(t) = txn.open_mut().filter(|t| t.calls.takes_late_locks) {
             t.effects.add(Effect::Output);
             t.attempt.kv.iter().for_each(|kv| kv.end_statement());
         }
@@ -109,11 +111,12 @@ impl Session {
     /// Takes the locks on which a statement's outcome rests, be it a result or an error. Its answer began at `start`.
     pub(crate) async fn end_late_locks(
         &mut self,
+        txn: &mut Txn,
         mut outcome: Result<Flow, SqlError>,
         start: u64,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let Some(t) = self.txn.open_mut() else { return outcome };
+        let Some(t) = txn.open_mut() else { return outcome };
         t.calls.takes_late_locks = false;
         t.effects.forget(Effect::Output);
         // A replay hides a wrong guess only if the answer stays the same, as a count of one does.
@@ -123,14 +126,14 @@ impl Session {
         }
         t.confirm_far_guesses();
         if !outcome.as_ref().is_err_and(is_transient)
-            && let Err(error) = self.take_late_locks().await
+            && let Err(error) = self.take_late_locks(txn).await
         {
             if outcome.is_ok() {
                 self.withdraw_tag(sink);
             }
             outcome = Err(error);
         }
-        if let Some(kv) = self.txn.attempt.kv.as_ref() {
+        if let Some(kv) = txn.attempt.kv.as_ref() {
             kv.end_statement();
         }
         outcome

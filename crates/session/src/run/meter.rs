@@ -10,10 +10,8 @@ use meridian_services::results::Reason;
 use crate::api::{Flow, ResultSink};
 use crate::cache::CachedPlan;
 use crate::protocol::extended::unknown_portal;
-use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
-use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
+use crate::txn::journal::{Call, Request};
 use crate::{audit, trips};
 
 /// A statement or a fetch under way.
@@ -37,13 +35,13 @@ impl Session {
                 (plan.clone(), Some(audited), suspends.is_some())
             }
             Request::Fetch { portal, .. } => {
-                trips::begin_fetch(self);
+                trips::begin_fetch(&self.client);
                 (self.portals.get(portal).ok_or_else(|| unknown_portal(portal))?.plan.clone(), None, true)
             }
             _ => return Ok(None),
         };
-        self.clock.last_shape = None;
-        let begun = plan.shape.is_some().then(|| self.clock.begin_run());
+        self.client.clock.last_shape = None;
+        let begun = plan.shape.is_some().then(|| self.client.clock.begin_run());
         Ok(Some(Meter { plan, audited, begun, is_of_portal }))
     }
 
@@ -57,23 +55,24 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let result = trips::check_statement(self, &plan, result, start, sink);
         if let (Some(shape), Some(begun)) = (&plan.shape, begun) {
-            let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
+            let other =
+                self.client.shared.statistics.of_other_application(shape, &self.client.clock.application);
             let (shape, is_call) = (other.as_ref().unwrap_or(shape), audited.is_some());
-            let took = self.clock.end_run(begun, shape, self.txn.open());
-            shape.note(&result, is_call, self.clock.row_count, took);
-            shape.note_under(plan.counts.as_deref(), &result, is_call, took, self.clock.started);
+            let took = self.client.clock.end_run(begun, shape, self.txn.open());
+            shape.note(&result, is_call, self.client.clock.row_count, took);
+            shape.note_under(plan.counts.as_deref(), &result, is_call, took, self.client.clock.started);
             if is_of_portal {
                 shape.results.set_reason(Some(Reason::Portal));
             }
         }
         if let Some(audited) = audited {
-            audit::end(self, audited, result.as_ref().err(), matches!(result, Ok(Flow::CopyIn)));
+            audit::end(&self.client, audited, result.as_ref().err(), matches!(result, Ok(Flow::CopyIn)));
         }
         // Other changes of the name count from the next request on.
         if matches!(plan.planned.tag, CommandTag::Plain("SET" | "RESET"))
-            && let Ok((_, name)) = self.settings.lock().show("application_name")
+            && let Ok((_, name)) = self.client.settings.lock().show("application_name")
         {
-            self.clock.application = name;
+            self.client.clock.application = name;
         }
         result
     }

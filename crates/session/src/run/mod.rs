@@ -29,12 +29,14 @@ use meridian_exec::is_retry;
 use meridian_services::copied::Copied;
 
 use crate::api::{Flow, ResultSink};
+use crate::client::Client;
 use crate::run::portal::Portal;
 use crate::run::step_kind::{Kind, copies_in, restarts_alone};
 use crate::session::Session;
+use crate::txn::Txn;
 use crate::txn::digest::{Digesting, digest_of};
-use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
-use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
+use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
+use crate::txn::redo::Cause;
 use crate::volatile::Seed;
 use redo::Resume;
 
@@ -64,18 +66,19 @@ impl Session {
         let meter = self.start_meter(&request)?;
         let part = self.part_of(&request, sink);
         if part == Part::Step {
-            self.sequences.begin(Vec::new());
+            self.client.sequences.begin(Vec::new());
             if let Request::Run(call) = &request
-                && self.txn.claims_turn(call, self.shared.server.cluster.weakest_isolation())
+                && self.txn.claims_turn(call, self.client.shared.server.cluster.weakest_isolation())
             {
-                let catalog = self.shared.catalog.latest();
-                Box::pin(self.txn.take_turn(&*self.shared.kv, &catalog, &self.database, call)).await;
+                let catalog = self.client.shared.catalog.latest();
+                Box::pin(self.txn.take_turn(&*self.client.shared.kv, &catalog, &self.client.database, call))
+                    .await;
             }
         }
-        let (mut seed, mut resume) = (self.volatile.pinned, None);
+        let (mut seed, mut resume) = (self.client.volatile.pinned, None);
         let result = loop {
-            seed = self.seed_for(&request, part, seed);
-            self.volatile.pinned = seed;
+            seed = self.client.seed_for(&request, part, seed);
+            self.client.volatile.pinned = seed;
             let was_failed = self.txn.is_failed();
             let mut digest = None;
             let out: &mut dyn ResultSink =
@@ -85,12 +88,13 @@ impl Session {
                 };
             let result = self.perform(&mut request, out).await;
             let answer = digest.map(|digest| digest.finish(&result));
-            self.volatile.pinned = None;
+            self.client.volatile.pinned = None;
             match result {
                 Err(conflict) if is_retry(&conflict) && part != Part::Apart => {
                     let resume = resume
                         .get_or_insert_with(|| Resume::of_request(&request, part, start, meter.as_ref()));
-                    let cause = Cause::Conflict { is_hidden: self.settings.effective().transparent_retries };
+                    let cause =
+                        Cause::Conflict { is_hidden: self.client.settings.effective().transparent_retries };
                     let renewed = match self.redo_from(resume, cause, Some(&conflict), sink).await {
                         Ok(_) => self.renew(&mut request, part).await,
                         Err(error) => Err(error),
@@ -131,7 +135,7 @@ impl Session {
                 crate::commands::event_triggers::try_login(self, sink).await.map(|()| Flow::Done)
             }
             Request::Commit => {
-                self.visit.iter().for_each(|visit| visit.note_output(sink));
+                self.client.visit.iter().for_each(|visit| visit.note_output(sink));
                 self.commit().await.map(|()| Flow::Done)
             }
         }
@@ -162,23 +166,15 @@ impl Session {
             Request::Commit => return Part::Unrecorded,
         };
         match kind {
-            Kind::Step if self.txn.is_journaled(self.settings.effective().transparent_retries) => Part::Step,
+            Kind::Step if self.txn.is_journaled(self.client.settings.effective().transparent_retries) => {
+                Part::Step
+            }
             Kind::Step => Part::Unrecorded,
             Kind::NoStep => Part::Apart,
             Kind::Once(why) => {
                 self.txn.journal.lose(why);
                 Part::Apart
             }
-        }
-    }
-
-    /// The seed of an attempt that may have to be replayed. A lone statement keeps its `last` one.
-    fn seed_for(&self, request: &Request, part: Part, last: Option<Seed>) -> Option<Seed> {
-        let new = || self.volatile.new_seed(self.clock.started);
-        match (request, part) {
-            (Request::Run(_) | Request::Fetch { .. }, Part::Step) => Some(new()),
-            (Request::Run(call), Part::Lone) if !call.describes => Some(last.unwrap_or_else(new)),
-            _ => last,
         }
     }
 
@@ -197,7 +193,7 @@ impl Session {
             }
             Request::Fetch { .. } => {}
             // Sequence values are tracked from the start of a statement, so other requests draw new ones.
-            _ => self.sequences.begin(Vec::new()),
+            _ => self.client.sequences.begin(Vec::new()),
         }
         Ok(())
     }
@@ -208,38 +204,27 @@ impl Session {
         match (&step.request, part) {
             _ if t.is_idle() => {}
             (Request::CopyData(data), _) => {
-                t.journal.add_data(data, self.settings.effective().copy_retry_limit);
+                t.journal.add_data(data, self.client.settings.effective().copy_retry_limit);
                 t.journal.end_copy(step.answer, step.ending);
             }
             (Request::CopyDone, _) => t.journal.end_copy(step.answer, step.ending),
             (_, Part::Lone) => {
-                step.drawn = self.sequences.drawn();
+                step.drawn = self.client.sequences.drawn();
                 t.journal.push_lone(step, output);
             }
             (_, Part::Step) => {
-                step.drawn = self.sequences.drawn();
-                step.data =
-                    (step.ending == Ending::AwaitsData).then(|| Copied::new(self.shared.copied.clone()));
-                self.push_step(step);
+                step.drawn = self.client.sequences.drawn();
+                step.data = (step.ending == Ending::AwaitsData)
+                    .then(|| Copied::new(self.client.shared.copied.clone()));
+                self.client.push_step(&mut self.txn, step);
             }
             // No journal has the commands that precede a lone statement, so its retry starts from what they have left.
             _ if t.is_implicit() && !t.attempt.has_run && t.journal.lost() == Some(Lost::NoBlock) => {
-                self.txn.first_step = Some(Box::new(self.checkpoint()))
+                self.txn.first_step =
+                    Some(Box::new(self.client.checkpoint(&self.txn, &self.temporary, &self.portals)))
             }
             _ => {}
         }
-    }
-
-    fn push_step(&mut self, step: Step) {
-        let t = &mut self.txn;
-        // An implicit transaction keeps its journal, because a later write replays its reads.
-        if t.attempt.kv_read_only && t.is_explicit() {
-            t.journal.lose(Lost::Snapshot);
-        }
-        if self.view.has_outside_effects() {
-            t.journal.lose(Lost::Outside);
-        }
-        t.journal.push(step, self.settings.effective().transparent_retry_limit);
     }
 
     /// Makes a lone statement an ordinary step, because its answer can no longer be withdrawn.
@@ -256,7 +241,30 @@ impl Session {
         let is_step = matches!(&step.request, Request::Run(call) if self.txn.attempt.has_run && self.kind(&call.plan) == Kind::Step);
         if is_step && step.answer.is_some() && step.seed.is_some() {
             self.txn.journal = Journal::default();
-            self.push_step(step);
+            self.client.push_step(&mut self.txn, step);
         }
+    }
+}
+
+impl Client {
+    /// The seed of an attempt that may have to be replayed. A lone statement keeps its `last` one.
+    fn seed_for(&self, request: &Request, part: Part, last: Option<Seed>) -> Option<Seed> {
+        let new = || self.volatile.new_seed(self.clock.started);
+        match (request, part) {
+            (Request::Run(_) | Request::Fetch { .. }, Part::Step) => Some(new()),
+            (Request::Run(call), Part::Lone) if !call.describes => Some(last.unwrap_or_else(new)),
+            _ => last,
+        }
+    }
+
+    fn push_step(&mut self, txn: &mut Txn, step: Step) {
+        // An implicit transaction keeps its journal, because a later write replays its reads.
+        if txn.attempt.kv_read_only && txn.is_explicit() {
+            txn.journal.lose(Lost::Snapshot);
+        }
+        if self.view.has_outside_effects() {
+            txn.journal.lose(Lost::Outside);
+        }
+        txn.journal.push(step, self.settings.effective().transparent_retry_limit);
     }
 }

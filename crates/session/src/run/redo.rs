@@ -19,12 +19,11 @@ use super::meter::Meter;
 use crate::api::{Flow, ResultSink};
 use crate::cache::CachedPlan;
 use crate::run::portal::{Portal, PortalState};
-use crate::run::step_kind::Kind;
 use crate::session::Session;
 use crate::txn::checkpoint::Undo;
 use crate::txn::digest::Digesting;
-use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
-use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
+use crate::txn::journal::{Ending, Lost, Request, Step};
+use crate::txn::redo::{Cause, Decision, Effect, Output, decide};
 use crate::txn::retry::backoff;
 use crate::txn::state::Transition;
 
@@ -85,9 +84,9 @@ impl Session {
                     return Err(why.explain(conflict));
                 }
                 decision @ (Decision::Statement | Decision::Carry) => {
-                    self.view.notices.clear();
-                    self.locks.restart_statement();
-                    self.sequences.run_again(resume.drawn);
+                    self.client.view.notices.clear();
+                    self.client.locks.restart_statement();
+                    self.client.sequences.run_again(resume.drawn);
                     match decision {
                         Decision::Carry => crate::carry::undo(self).await?,
                         _ => self.txn.attempt.deferred.restart_statement(),
@@ -103,7 +102,7 @@ impl Session {
             conflict = match outcome {
                 Ok(true) => return Ok(true),
                 Ok(false) => {
-                    count(&self.shared.retries.blocks_changed);
+                    count(&self.client.shared.retries.blocks_changed);
                     self.txn.abandon(Lost::Changed).await;
                     let hint = "Results that were sent no longer hold. Run the transaction again from its beginning.";
                     return Err(Lost::Changed.explain(conflict).with_hint(hint));
@@ -120,7 +119,7 @@ impl Session {
     /// Decides, and withdraws the output that will come again. Only the sink knows whether that has left.
     fn withdraw_for(&mut self, resume: &Resume, cause: Cause, sink: &mut dyn ResultSink) -> Decision {
         let mut effects = self.txn.effects;
-        if self.view.has_outside_effects() {
+        if self.client.view.has_outside_effects() {
             effects.add(Effect::Outside);
         }
         // The commit of a lone statement takes its answer along, unless those of other messages lie behind it.
@@ -155,11 +154,11 @@ impl Session {
         conflict: &SqlError,
     ) -> Result<(), SqlError> {
         let (t, waited) = (&mut self.txn, resume.first_conflict.get_or_insert_with(Instant::now).elapsed());
-        let mut may_go_on = self.cancel.check();
+        let mut may_go_on = self.client.cancel.check();
         // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
         if awaits_schema_change(conflict) {
             t.excuse_retry();
-            if self.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
+            if self.client.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
                 may_go_on = Err(sql_error(KvError::LockTimeout));
             }
         }
@@ -168,29 +167,35 @@ impl Session {
             t.abandon(Lost::Interrupted).await;
             return may_go_on.and(Err(conflict.clone()));
         }
-        let counters = &self.shared.retries;
+        let counters = &self.client.shared.retries;
         count(if decision == Decision::Replay { &counters.blocks } else { &counters.statements });
-        self.clock.watch_retry(conflict);
+        self.client.clock.watch_retry(conflict);
         resume.plan.iter().for_each(|plan| plan.note_retry());
 
         self.copy = None;
         t.next_attempt().await;
-        self.view.notices.clear();
-        self.sequences.run_again(0);
+        self.client.view.notices.clear();
+        self.client.sequences.run_again(0);
         // A replay keeps its advisory locks, because the client has been told that it holds them.
         if decision == Decision::Restart {
-            self.locks.end_transaction().await;
-            self.locks.run_again();
-            t.forget_statements(self.clock.started);
+            self.client.locks.end_transaction().await;
+            self.client.locks.run_again();
+            t.forget_statements(self.client.clock.started);
         }
         let (first_step, start) = (t.first_step.take(), t.start.take());
         if let Some(checkpoint) = first_step.as_deref().or(start.as_ref()) {
-            self.restore(checkpoint, Undo::Transaction);
+            self.client.restore(
+                &mut self.txn,
+                &mut self.temporary,
+                &mut self.portals,
+                checkpoint,
+                Undo::Transaction,
+            );
         }
         (self.txn.first_step, self.txn.start) = (first_step, start);
 
-        let pause = backoff(self.txn.retries(), &mut self.volatile.rng.lock());
-        let slept = self.cancel.guard(tokio::time::sleep(pause)).await;
+        let pause = backoff(self.txn.retries(), &mut self.client.volatile.rng.lock());
+        let slept = self.client.cancel.guard(tokio::time::sleep(pause)).await;
         slept.inspect_err(|_| self.txn.journal.lose(Lost::Interrupted))
     }
 
@@ -204,18 +209,18 @@ impl Session {
         let mut lone = self.txn.journal.take_lone().filter(|_| !resume.is_first);
         if let Some(Step { request: Request::Run(call), drawn, .. }) = &mut lone {
             resume.plan = Some(call.plan.clone());
-            self.sequences.begin(std::mem::take(drawn));
+            self.client.sequences.begin(std::mem::take(drawn));
         }
-        self.last_tag = None;
+        self.client.last_tag = None;
         self.end_attempt(resume, Decision::Restart, conflict).await?;
         // Bind may have made portals for later Executes.
         self.portals.retain(|portal| portal.is_held_over() || matches!(portal.state, PortalState::New));
-        self.note_cursors();
-        self.stop_listening();
+        self.client.note_cursors(&self.txn, &self.portals);
+        self.client.stop_listening(&mut self.listening);
         self.lease().await?;
         let Some(Step { mut request, seed, .. }) = lone else { return Ok(()) };
         self.renew(&mut request, Part::Lone).await?;
-        self.volatile.pinned = seed;
+        self.client.volatile.pinned = seed;
         Box::pin(self.submit(request, sink)).await.map(drop)
     }
 
@@ -227,17 +232,17 @@ impl Session {
             .iter_mut()
             .filter_map(|(_, portal)| portal.as_running())
             .for_each(|running| running.reliance = None);
-        let (journal, last_tag) = (std::mem::take(&mut self.txn.journal), self.last_tag.take());
+        let (journal, last_tag) = (std::mem::take(&mut self.txn.journal), self.client.last_tag.take());
         // Every step is followed by more work, so a schema change among them stays inside the transaction.
         let has_more = std::mem::replace(&mut self.txn.has_more, true);
         // These values belong to the request that met the conflict. Each step has its own.
-        let reserved = self.sequences.take_reserved();
+        let reserved = self.client.sequences.take_reserved();
 
         let outcome = self.compare_steps(journal.steps(), sink).await;
 
         assert!(self.txn.journal.steps().is_empty(), "a replay records no steps");
-        (self.txn.journal, self.txn.has_more, self.last_tag) = (journal, has_more, last_tag);
-        self.sequences.begin(reserved);
+        (self.txn.journal, self.txn.has_more, self.client.last_tag) = (journal, has_more, last_tag);
+        self.client.sequences.begin(reserved);
         let has_portals = self.portals.restore(portals);
         outcome.map(|is_same| is_same && has_portals)
     }
@@ -250,8 +255,8 @@ impl Session {
                 let mut digest = Digesting::discarding(sink);
                 let result = self.repeat(step, &mut digest).await;
                 let (answer, weakest) =
-                    (digest.finish(&result), self.shared.server.cluster.weakest_isolation());
-                if !self.txn.is_repeated(step, result, answer, weakest, &self.clock)? {
+                    (digest.finish(&result), self.client.shared.server.cluster.weakest_isolation());
+                if !self.txn.is_repeated(step, result, answer, weakest, &self.client.clock)? {
                     return Ok(false);
                 }
             }
@@ -266,14 +271,14 @@ impl Session {
     #[boxed]
     pub(super) async fn repeat(&mut self, step: &Step, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         (self.past.current, self.past.dated) = (None, None);
-        self.sequences.begin(step.drawn.clone());
+        self.client.sequences.begin(step.drawn.clone());
         let (mut request, start) = (step.request.clone(), sink.position());
         if let Request::Run(call) = &mut request {
             call.refresh(self)?;
         }
-        step.seed.into_iter().for_each(|seed| self.volatile.repeat(seed));
+        step.seed.into_iter().for_each(|seed| self.client.volatile.repeat(seed));
         let result = self.perform(&mut request, sink).await;
-        self.volatile.pinned = None;
+        self.client.volatile.pinned = None;
         let (Some(data), Ok(_)) = (&step.data, &result) else { return result };
         // The client gets no second CopyInResponse.
         sink.rewind(start);

@@ -4,28 +4,17 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::boxed;
-use futures::future::BoxFuture;
-use meridian_datum::{Batch, Datum, SqlError, SqlState};
+use meridian_datum::{Batch, SqlError};
 use meridian_exec::copy::{CopyIn, CopyOut};
-use meridian_exec::{
-    CompiledPoint, CursorPlace, CursorScan, Environment, Execution, MemoryAccount, Source, Statement,
-    contained,
-};
-use meridian_kv_api::Reads;
+use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Source, Statement, contained};
 use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
-use meridian_plan::planned::{CommandTag as Tag, Explain};
-use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
-use meridian_services::modes::read_only_violation;
+use meridian_plan::planned::CommandTag as Tag;
 use meridian_services::results::{Fill, Reason};
-use meridian_services::settings::staleness::Staleness;
 
 use super::answer::{command_tag, drain};
 use super::begin::Begun;
-use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
-use crate::cache::CachedPlan;
+use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription};
 use crate::carry;
-use crate::commands::routines::is_routine;
 use crate::protocol::extended::{cannot_be_run, unknown_portal};
 use crate::run::portal::{Hold, Portal, PortalState, Suspension};
 use crate::run::running::Running;
@@ -116,14 +105,14 @@ impl Session {
                 Feed::Whole(Source::Point { rows, .. }) => rows.take(),
                 Feed::Whole(Source::Tree(execution)) => self.serve_to(pin!(execution.next()), client).await?,
                 Feed::Portal { running, is_forward } => {
-                    self.cancel.check()?;
+                    self.client.cancel.check()?;
                     self.serve_to(Box::pin(running.next(*is_forward, limit - passed)).as_mut(), client)
                         .await?
                 }
             };
             // The first batch has chosen the timestamp.
             if reads && passed == 0 {
-                self.check_read()?;
+                self.client.check_read(&self.txn, &self.past)?;
             }
             let may_flush = form.take(batch.as_ref(), statement, sink)?;
             let Some(batch) = batch else { break };
@@ -147,7 +136,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         if call.plan.point.is_none() {
-            self.note_cursors();
+            self.client.note_cursors(&self.txn, &self.portals);
         }
         let statement = begun.share();
         let mut source = self.start(&statement, call.plan.point.as_ref(), Some(sink)).await?;
@@ -156,10 +145,10 @@ impl Session {
             None => Form::Dropped,
         };
         let sent = self.advance(&statement, Feed::Whole(&mut source), u64::MAX, form, sink).await?;
-        if let Some(fill) = fill.filter(|_| self.view.notices.has_warnings()) {
+        if let Some(fill) = fill.filter(|_| self.client.view.notices.has_warnings()) {
             fill.refuse(Reason::Notice);
         }
-        self.complete(sink, command_tag(&call.plan.planned.tag, sent, source.affected()));
+        self.client.complete(sink, command_tag(&call.plan.planned.tag, sent, source.affected()));
         Ok(())
     }
 
@@ -192,7 +181,7 @@ impl Session {
             sink.copy_data(pending);
         }
         sink.copy_out_done();
-        self.complete(sink, CommandTag::Copy(sent));
+        self.client.complete(sink, CommandTag::Copy(sent));
         Ok(Flow::Done)
     }
 
@@ -204,7 +193,7 @@ impl Session {
         is_eager: bool,
     ) -> Result<Running, SqlError> {
         let statement = begun.share();
-        let reliance = carry::begin_portal(self, &statement.planned);
+        let reliance = carry::begin_portal(&mut self.txn, &statement.planned);
         let place = CursorPlace { scan: CursorScan::begin(&statement), key: None };
         let point = CompiledPoint::new(&statement.planned.plan, &statement.catalog)?;
         let source = self.start(&statement, point.as_ref(), None).await?;
@@ -215,7 +204,7 @@ impl Session {
             self.serve(pin!(running.finish())).await?;
         }
         running.reliance = reliance.filter(|_| running.is_reading());
-        self.check_read().map(|()| running)
+        self.client.check_read(&self.txn, &self.past).map(|()| running)
     }
 
     /// Sends the first rows of a statement, and leaves a portal for the others.
@@ -226,7 +215,7 @@ impl Session {
         begun: Begun,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        self.note_cursors();
+        self.client.note_cursors(&self.txn, &self.portals);
         let running = self.start_taped(begun, Some(false), false).await?;
         let mut portal =
             Portal::running(suspension.prepared.clone(), call.plan.clone(), running, Hold::Transaction);
@@ -248,7 +237,7 @@ impl Session {
         let mut result = contained(self.send_part(name, &mut portal, max_rows, sink)).await;
         carry::end_work(self).await;
         if let Err(error) = result {
-            result = Err(self.confirm_error(error).await);
+            result = Err(self.client.confirm_error(&self.txn, error).await);
         }
         self.portals.put_back(name, portal, &result);
         result.map(|()| Flow::Done)
@@ -283,12 +272,12 @@ impl Session {
             if is_first && running.reliance.is_some() {
                 self.serve(pin!(running.end_reliance_if_done())).await?;
             }
-            self.clock.row_count = sent;
-            self.send_warnings(sink);
+            self.client.clock.row_count = sent;
+            self.client.send_warnings(sink);
             sink.suspended();
             return Ok(());
         }
-        self.complete(sink, command_tag(&portal.plan.planned.tag, sent, statement.affected()));
+        self.client.complete(sink, command_tag(&portal.plan.planned.tag, sent, statement.affected()));
         // A cursor may still go back.
         if !portal.is_scrollable() {
             portal.state = PortalState::Done(command_tag(&portal.plan.planned.tag, 0, 0));

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Batch, SqlError};
 use meridian_exec::routine::only_forward;
-use meridian_exec::{CompiledPoint, CursorPlace, CursorScan, Execution, Source, Statement, Tape};
-use meridian_plan::StatementPlan;
+use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_services::reliances::registry::Reliance;

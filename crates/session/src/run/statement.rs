@@ -1,34 +1,24 @@
 //! One statement within one attempt of its transaction.
 
 use std::pin::pin;
-use std::sync::Arc;
 
 use async_trait::boxed;
-use futures::future::BoxFuture;
-use meridian_datum::{Datum, SqlError, SqlState};
-use meridian_exec::copy::{CopyIn, CopyOut};
+use meridian_datum::{Datum, SqlError};
 use meridian_exec::routine::{Outcome, Query, Wanted, run_statement};
-use meridian_exec::{Environment, Execution, MemoryAccount, Statement, contained, is_retry};
-use meridian_kv_api::Reads;
-use meridian_plan::ddl::{Copy, CopyDirection, CopyKind};
-use meridian_plan::planned::{CommandTag as Tag, Explain};
+use meridian_exec::{Statement, contained, is_retry};
+use meridian_plan::StatementPlan;
+use meridian_plan::planned::Explain;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan};
-use meridian_services::modes::read_only_violation;
-use meridian_services::results::{Fill, Reason};
-use meridian_services::settings::staleness::Staleness;
 
 use super::begin::Begun;
 use super::redo::Resume;
-use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
-use crate::cache::CachedPlan;
+use crate::api::{Flow, ResultSink};
 use crate::carry;
+use crate::client::Client;
 use crate::commands::routines::is_routine;
-use crate::run::portal::Portal;
-use crate::run::step_kind::Kind;
 use crate::session::Session;
-use crate::txn::journal::{Call, Ending, Journal, Lost, Request, Step};
-use crate::txn::redo::{Cause, Decision, Effect, Effects, Output, decide};
+use crate::txn::journal::Call;
+use crate::txn::redo::Cause;
 
 /// A statement, and where its rows go.
 pub(crate) enum Task<'a> {
@@ -59,30 +49,31 @@ impl Session {
                 Box::pin(carry::rely_ahead(self, impact, &call.plan.planned)).await?;
                 call.refresh(self)?;
             }
-            self.note_commits_apart(&call.plan.planned);
+            self.client.note_commits_apart(&self.txn, &call.plan.planned);
             // A replay runs inside the COMMIT that has met its conflict.
-            let is_outermost = self.begin_late_locks();
+            let is_outermost = self.txn.begin_late_locks();
             let mut drawn = 0;
             if is_outermost {
                 self.txn.attempt.carry.routine = routine(call);
                 if self.txn.asks_for_mark(call) {
-                    drawn = self.begin_restartable();
+                    drawn = self.client.begin_restartable();
                 }
             }
             let mut outcome = contained(pin!(self.run_task(Task::Call(call), sink))).await;
             if !is_outermost {
                 break outcome;
             }
-            outcome = self.end_late_locks(outcome, start, sink).await;
+            outcome = self.client.end_late_locks(&mut self.txn, outcome, start, sink).await;
             if matches!(outcome, Ok(Flow::Done))
-                && carry::may_need_securing(self)
+                && carry::may_need_securing(&self.txn, &self.portals)
                 && let Err(error) = Box::pin(carry::secure(self)).await
             {
-                self.withdraw_tag(sink);
+                self.client.withdraw_tag(sink);
                 outcome = Err(error);
             }
-            if !carry::end_statement(self)
-                && let Some(overtaken) = carry::overtaken(self, outcome.as_ref().err()).await
+            if !carry::end_statement(&mut self.client, &mut self.txn)
+                && let Some(overtaken) =
+                    carry::overtaken(&mut self.client, &mut self.txn, outcome.as_ref().err()).await
             {
                 if self
                     .redo_from(&mut Resume::of_statement(Some(start), drawn), Cause::Activation, None, sink)
@@ -101,7 +92,7 @@ impl Session {
         if let Some(suspension) = &call.suspends {
             self.portals.remove(&suspension.name);
         }
-        Err(self.confirm_error(error).await)
+        Err(self.client.confirm_error(&self.txn, error).await)
     }
 
     /// Runs a statement of a routine.
@@ -125,12 +116,14 @@ impl Session {
             Task::Query { .. } => (true, None),
         };
         loop {
-            let drawn = if restarts { self.begin_restartable() } else { 0 };
+            let drawn = if restarts { self.client.begin_restartable() } else { 0 };
             let outcome = match &mut task {
                 Task::Call(call) => {
                     self.admit(&call.plan.planned, sink)?;
                     // Awaiting a future copies it. Only point statements are not boxed, which keeps that copy small.
-                    match call.plan.point.is_some() && !crate::walk::applies(self, &call.plan) {
+                    match call.plan.point.is_some()
+                        && !crate::walk::applies(&self.client, &self.txn, &call.plan)
+                    {
                         true => self.run_point(call, sink).await,
                         false => self.run_other(call, sink).await,
                     }
@@ -152,15 +145,9 @@ impl Session {
         }
     }
 
-    /// Marks the start of a statement that may be restarted alone. Returns the number of sequence values drawn so far.
-    fn begin_restartable(&self) -> usize {
-        self.locks.begin_restartable();
-        self.sequences.drawn_count()
-    }
-
     async fn run_point(&mut self, call: &Call, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let begun = self.begin(&call.plan.planned, call.params.clone()).await?;
-        match self.reads_stale() && matches!(call.plan.planned.plan, StatementPlan::PointSelect(_)) {
+        match self.txn.reads_stale() && matches!(call.plan.planned.plan, StatementPlan::PointSelect(_)) {
             true => Box::pin(self.run_through_cache(call, begun, sink)).await?,
             false => self.run_query(call, begun, None, sink).await?,
         }
@@ -189,14 +176,18 @@ impl Session {
                 SessionStatement::Copy(copy) => return Box::pin(self.run_copy(call, copy, sink)).await,
                 command => return Box::pin(self.run_control(command, call, sink)).await,
             },
-            _ if crate::walk::applies(self, plan) => crate::walk::run(self, plan, params, sink).await?,
-            (_, Some(defer)) => Box::pin(self.defer_ddl(defer, call, sink)).await?,
+            _ if crate::walk::applies(&self.client, &self.txn, plan) => {
+                crate::walk::run(self, plan, params, sink).await?
+            }
+            (_, Some(defer)) => {
+                Box::pin(self.client.defer_ddl(self.ddl_services(), &self.txn, defer, call, sink)).await?
+            }
             (StatementPlan::Ddl(ddl), None) => {
                 self.preserve_cursors(&plan.planned).await?;
-                self.check_unused(ddl)?;
+                self.client.check_unused(&self.snapshot(), &self.txn, &self.portals, ddl)?;
                 self.txn.calls.params = params;
-                self.adopt_read_only();
-                match crate::commands::extensions::is_concerned(self, ddl) {
+                self.client.adopt_read_only(&mut self.txn);
+                match crate::commands::extensions::is_concerned(&self.snapshot(), ddl) {
                     true => crate::commands::extensions::change(self, ddl, plan, sink).await?,
                     false => Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?,
                 }
@@ -227,7 +218,14 @@ impl Session {
             let (statement, verdict) = self.explained(plan, explain, outer).await?;
             let analyzed = self.serve(pin!(statement.explain_analyze(explain, verdict))).await?;
             call.describe(sink);
-            return crate::trips::send_analyzed(self, analyzed, rows, outer.present_eval(), sink);
+            return crate::trips::send_analyzed(
+                &mut self.client,
+                &self.txn,
+                analyzed,
+                rows,
+                outer.present_eval(),
+                sink,
+            );
         }
         let lines = match &explain.statement.plan {
             StatementPlan::Ddl(ddl) => self.explain_ddl(ddl, explain, outer).await?,
@@ -235,5 +233,13 @@ impl Session {
         };
         call.describe(sink);
         crate::trips::send_lines(&lines, &rows, outer.present_eval(), sink)
+    }
+}
+
+impl Client {
+    /// Marks the start of a statement that may be restarted alone. Returns the number of sequence values drawn so far.
+    fn begin_restartable(&self) -> usize {
+        self.locks.begin_restartable();
+        self.sequences.drawn_count()
     }
 }

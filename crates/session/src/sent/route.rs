@@ -25,9 +25,11 @@ use super::send::Request;
 use super::visit::is_portable;
 use crate::api::{Format, ResultSink};
 use crate::cache::CachedPlan;
+use crate::client::{Client, Origin};
 use crate::protocol::simple::Query;
 use crate::run::portal::Portal;
-use crate::session::{Origin, Session};
+use crate::session::Session;
+use crate::txn::Txn;
 
 /// More habits are all forgotten.
 const HABITS_MAX: usize = 4096;
@@ -94,17 +96,17 @@ fn command(planned: &PlannedStatement) -> Option<&SessionStatement> {
 }
 
 /// Precedes the commit of a request that has stayed: notes the objects that it has used.
-pub(crate) fn learn(session: &mut Session) {
-    let (Some(kind), Some(t)) = (session.clock.habit.take(), session.txn.open_mut()) else { return };
+pub(crate) fn learn(client: &mut Client, txn: &mut Txn) {
+    let (Some(kind), Some(t)) = (client.clock.habit.take(), txn.open_mut()) else { return };
     t.gather_used();
     if let Some(lease) = &t.attempt.lease {
-        session.factory.sent.habits.note(kind, lease.used_objects(), false);
+        client.factory.sent.habits.note(kind, lease.used_objects(), false);
     }
 }
 
 /// `false` for nearly all requests that stay, at the cost of one atomic load.
-pub(crate) fn may_send(session: &Session) -> bool {
-    session.txn.is_idle() && session.shared.kv.geography().spans_regions()
+pub(crate) fn may_send(client: &Client, txn: &Txn) -> bool {
+    txn.is_idle() && client.shared.kv.geography().spans_regions()
 }
 
 /// The catalog, if the session's database has other regions and a visit can stand in for the session.
@@ -114,15 +116,20 @@ fn portable_session(
     sink: &dyn ResultSink,
 ) -> Option<Arc<CatalogSnapshot>> {
     let catalog = session.snapshot();
-    catalog.database(&session.database)?.notes.regions.as_ref()?;
+    catalog.database(&session.client.database)?.notes.regions.as_ref()?;
     let (effective, after_receipt) = {
-        let settings = session.settings.lock();
+        let settings = session.client.settings.lock();
         (settings.effective().clone(), settings.after_receipt())
     };
-    let shared = &session.shared;
+    let shared = &session.client.shared;
     let is_escaped = |text: &str| {
         text.contains('\\')
-            && session.settings.lock().show("standard_conforming_strings").is_ok_and(|(_, v)| &*v != "on")
+            && session
+                .client
+                .settings
+                .lock()
+                .show("standard_conforming_strings")
+                .is_ok_and(|(_, v)| &*v != "on")
     };
     let is_portable = effective.sends_statements
         && !effective.enforces_home_region
@@ -130,10 +137,10 @@ fn portable_session(
         && !effective.partitions_dml
         && effective.transaction_timeout.is_none()
         && after_receipt.is_none()
-        && matches!(session.origin, Origin::Client)
+        && matches!(session.client.origin, Origin::Client)
         && session.temporary.is_none()
         && session.listening.is_none()
-        && session.replication.is_none()
+        && !session.client.is_replication
         && session.past.current.is_none()
         && !session.portals.any(|_| true)
         && sink.takes_encoded()
@@ -142,10 +149,10 @@ fn portable_session(
         && catalog.has(Gate::Regions4)
         && shared.kv.site_role().writes()
         && !shared.copies.is_used();
-    let is_portable =
-        is_portable && session.identity.has_its_roles(catalog.shared_roles(), &session.settings);
+    let is_portable = is_portable
+        && session.client.identity.has_its_roles(catalog.shared_roles(), &session.client.settings);
     // The audit log of the client's node has all of its statements, also those of functions.
-    (is_portable && crate::audit::classes(session) == 0).then_some(catalog)
+    (is_portable && crate::audit::classes(&session.client) == 0).then_some(catalog)
 }
 
 /// An access to a table by row, with its region; see [`PlannedStatement::named_regions`].
@@ -199,13 +206,13 @@ enum Tables<'a> {
 
 /// Returns `None` if the tables among `objects` keep their request here.
 fn tables_of<'a>(
-    session: &Session,
+    client: &Client,
     catalog: &'a CatalogSnapshot,
     objects: impl Iterator<Item = ObjectId>,
     named: &[Access],
 ) -> Option<Tables<'a>> {
-    let regions = catalog.database(&session.database)?.notes.regions.as_ref()?;
-    let own = session.shared.kv.geography().own_region()?;
+    let regions = catalog.database(&client.database)?.notes.regions.as_ref()?;
+    let own = client.shared.kv.geography().own_region()?;
     let (mut home, mut tables): (Option<&'a str>, Vec<&'a TableDesc>) = (None, Vec::new());
     for table in objects.filter_map(|id| catalog.table(TableId(id.0))) {
         match place(catalog, regions, table, named) {
@@ -224,13 +231,13 @@ fn tables_of<'a>(
 
 /// Returns `None` if the plan alone keeps its request here.
 fn may_go(
-    session: &Session,
+    client: &Client,
     catalog: &CatalogSnapshot,
     planned: &PlannedStatement,
     params: &[Datum],
 ) -> Option<Vec<Access>> {
     let named = planned.named_regions(params);
-    let may_go = tables_of(session, catalog, planned.uses.iter().copied(), &named).is_some()
+    let may_go = tables_of(client, catalog, planned.uses.iter().copied(), &named).is_some()
         && is_portable(planned)
         && planned.as_of.is_none()
         && !matches!(&planned.plan, StatementPlan::Explain(explain) if !explain.analyze)
@@ -246,7 +253,7 @@ fn is_point_read(planned: &PlannedStatement) -> bool {
 }
 
 fn choose(
-    session: &mut Session,
+    client: &mut Client,
     catalog: &CatalogSnapshot,
     text: Arc<str>,
     plans: Vec<Arc<CachedPlan>>,
@@ -263,19 +270,19 @@ fn choose(
         return None;
     }
     let kind = kind_of(&plans, catalog);
-    session.clock.habit = Some(kind);
-    let earlier = match session.factory.sent.habits.0.read().get(&kind) {
+    client.clock.habit = Some(kind);
+    let earlier = match client.factory.sent.habits.0.read().get(&kind) {
         Some(habit) if habit.needs_session => return None,
         Some(habit) => habit.used.clone(),
         None => Vec::new(),
     };
     let planned_uses = plans.iter().flat_map(|plan| plan.planned.uses.iter().copied());
-    let Tables::Abroad(region, tables) = tables_of(session, catalog, planned_uses.chain(earlier), named)?
+    let Tables::Abroad(region, tables) = tables_of(client, catalog, planned_uses.chain(earlier), named)?
     else {
         return None;
     };
-    let database = catalog.database(&session.database)?;
-    let geography = session.shared.kv.geography();
+    let database = catalog.database(&client.database)?;
+    let geography = client.shared.kv.geography();
     let nodes = geography.nodes_in(region);
     let may_write = inner.iter().any(|plan| !plan.planned.is_read_only || command(&plan.planned).is_some());
     let is_stored_nearby = tables.iter().all(|table| geography.is_stored_nearby(&first_key(table, region)));
@@ -292,7 +299,7 @@ fn choose(
         return None;
     }
     let leader = leader.filter(|leader| nodes.contains(leader));
-    let node = leader.or_else(|| nodes.get(session.id() as usize % nodes.len().max(1)).copied())?;
+    let node = leader.or_else(|| nodes.get(client.info.lock().id as usize % nodes.len().max(1)).copied())?;
     Some(Request {
         node,
         database: database.id.0,
@@ -313,7 +320,7 @@ fn reads_past(parsed: &ParsedStatement) -> bool {
 
 /// The request for a query string outside a block, if it is to be sent.
 pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSink) -> Option<Request> {
-    let text = session.info.lock().query.clone();
+    let text = session.client.info.lock().query.clone();
     let catalog = portable_session(session, &text, sink)?;
     let (plans, named) = match query {
         Query::Empty => return None,
@@ -323,7 +330,7 @@ pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSi
             return None;
         }
         Query::One(statement) => {
-            let named = may_go(session, &catalog, &statement.plan.planned, &statement.params)?;
+            let named = may_go(&session.client, &catalog, &statement.plan.planned, &statement.params)?;
             (vec![statement.plan.clone()], named)
         }
         Query::Several(statements) => {
@@ -336,13 +343,13 @@ pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSi
             let (mut plans, mut named) = (Vec::new(), Vec::new());
             for parsed in statements {
                 let plan = session.plan(parsed, &[]).ok()?;
-                named.extend(may_go(session, &catalog, &plan.planned, &[])?);
+                named.extend(may_go(&session.client, &catalog, &plan.planned, &[])?);
                 plans.push(Arc::new(plan));
             }
             (plans, named)
         }
     };
-    choose(session, &catalog, text, plans, &named)
+    choose(&mut session.client, &catalog, text, plans, &named)
 }
 
 /// The request for the first Execute of a portal outside a block, if it is to be sent.
@@ -362,13 +369,13 @@ pub(crate) fn of_portal(
     let plan = session.current_plan(&portal.prepared).ok()?;
     let (_, declared) = plan.source.as_ref()?;
     // A prepared statement keeps its literals as they were first read, and the visit would read them anew.
-    let profile = session.settings.effective().profile.clone();
+    let profile = session.client.settings.effective().profile.clone();
     let is_fresh = plan.is_planned_under(&profile) && !plan.has_read_clock;
     if !is_fresh {
         return None;
     }
-    let named = may_go(session, &catalog, &plan.planned, &portal.params)?;
-    let request = choose(session, &catalog, text, vec![plan.clone()], &named)?;
+    let named = may_go(&session.client, &catalog, &plan.planned, &portal.params)?;
+    let request = choose(&mut session.client, &catalog, text, vec![plan.clone()], &named)?;
     let mut parameters = Vec::new();
     for (value, ty) in portal.params.iter().zip(&plan.planned.param_types) {
         check_binary_tids(value).ok()?;

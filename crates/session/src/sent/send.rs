@@ -22,7 +22,11 @@ use prost::Message;
 use super::answers;
 use crate::api::{CommandTag, ResultSink};
 use crate::cache::CachedPlan;
+use crate::client::Client;
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::temporary::Temporaries;
+use crate::txn::Txn;
 
 /// A visit replies at least so often, and hears of its sender so often.
 pub(super) const CALL_EVERY: Duration = Duration::from_secs(1);
@@ -50,9 +54,9 @@ pub(crate) struct Request {
     pub(super) plans: Vec<Arc<CachedPlan>>,
 }
 
-pub(super) fn state_of(session: &Session) -> State {
-    let (defaults, settings) = session.settings.lock().layers();
-    let (current_values, last_sequence) = session.sequences.current_values();
+pub(super) fn state_of(client: &Client) -> State {
+    let (defaults, settings) = client.settings.lock().layers();
+    let (current_values, last_sequence) = client.sequences.current_values();
     State { defaults, settings, current_values, last_sequence }
 }
 
@@ -110,7 +114,7 @@ impl Line {
         sink: &mut dyn ResultSink,
     ) -> Result<Ending, SqlError> {
         let (mut errand, mut partial, mut is_idle) = (Some(errand), Vec::new(), false);
-        let (cancel, cluster) = (session.cancel.clone(), self.shared.cluster.clone());
+        let (cancel, cluster) = (session.client.cancel.clone(), self.shared.cluster.clone());
         loop {
             let call = Call { errand: errand.take(), ..self.call()? };
             let reply = exchange(&*cluster, self.node, call);
@@ -167,23 +171,23 @@ impl Line {
 }
 
 impl Request {
-    pub(super) fn errand(&self, session: &Session) -> Errand {
-        let (pid, client, started) = {
-            let info = session.info.lock();
+    pub(super) fn errand(&self, client: &Client) -> Errand {
+        let (pid, address, started) = {
+            let info = client.info.lock();
             (info.pid, info.client, info.started)
         };
         Errand {
             text: self.text.to_string(),
             portal: self.portal.clone(),
-            user: session.identity.user.to_string(),
-            is_unlisted: session.identity.is_unlisted,
-            database: session.database.to_string(),
+            user: client.identity.user.to_string(),
+            is_unlisted: client.identity.is_unlisted,
+            database: client.database.to_string(),
             pid,
-            client: client.map(|client| client.to_string()).unwrap_or_default(),
+            client: address.map(|client| client.to_string()).unwrap_or_default(),
             started,
             catalog_version: self.catalog_version,
             may_write: self.may_write,
-            state: Some(state_of(session)),
+            state: Some(state_of(client)),
         }
     }
 
@@ -197,29 +201,43 @@ impl Request {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<bool, SqlError>> {
         Box::pin(async move {
-            let shared = session.shared.clone();
-            let (Ok(now), Ok(_)) = (shared.kv.now(), session.locks.bound()) else { return Ok(false) };
+            let shared = session.client.shared.clone();
+            let (Ok(now), Ok(_)) = (shared.kv.now(), session.client.locks.bound()) else { return Ok(false) };
             let (sent, number) =
-                (now.earliest(), session.factory.sent.requests.fetch_add(1, Ordering::Relaxed));
+                (now.earliest(), session.client.factory.sent.requests.fetch_add(1, Ordering::Relaxed));
             let home = Home::of_database(self.database, &self.region);
             let key = answers::key(home, sent, shared.cluster.local_node(), number);
-            let locks = session.locks.clone();
+            let locks = session.client.locks.clone();
             let mut line =
                 Line { shared, locks, node: self.node, key, sent, max_ts: Timestamp::ZERO, passed: 0 };
             // The visit enforces the timeout of each statement. This one ends a wait for a visit that is silent.
-            let timeout = session.settings.effective().statement_timeout;
-            session.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
-            let (begun, start, errand) = (session.clock.begin_run(), sink.position(), self.errand(session));
+            let timeout = session.client.settings.effective().statement_timeout;
+            session.client.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
+            let (begun, start, errand) =
+                (session.client.clock.begin_run(), sink.position(), self.errand(&session.client));
             let followed = line.follow(session, errand, sink).await;
-            let ending = self.conclude(session, &line, followed, sink).await;
+            let ending = self.conclude(&mut session.client, &line, followed, sink).await;
             let ending = ending.unwrap_or_else(|error| Ending {
                 error: Some(Error::of(&error)),
                 ..Ending::of(Verdict::Ran)
             });
             let used: Vec<ObjectId> = ending.used.iter().copied().map(ObjectId).collect();
-            session.factory.sent.habits.note(self.kind, &used, ending.verdict() == Verdict::NeedsSession);
+            session.client.factory.sent.habits.note(
+                self.kind,
+                &used,
+                ending.verdict() == Verdict::NeedsSession,
+            );
             if ending.verdict() == Verdict::Ran {
-                return self.adopt(session, ending, begun).map(|()| true);
+                return self
+                    .adopt(
+                        &mut session.client,
+                        &mut session.txn,
+                        &session.temporary,
+                        &session.portals,
+                        ending,
+                        begun,
+                    )
+                    .map(|()| true);
             }
             if sink.rewind(start) {
                 return Ok(false);
@@ -233,7 +251,7 @@ impl Request {
     /// Turns an unknown outcome into a known one.
     async fn conclude(
         &self,
-        session: &mut Session,
+        client: &mut Client,
         line: &Line,
         followed: Result<Ending, SqlError>,
         sink: &mut dyn ResultSink,
@@ -249,8 +267,8 @@ impl Request {
             && let Some(ending) = line.settle(self, within, sink).await?
         {
             // The commit timestamp is not stored, but it has passed.
-            session.last_timestamps.commit = None;
-            note_present(session);
+            client.last_timestamps.commit = None;
+            note_present(client);
             return Ok(ending);
         }
         let Some(error) = stopped else { return Ok(Ending::of(Verdict::Declined)) };
@@ -260,39 +278,42 @@ impl Request {
     /// Makes the session what it would be if it had run the request.
     fn adopt(
         &self,
-        session: &mut Session,
+        client: &mut Client,
+        txn: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
         ending: Ending,
         begun: std::time::Instant,
     ) -> Result<(), SqlError> {
         if let Some(state) = &ending.state {
-            session.settings.lock().adopt_layers(&state.defaults, &state.settings);
-            session.sequences.adopt(&state.current_values, state.last_sequence);
+            client.settings.lock().adopt_layers(&state.defaults, &state.settings);
+            client.sequences.adopt(&state.current_values, state.last_sequence);
         }
-        let last = &mut session.last_timestamps;
+        let last = &mut client.last_timestamps;
         last.read = ending.read_ts.map(Timestamp::from_nanos).or(last.read);
         last.commit = ending.commit_ts.map(Timestamp::from_nanos).or(last.commit);
-        let is_monotonic = session.settings.effective().receipts.is_monotonic;
+        let is_monotonic = client.settings.effective().receipts.is_monotonic;
         match ending.commit_ts {
             Some(at) => {
-                session.info.lock().causes.note(session.shared.kv.site().view, Timestamp::from_nanos(at))
+                client.info.lock().causes.note(client.shared.kv.site().view, Timestamp::from_nanos(at))
             }
-            None if is_monotonic => note_present(session),
+            None if is_monotonic => note_present(client),
             None => {}
         }
         for region in &ending.trips {
             trips::note(Trip::new(Cause::Call, (!region.is_empty()).then(|| region.as_str().into())));
         }
         let result = ending.error.map_or(Ok(()), |error| Err(error.into_sql()));
-        self.count(session, &ending.rows, &result, begun);
+        self.count(client, &ending.rows, &result, begun);
         // The visit's session counts nothing. A failed block is counted when the client ends it.
         if !ending.is_in_block {
             let event = if result.is_ok() { Event::Commit } else { Event::Rollback };
-            session.origin.count(&session.shared, event);
+            client.origin.count(&client.shared, event);
         }
         if ending.is_in_block {
             // The caller fails it.
-            session.open_txn();
-            session.open_block();
+            client.open_txn(txn, temporary, portals);
+            client.open_block(txn, temporary, portals);
         }
         result
     }
@@ -300,7 +321,7 @@ impl Request {
     /// Adds the statements that have run to their statistics. They share the time evenly.
     fn count(
         &self,
-        session: &mut Session,
+        client: &mut Client,
         rows: &[u64],
         result: &Result<(), SqlError>,
         begun: std::time::Instant,
@@ -310,23 +331,23 @@ impl Request {
         let mut whole = None;
         for (at, plan) in ran.iter().enumerate() {
             let Some(shape) = &plan.shape else { continue };
-            let other = session.shared.statistics.of_other_application(shape, &session.clock.application);
+            let other = client.shared.statistics.of_other_application(shape, &client.clock.application);
             let shape = other.as_ref().unwrap_or(shape);
             let done = rows.get(at).copied();
-            session.clock.row_count = done.unwrap_or(0);
-            let all: Took = *whole.get_or_insert_with(|| session.clock.end_run(begun, shape, None));
+            client.clock.row_count = done.unwrap_or(0);
+            let all: Took = *whole.get_or_insert_with(|| client.clock.end_run(begun, shape, None));
             let took = Took { whole: all.whole / counted, send: all.send / counted, ..all };
             let outcome = if done.is_some() { Ok(()) } else { result.clone() };
             shape.note(&outcome, true, done.unwrap_or(0), took);
-            shape.note_under(plan.counts.as_deref(), &outcome, true, took, session.clock.started);
+            shape.note_under(plan.counts.as_deref(), &outcome, true, took, client.clock.started);
         }
-        session.clock.last_shape = None;
+        client.clock.last_shape = None;
     }
 }
 
 /// Makes the session's receipt cover all that has committed so far.
-fn note_present(session: &Session) {
-    if let Ok(now) = session.shared.kv.now() {
-        session.info.lock().causes.note(session.shared.kv.site().view, now.latest());
+fn note_present(client: &Client) {
+    if let Ok(now) = client.shared.kv.now() {
+        client.info.lock().causes.note(client.shared.kv.site().view, now.latest());
     }
 }

@@ -69,7 +69,7 @@ impl Sender {
         self.requests += 1;
         let at = self.world.kv.now().unwrap().earliest();
         let key = answers::key(home(), at, request.node, self.requests);
-        Sent { key, at, errand: request.errand(&self.session) }
+        Sent { key, at, errand: request.errand(&self.session.client) }
     }
 
     /// Lets the request arrive, and returns the visit's output and its ending.

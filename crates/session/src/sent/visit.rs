@@ -31,8 +31,10 @@ use super::answers;
 use super::outbox::{Outbox, VisitSink};
 use super::send::{CALL_EVERY, state_of};
 use crate::api::{BindParams, Format, ResultSink, SessionParams, TransactionStatus};
+use crate::client::{Client, Origin};
 use crate::factory::SessionFactory;
-use crate::session::{Origin, Session};
+use crate::session::Session;
+use crate::txn::Txn;
 
 /// A visit ends if its sender is silent for so long, as the locks of a silent gateway do.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -121,26 +123,27 @@ impl Visit {
     /// Precedes each attempt to commit: bounds its timestamp, and adds the answer to a transaction that has effects.
     pub(crate) fn before_commit<'a>(
         &'a self,
-        session: &'a mut Session,
+        client: &'a mut Client,
+        txn: &'a mut Txn,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            session.cancel.check()?;
-            let t = &mut session.txn;
-            t.gather_used();
-            let used = t.attempt.lease.iter().flat_map(|lease| lease.used_objects()).map(|id| id.0).collect();
+            client.cancel.check()?;
+            txn.gather_used();
+            let used =
+                txn.attempt.lease.iter().flat_map(|lease| lease.used_objects()).map(|id| id.0).collect();
             self.progress.lock().used = used;
-            let txn = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only);
-            let has_written = txn.as_ref().is_some_and(|txn| txn.written_bytes() > 0 || txn.is_large());
+            let kv = txn.attempt.kv.clone().filter(|_| !txn.attempt.kv_read_only);
+            let has_written = kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0 || kv.is_large());
             if !has_written
-                && t.attempt.deferred.notifications().is_none()
-                && t.attempt.deferred.log().is_none()
+                && txn.attempt.deferred.notifications().is_none()
+                && txn.attempt.deferred.log().is_none()
             {
                 return Ok(());
             }
             // Without a read-write transaction, notifications and messages would commit apart from the answer.
-            let Some(txn) = txn.filter(|_| self.may_write) else { return Err(self.needs_session()) };
-            let now = session.shared.kv.now().map_err(sql_error)?.latest();
-            let ending = self.ending(session);
+            let Some(kv) = kv.filter(|_| self.may_write) else { return Err(self.needs_session()) };
+            let now = client.shared.kv.now().map_err(sql_error)?.latest();
+            let ending = self.ending(client);
             let (max_ts, from, output) = {
                 let progress = self.progress.lock();
                 let max_ts =
@@ -153,24 +156,24 @@ impl Visit {
                 from,
                 output,
             };
-            let insert = answers::insert(&*txn, &self.key, &answer);
+            let insert = answers::insert(&*kv, &self.key, &answer);
             if now >= max_ts || !self.cancel.guard(insert).await?.map_err(sql_error)? {
                 return Err(self.decline(Verdict::Declined));
             }
-            txn.limit_commit_timestamp(max_ts);
+            kv.limit_commit_timestamp(max_ts);
             self.progress.lock().has_stored = true;
             Ok(())
         })
     }
 
     /// The ending of a request that has succeeded.
-    fn ending(&self, session: &Session) -> Ending {
-        let state = Some(state_of(session)).filter(|state| *state != self.given);
+    fn ending(&self, client: &Client) -> Ending {
+        let state = Some(state_of(client)).filter(|state| *state != self.given);
         let progress = self.progress.lock();
         Ending {
             state,
-            commit_ts: session.last_timestamps.commit.map(Timestamp::as_nanos),
-            read_ts: session.last_timestamps.read.map(Timestamp::as_nanos),
+            commit_ts: client.last_timestamps.commit.map(Timestamp::as_nanos),
+            read_ts: client.last_timestamps.read.map(Timestamp::as_nanos),
             rows: progress.tags.iter().map(|(_, rows)| *rows).collect(),
             used: progress.used.clone(),
             trips: progress.trips.clone(),
@@ -178,7 +181,7 @@ impl Visit {
         }
     }
 
-    fn ending_after(&self, result: &Result<(), SqlError>, session: &Session) -> Ending {
+    fn ending_after(&self, result: &Result<(), SqlError>, client: &Client, txn: &Txn) -> Ending {
         let (declined, has_stored) = {
             let progress = self.progress.lock();
             (progress.declined, progress.has_stored)
@@ -186,10 +189,10 @@ impl Visit {
         let is_unknown = |error: &SqlError| error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN;
         let is_cut_short = declined.is_some() || self.cancel.is_terminated();
         match result {
-            Ok(()) if declined.is_none() => self.ending(session),
+            Ok(()) if declined.is_none() => self.ending(client),
             Err(error) if !is_cut_short && !is_unknown(error) => {
-                let is_in_block = session.status() != TransactionStatus::Idle;
-                Ending { error: Some(Error::of(error)), is_in_block, ..self.ending(session) }
+                let is_in_block = txn.status() != TransactionStatus::Idle;
+                Ending { error: Some(Error::of(error)), is_in_block, ..self.ending(client) }
             }
             _ if has_stored => Ending::of(Verdict::Unknown),
             _ => Ending::of(declined.unwrap_or(Verdict::Declined)),
@@ -291,10 +294,10 @@ fn begin(
     let mut session =
         Session::new(factory.clone(), (id | VISITOR, seed), params, settings, errand.is_unlisted);
     // The sender counts and logs the statement.
-    session.origin = Origin::Node;
-    session.sequences.adopt(&given.current_values, given.last_sequence);
+    session.client.origin = Origin::Node;
+    session.client.sequences.adopt(&given.current_values, given.last_sequence);
     {
-        let mut info = session.info.lock();
+        let mut info = session.client.info.lock();
         info.tally.reset_at = Some(info.started);
         info.started = errand.started;
     }
@@ -313,13 +316,13 @@ fn begin(
         key: key.clone(),
         may_write: errand.may_write,
         given,
-        cancel: session.cancel.clone(),
+        cancel: session.client.cancel.clone(),
         progress: Mutex::new(progress),
         outbox: watch::Sender::new(Outbox::default()),
     });
     let own_threads = session.supervisor().account().own_threads().cloned();
-    let declining = session.visit.insert(visit.clone()).clone();
-    session.view.send_home.get_or_init(|| Box::new(move || declining.needs_session()));
+    let declining = session.client.visit.insert(visit.clone()).clone();
+    session.client.view.send_home.get_or_init(|| Box::new(move || declining.needs_session()));
     factory.sent.visits.lock().insert(key, visit.clone());
     let (factory, sink) = (factory.clone(), VisitSink { inner: (host.new_sink)(), visit: visit.clone() });
     let task: BoxFuture<'static, ()> = Box::pin(async move {
@@ -348,7 +351,7 @@ fn attend(mut session: Session, errand: Errand, mut sink: VisitSink) -> BoxFutur
             let work = pin!(run(&mut session, &errand, &visit, &mut sink));
             supervisor.request(work).await
         };
-        let ending = visit.ending_after(&result, &session);
+        let ending = visit.ending_after(&result, &session.client, &session.txn);
         session.terminate().await;
         drop(session);
         let rest = (ending.verdict() == Verdict::Ran).then(|| visit.take_unflushed(&sink));

@@ -1,8 +1,10 @@
 //! `CREATE`, `ALTER` and `DROP SUBSCRIPTION`.
 
+use std::sync::Arc;
+
 use meridian_catalog::{
-    Authority, DatabaseId, Followed, FollowedTable, INHERITED, Subscription, SubscriptionOptions,
-    check_slot_name,
+    Authority, CatalogSnapshot, DatabaseId, Followed, FollowedTable, INHERITED, Subscription,
+    SubscriptionOptions, check_slot_name,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
@@ -16,7 +18,8 @@ use meridian_types::Gate;
 use super::rights::{check_may_create, check_may_subscribe, check_waiver, target_of};
 use super::{publisher_error, quoted_list};
 use crate::api::{ResultSink, Severity};
-use crate::session::Session;
+use crate::client::Client;
+use crate::txn::Txn;
 
 /// What `WITH` and `SET` say; `None` for what they leave out.
 #[derive(Default)]
@@ -202,20 +205,19 @@ async fn published(publisher: &mut Connection, publications: &[String]) -> Resul
     Ok(rows.into_iter().filter_map(name).collect())
 }
 
-impl Session {
-    fn subscriber(&self) -> Authority {
+impl Client {
+    fn subscriber(&self, catalog: &Arc<CatalogSnapshot>) -> Authority {
         let role = self.role();
-        Authority::of(
-            &self.snapshot(),
-            &role,
-            &self.database,
-            self.identity.is_unlisted && role == self.identity.user,
-        )
+        Authority::of(catalog, &role, &self.database, self.identity.is_unlisted && role == self.identity.user)
     }
 
     /// Refuses options that nodes of an earlier release would drop.
-    fn check_options_are_open(&self, options: SubscriptionOptions) -> Result<()> {
-        if options != SubscriptionOptions::default() && !self.snapshot().has(Gate::Sql4) {
+    fn check_options_are_open(
+        &self,
+        catalog: &Arc<CatalogSnapshot>,
+        options: SubscriptionOptions,
+    ) -> Result<()> {
+        if options != SubscriptionOptions::default() && !catalog.has(Gate::Sql4) {
             return Err(SqlError::unsupported(
                 "this subscription parameter before the cluster's upgrade is complete",
             ));
@@ -223,31 +225,27 @@ impl Session {
         Ok(())
     }
 
-    fn refuse_in_block(&self, what: &str) -> Result<()> {
-        if !self.txn.is_block() {
-            return Ok(());
-        }
-        let message = format!("{what} cannot run inside a transaction block");
-        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
-    }
-
-    async fn publisher(&mut self, subscription: &Subscription) -> Result<Connection> {
-        let target = target_of(subscription, &self.snapshot())?;
+    async fn publisher(
+        &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        subscription: &Subscription,
+    ) -> Result<Connection> {
+        let target = target_of(subscription, catalog)?;
         self.cancel.guard(Connection::open(&target, true)).await?.map_err(publisher_error)
     }
 
     /// The published tables as this database has them.
     async fn tables_to_follow(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
         publisher: &mut Connection,
         publications: &[String],
         copied: Option<u64>,
     ) -> Result<Vec<FollowedTable>> {
-        let catalog = self.snapshot();
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         let mut tables = Vec::new();
         for (schema, name) in published(publisher, publications).await? {
-            let Some(local) = FollowedTable::named(&catalog, database, (&schema, &name)) else {
+            let Some(local) = FollowedTable::named(catalog, database, (&schema, &name)) else {
                 let message = format!("relation \"{schema}.{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
                     .with_hint("A subscription brings rows and no tables: make them first."));
@@ -260,15 +258,19 @@ impl Session {
     /// Carries out a statement about a subscription.
     pub(crate) async fn run_subscription(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
         statement: &SubscriptionStatement,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
         let name = statement.name.as_str();
         let store = Subscriptions::new(self.shared.kv.clone());
-        let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
+        let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         if let SubscriptionAction::Create { connection, publications, options } = &statement.action {
             let options = Options::read(options, FOR_NEW)?;
-            return self.subscribe(&store, (database, name), (connection, publications), options, sink).await;
+            return self
+                .subscribe(catalog, txn, &store, (database, name), (connection, publications), options, sink)
+                .await;
         }
         let Some(known) = store.find(database, name).await? else {
             let message = format!("subscription \"{name}\" does not exist");
@@ -279,7 +281,7 @@ impl Session {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
-        let (who, catalog) = (self.subscriber(), self.snapshot());
+        let who = self.subscriber(catalog);
         let version = self.settings.effective().postgres_version;
         if !who.is(&known.owner) {
             let message = format!("must be owner of subscription {name}");
@@ -291,7 +293,7 @@ impl Session {
         match &statement.action {
             SubscriptionAction::Create { .. } => unreachable!("it was carried out"),
             SubscriptionAction::Connection(connection) => {
-                target_of(&Subscription { connection: connection.clone(), ..known }, &catalog)?;
+                target_of(&Subscription { connection: connection.clone(), ..known }, catalog)?;
                 store
                     .alter(database, name, |s| {
                         s.connection.clone_from(connection);
@@ -304,7 +306,7 @@ impl Session {
                 check_unique(names)?;
                 let refreshes = options.refreshes != Some(false);
                 if refreshes {
-                    self.refuse_in_block("ALTER SUBSCRIPTION with refresh")?;
+                    txn.refuse_in_block("ALTER SUBSCRIPTION with refresh")?;
                     if !known.is_enabled {
                         return Err(state(
                             "ALTER SUBSCRIPTION with refresh is not allowed for disabled subscriptions",
@@ -317,7 +319,7 @@ impl Session {
                 let publications = changed(&known, *change, names)?;
                 if refreshes {
                     let known = Subscription { publications: publications.clone(), ..known };
-                    self.refresh_tables(&store, &known, options.copies != Some(false)).await?;
+                    self.refresh_tables(catalog, &store, &known, options.copies != Some(false)).await?;
                 }
                 store
                     .alter(database, name, |s| {
@@ -332,8 +334,8 @@ impl Session {
                     let message = "ALTER SUBSCRIPTION ... REFRESH is not allowed for disabled subscriptions";
                     return Err(state(message));
                 }
-                self.refuse_in_block("ALTER SUBSCRIPTION ... REFRESH")?;
-                self.refresh_tables(&store, &known, options.copies != Some(false)).await?;
+                txn.refuse_in_block("ALTER SUBSCRIPTION ... REFRESH")?;
+                self.refresh_tables(catalog, &store, &known, options.copies != Some(false)).await?;
                 store.alter(database, name, |_| Ok(())).await
             }
             SubscriptionAction::Enable(is_enabled) => {
@@ -354,7 +356,7 @@ impl Session {
                     return Err(state("cannot set slot_name = NONE for enabled subscription"));
                 }
                 check_waiver(&who, options.needs_password == Some(false))?;
-                self.check_options_are_open(options.applied_to(known.options))?;
+                self.check_options_are_open(catalog, options.applied_to(known.options))?;
                 let change = |s: &mut Subscription| {
                     s.options = options.applied_to(s.options);
                     s.slot = options.slot.clone().unwrap_or(s.slot.take());
@@ -366,7 +368,7 @@ impl Session {
                 store.alter(database, name, change).await
             }
             SubscriptionAction::Rename(to) => {
-                check_may_create(&who, &catalog, &self.database)?;
+                check_may_create(&who, catalog, &self.database)?;
                 store.rename(database, name, to).await
             }
             SubscriptionAction::Owner(owner) => {
@@ -382,8 +384,8 @@ impl Session {
                     return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
                         .with_hint("The owner of a subscription must be a superuser."));
                 }
-                who.check_gives_to(&catalog, &owner, version)?;
-                check_may_create(&who, &catalog, &self.database)?;
+                who.check_gives_to(catalog, &owner, version)?;
+                check_may_create(&who, catalog, &self.database)?;
                 let change = |s: &mut Subscription| {
                     s.owner.clone_from(&owner);
                     s.options.is_delegated = !is_superuser;
@@ -391,12 +393,14 @@ impl Session {
                 };
                 store.alter(database, name, change).await
             }
-            SubscriptionAction::Drop { .. } => self.unsubscribe(&store, &known, sink).await,
+            SubscriptionAction::Drop { .. } => self.unsubscribe(catalog, txn, &store, &known, sink).await,
         }
     }
 
     async fn subscribe(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
         store: &Subscriptions,
         (database, name): (DatabaseId, &str),
         (connection, publications): (&str, &[String]),
@@ -406,12 +410,12 @@ impl Session {
         options.complete()?;
         let creates_slot = options.creates_slot != Some(false);
         if creates_slot {
-            self.refuse_in_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
+            txn.refuse_in_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
         }
-        let (who, catalog) = (self.subscriber(), self.snapshot());
+        let who = self.subscriber(catalog);
         let version = self.settings.effective().postgres_version;
-        check_may_subscribe(&who, &catalog, version)?;
-        check_may_create(&who, &catalog, &self.database)?;
+        check_may_subscribe(&who, catalog, version)?;
+        check_may_create(&who, catalog, &self.database)?;
         check_waiver(&who, options.needs_password == Some(false))?;
         // PostgreSQL 16 has changed the default of `run_as_owner`, and 18 that of `streaming`.
         let newer = options.applied_to(SubscriptionOptions {
@@ -421,7 +425,7 @@ impl Session {
             is_delegated: !who.is_superuser(),
             ..SubscriptionOptions::default()
         });
-        self.check_options_are_open(newer)?;
+        self.check_options_are_open(catalog, newer)?;
         if store.find(database, name).await?.is_some() {
             let message = format!("subscription \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -448,15 +452,15 @@ impl Session {
             lineage: self.shared.kv.site().stamp(),
             options: newer,
         };
-        target_of(&subscription, &catalog)?;
+        target_of(&subscription, catalog)?;
         if options.connects == Some(false) {
             let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
             self.notice(sink, Severity::Warning, &SqlError::new(SqlState::WARNING, message));
             return store.create(&subscription, &Followed::default()).await;
         }
-        let mut publisher = self.publisher(&subscription).await?;
+        let mut publisher = self.publisher(catalog, &subscription).await?;
         let copied = (options.copies == Some(false)).then_some(0);
-        let tables = self.tables_to_follow(&mut publisher, publications, copied).await?;
+        let tables = self.tables_to_follow(catalog, &mut publisher, publications, copied).await?;
         if creates_slot && let Some(slot) = &slot {
             check_slot_name(slot)?;
             let options =
@@ -475,16 +479,16 @@ impl Session {
     /// Asks the publisher again which tables there are.
     async fn refresh_tables(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
         store: &Subscriptions,
         known: &Subscription,
         copies: bool,
     ) -> Result<()> {
-        let mut publisher = self.publisher(known).await?;
+        let mut publisher = self.publisher(catalog, known).await?;
         let copied = (!copies).then_some(0);
-        let tables = self.tables_to_follow(&mut publisher, &known.publications, copied).await?;
-        let catalog = self.snapshot();
+        let tables = self.tables_to_follow(catalog, &mut publisher, &known.publications, copied).await?;
         let change = |followed: &mut Followed| {
-            followed.look_up(&catalog, known.database);
+            followed.look_up(catalog, known.database);
             let old = std::mem::take(&mut followed.tables);
             let kept = |table: &FollowedTable| {
                 let known = old.iter().find(|t| t.id == table.id);
@@ -497,6 +501,8 @@ impl Session {
 
     async fn unsubscribe(
         &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
         store: &Subscriptions,
         known: &Subscription,
         sink: &mut dyn ResultSink,
@@ -505,7 +511,7 @@ impl Session {
             let message = format!("replication slot \"{slot}\" is not dropped: it {INHERITED}");
             self.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         } else if let Some(slot) = &known.slot {
-            self.refuse_in_block("DROP SUBSCRIPTION")?;
+            txn.refuse_in_block("DROP SUBSCRIPTION")?;
             // Nobody reads for the slot then.
             store
                 .alter(known.database, &known.name, |s| {
@@ -513,7 +519,7 @@ impl Session {
                     Ok(())
                 })
                 .await?;
-            let dropped = match self.publisher(known).await {
+            let dropped = match self.publisher(catalog, known).await {
                 Ok(mut publisher) => {
                     let command = format!("DROP_REPLICATION_SLOT \"{slot}\" WAIT");
                     let dropped = self.cancel.guard(publisher.query(&command)).await?;
@@ -537,6 +543,16 @@ impl Session {
             self.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
         }
         store.drop(known).await
+    }
+}
+
+impl Txn {
+    fn refuse_in_block(&self, what: &str) -> Result<()> {
+        if !self.is_block() {
+            return Ok(());
+        }
+        let message = format!("{what} cannot run inside a transaction block");
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 }
 

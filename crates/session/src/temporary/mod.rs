@@ -98,8 +98,14 @@ impl Session {
         if self.temporary.is_some() {
             return;
         }
-        let database = self.shared.catalog.latest().database(&self.database).map_or(DatabaseId(0), |d| d.id);
-        let temporary = Temporaries::new(database, &self.identity.user, self.id());
+        let database = self
+            .client
+            .shared
+            .catalog
+            .latest()
+            .database(&self.client.database)
+            .map_or(DatabaseId(0), |d| d.id);
+        let temporary = Temporaries::new(database, &self.client.identity.user, self.id());
         if let Some(t) = self.txn.open_mut() {
             // Savepoints from before have the store's numbers.
             let mut earlier = Vec::new();
@@ -116,7 +122,7 @@ impl Session {
     /// The session has none any more.
     pub(crate) fn discard_temporary(&mut self) {
         self.temporary = None;
-        self.sequences.discard_temporary();
+        self.client.sequences.discard_temporary();
     }
 
     /// A catalog with the session's temporary objects.
@@ -125,10 +131,5 @@ impl Session {
             Some(temporary) => temporary.over(&catalog),
             None => catalog,
         }
-    }
-
-    /// What the session's temporary objects are, to go back to.
-    pub(crate) fn temporary_mark(&self) -> Option<Temporary> {
-        self.temporary.as_ref().map(|temporary| temporary.objects.lock().clone())
     }
 }

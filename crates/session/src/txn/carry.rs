@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogGuard, Impact};
-use meridian_exec::DeferredMark;
-use meridian_kv_api::{KvTxn, Savepoint};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::activity::WrittenTables;

@@ -9,7 +9,10 @@ use meridian_services::modes::Modes;
 use meridian_services::settings::SettingsMark;
 
 use super::carry::Origin;
-use crate::session::Session;
+use crate::client::Client;
+use crate::run::portals::Portals;
+use crate::temporary::Temporaries;
+use crate::txn::Txn;
 use crate::txn::state::Transition;
 
 /// A moment of a transaction. Taking one copies only counters and pointers.
@@ -57,65 +60,76 @@ pub(crate) enum Undo {
     Transaction,
 }
 
-impl Session {
+impl Client {
     /// The present state, without a savepoint in the store.
-    pub(crate) fn checkpoint(&self) -> Checkpoint {
-        let t = &self.txn;
+    pub(crate) fn checkpoint(
+        &self,
+        txn: &Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+    ) -> Checkpoint {
+        let t = txn;
         Checkpoint {
             kv: None,
             released_in: None,
             origin: None,
             modes: t.modes.clone(),
             settings: self.settings.lock().mark(),
-            portals: self.portals.created(),
+            portals: portals.created(),
             savepoints: t.attempt.savepoints.len(),
             draft: t.draft().map(Box::new),
             guards: t.guards.mark(),
             new_tables: t.attempt.new_tables.len(),
-            temporary: self.temporary_mark().map(Box::new),
+            temporary: temporary.as_ref().map(|temporary| Box::new(temporary.objects.lock().clone())),
             deferred: t.open().map(|t| t.attempt.deferred.mark()),
         }
     }
 
     /// Returns to a checkpoint. The caller has undone the rows, for which the first three fields are.
-    pub(crate) fn restore(&mut self, checkpoint: &Checkpoint, undo: Undo) {
+    pub(crate) fn restore(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &mut Option<Temporaries>,
+        portals: &mut Portals,
+        checkpoint: &Checkpoint,
+        undo: Undo,
+    ) {
         let Checkpoint {
             kv: _,
             released_in: _,
             origin: _,
             modes,
             settings,
-            portals,
+            portals: created,
             savepoints,
             draft,
             guards,
             new_tables,
-            temporary,
+            temporary: objects,
             deferred,
         } = checkpoint;
-        let t = &mut self.txn;
-        t.restore_draft(draft.as_deref().cloned());
-        t.guards.restore(*guards);
-        t.attempt.new_tables.truncate(*new_tables);
-        if let Some(objects) = &mut self.temporary {
-            objects.restore(temporary.as_deref().cloned());
+        txn.restore_draft(draft.as_deref().cloned());
+        txn.guards.restore(*guards);
+        txn.attempt.new_tables.truncate(*new_tables);
+        if let Some(temporary) = temporary {
+            temporary.restore(objects.as_deref().cloned());
         }
         if undo != Undo::Handler {
-            t.pass(Transition::Undo);
-            t.attempt.savepoints.truncate(*savepoints);
+            txn.pass(Transition::Undo);
+            txn.attempt.savepoints.truncate(*savepoints);
             match deferred {
-                Some(mark) if undo == Undo::Savepoint => t.attempt.deferred.roll_back_to(mark),
-                Some(mark) => t.attempt.deferred.restore(mark),
+                Some(mark) if undo == Undo::Savepoint => txn.attempt.deferred.roll_back_to(mark),
+                Some(mark) => txn.attempt.deferred.restore(mark),
                 None => {}
             }
             if undo == Undo::Transaction {
-                t.modes = modes.clone();
+                txn.modes = modes.clone();
             } else {
-                t.modes.read_only = modes.read_only;
-                self.portals.retain(|portal| portal.is_held_over() || portal.serial <= *portals);
+                txn.modes.read_only = modes.read_only;
+                portals.retain(|portal| portal.is_held_over() || portal.serial <= *created);
             }
             self.settings.lock().restore(settings);
-            self.note_modes();
+            self.note_modes(txn);
         }
         self.note_superuser();
     }

@@ -18,20 +18,18 @@ pub(crate) mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{Draft, Temporary};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::{Deferred, DeferredMark};
-use meridian_kv_api::{KvTxn, Reads, Savepoint};
+use meridian_exec::Deferred;
+use meridian_kv_api::{KvTxn, Reads};
 use meridian_plan::session::{Isolation, TransactionModes};
 use meridian_schema::{BlockChange, Scaffolds, Unsplit};
 use meridian_services::modes::Modes;
-use meridian_services::settings::SettingsMark;
 use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;
 use crate::catalog_access::Lease;
 use crate::transaction_timeout::Timer;
-use crate::txn::carry::{CarryState, Origin};
+use crate::txn::carry::CarryState;
 use crate::txn::checkpoint::Checkpoint;
 use crate::txn::guards::Guards;
 use crate::txn::journal::{Journal, Lost};

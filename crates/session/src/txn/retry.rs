@@ -3,23 +3,16 @@
 use std::time::Duration;
 
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::{CancelHandle, is_retry};
 use meridian_kv_api::Reads;
 use meridian_plan::session::Isolation;
-use meridian_services::advisory::SessionLocks;
-use meridian_services::conflicts::{RetryCounters, count};
-use meridian_services::sequences::SessionSequences;
 use meridian_types::TxnId;
-use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::Attempt;
-use crate::api::{Flow, ResultSink};
-use crate::cache::CachedPlan;
+use crate::api::Flow;
 use crate::measure::StatementClock;
 use crate::txn::Txn;
-use crate::txn::digest::Digesting;
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
 use crate::txn::store::Outlook;
 

@@ -3,30 +3,20 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::boxed;
-use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, Checkpoint, Job, TableId, WalkPlan};
+use meridian_catalog::{CatalogSnapshot, TableId, WalkPlan};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_binary};
 use meridian_exec::walk::{Window, spans_to_walk};
-use meridian_exec::{Statement, is_retry, sql_error};
-use meridian_keys::JobId;
-use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_plan::ParsedStatement;
 use meridian_plan::batched::refused;
-use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
-use meridian_services::planted::{Bug, has};
-use meridian_services::sequences::node::Rule;
-use meridian_types::{Key, Span, limits};
-use tokio::time::Instant;
+use meridian_types::Span;
 
 use super::{parameter_type, signature};
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
-use crate::factory::SessionFactory;
 use crate::run::begin::Begun;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 use crate::txn::journal::Call;
 
 /// A job's session with its statement.
@@ -75,8 +65,8 @@ impl Batches {
     #[boxed]
     pub async fn open(&mut self, reads_under_locks: bool, keeps_catalog: bool) -> Result<()> {
         let session = &mut self.session;
-        session.begin_statement(self.parsed.text.clone());
-        session.open_txn();
+        session.client.begin_statement(self.parsed.text.clone());
+        session.client.open_txn(&mut session.txn, &session.temporary, &session.portals);
         if reads_under_locks {
             session.txn.continue_routine(None, 1);
         }
@@ -146,7 +136,7 @@ impl Batches {
     /// The error of a batch, or a conflict if the rows behind it were those of a lost commit.
     #[boxed]
     pub async fn confirm_error(&mut self, error: SqlError) -> SqlError {
-        self.session.confirm_error(error).await
+        self.session.client.confirm_error(&self.session.txn, error).await
     }
 
     #[boxed]

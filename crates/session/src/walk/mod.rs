@@ -22,9 +22,11 @@ use meridian_types::Gate;
 
 use crate::api::{ResultSink, Severity};
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::commands::control::not_in_block;
 use crate::run::answer::command_tag;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// Settings that the batches take from the client, besides those of every job.
 const OF_BATCHES: [&str; 4] =
@@ -32,10 +34,10 @@ const OF_BATCHES: [&str; 4] =
 
 /// `true` if the statement runs as partitioned DML. A routine's statements never do, and a temporary table has no other
 /// writers to make room for.
-pub(crate) fn applies(session: &Session, plan: &CachedPlan) -> bool {
+pub(crate) fn applies(client: &Client, txn: &Txn, plan: &CachedPlan) -> bool {
     matches!(plan.planned.tag, CommandTag::Update | CommandTag::Delete)
-        && session.settings.effective().partitions_dml
-        && session.txn.open().is_some_and(|t| !t.calls.is_nested())
+        && client.settings.effective().partitions_dml
+        && txn.open().is_some_and(|t| !t.calls.is_nested())
         && !plan.planned.changed_table().is_some_and(|table| table.id.is_temporary())
 }
 
@@ -47,9 +49,9 @@ pub(crate) fn run<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let runner = session.factory.runner()?;
+        let runner = session.client.factory.runner()?;
         let job = submit(session, plan, &params).await?;
-        let (id, factory) = (job.id, session.factory.clone());
+        let (id, factory) = (job.id, session.client.factory.clone());
         let task = tokio::spawn(runner.walk(factory, job));
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let services = DdlServices { notices: Some(notices), ..session.ddl_services() };
@@ -60,24 +62,24 @@ pub(crate) fn run<'a>(
                 biased;
                 rows = &mut ended => break rows,
                 Some(text) = progress.recv() => {
-                    session.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
+                    session.client.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
                     // The job continues if the client has disconnected.
                     let _ = sink.flush().await;
                 }
             }
         };
         // The session's receipt covers the batches, also those of a job that has failed.
-        if let Ok(now) = session.shared.kv.now() {
-            session.info.lock().causes.note(session.shared.kv.site().view, now.latest());
+        if let Ok(now) = session.client.shared.kv.now() {
+            session.client.info.lock().causes.note(session.client.shared.kv.site().view, now.latest());
         }
-        session.complete(sink, command_tag(&plan.planned.tag, 0, rows?));
+        session.client.complete(sink, command_tag(&plan.planned.tag, 0, rows?));
         Ok(())
     })
 }
 
 /// Checks the statement, ends the session's implicit transaction, and stores the job.
 pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[Datum]) -> Result<Job> {
-    session.adopt_read_only();
+    session.client.adopt_read_only(&mut session.txn);
     let t = &session.txn;
     if t.is_explicit() || t.attempt.has_run || (t.is_implicit_block && t.has_more) {
         return Err(not_in_block("partitioned DML")
@@ -90,7 +92,7 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
             "DELETE"
         }));
     }
-    let (role, catalog) = (session.role(), session.snapshot());
+    let (role, catalog) = (session.client.role(), session.snapshot());
     if !catalog.has(Gate::Migrations4) {
         return Err(SqlError::unsupported("partitioned DML below cluster version 4")
             .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 4."));
@@ -98,13 +100,13 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
     let (parsed, _) = plan.source.as_ref().ok_or_else(|| refused("this statement"))?;
     let types = &plan.planned.param_types;
     let planned = session.plan(&Arc::new(parsed.in_batches()?), types)?.planned;
-    session.authorize(&planned, &role, &catalog)?;
+    session.client.authorize(&mut session.txn, &planned, &role, &catalog)?;
     if planned.uses.iter().any(|id| id.is_temporary()) {
         return Err(refused("a temporary object"));
     }
     let (write, _) = planned.batched_write().ok_or_else(|| refused("this statement"))?;
     let tables = catalog.written_tables(&write.table, write.routing.is_some());
-    let lock_timeout = session.settings.effective().lock_timeout.unwrap_or_default();
+    let lock_timeout = session.client.settings.effective().lock_timeout.unwrap_or_default();
     let walk = WalkPlan {
         parameters: types
             .iter()
@@ -117,12 +119,12 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
     };
     let mut services = DdlServices { statement_text: parsed.text.clone(), ..session.ddl_services() };
     for name in OF_BATCHES {
-        let (name, value) = session.settings.lock().show(name)?;
+        let (name, value) = session.client.settings.lock().show(name)?;
         services.job_session.settings.insert(name, value.to_string());
     }
     // From here on no retry may repeat the statement, so it is no part of any transaction.
     session.commit().await?;
-    let parent = session.origin.runner();
+    let parent = session.client.origin.runner();
     let work =
         JobWork::PartitionedDml { is_expiry: parent.is_some_and(|parent| parent.job().table.is_some()) };
     services.walks().create(&write.table, work, &walk, parent).await

@@ -6,7 +6,8 @@ use meridian_plan::session::Isolation;
 use meridian_services::conflicts::{Entry, Source};
 use meridian_services::statistics::shape_text;
 
-use crate::session::Session;
+use crate::client::Client;
+use crate::txn::Txn;
 use crate::txn::journal::Call;
 
 /// The characters that an entry keeps of a statement, and of its parameters.
@@ -21,7 +22,7 @@ pub(crate) struct Circumstances {
     pub(crate) stale: Option<Call>,
 }
 
-impl Session {
+impl Client {
     /// Completes an error for the client. A conflict gets its opponent and, where it helps, the way to avoid it.
     pub(crate) fn for_client(&self, error: SqlError) -> SqlError {
         if error.damaged_key.is_some() {
@@ -57,7 +58,7 @@ impl Session {
     }
 
     /// Records a conflict that goes to the client.
-    pub(crate) fn note_conflict(&self, error: &SqlError) {
+    pub(crate) fn note_conflict(&self, txn: &Txn, error: &SqlError) {
         let stale = self.clock.conflict.lock().stale.take();
         // Other statements than these may hold a password.
         let stale = stale.filter(|call| call.plan.rows.is_some() || !call.params.is_empty());
@@ -67,7 +68,7 @@ impl Session {
         let entry = Entry {
             failures: 1,
             last: self.clock.started,
-            example: stale.as_ref().map(|call| self.example(call)),
+            example: stale.as_ref().map(|call| self.example(txn, call)),
             cause: self.conflict_text(error, true),
             advice: self.isolation_advice(),
         };
@@ -75,8 +76,8 @@ impl Session {
     }
 
     /// The values that select a call's rows: its parameters, or else its text with the literals.
-    fn example(&self, call: &Call) -> String {
-        let context = self.context().eval(0);
+    fn example(&self, txn: &Txn, call: &Call) -> String {
+        let context = self.context(txn).eval(0);
         let text = |(value, ty): (&Datum, _)| {
             if value.is_null() { "NULL".to_owned() } else { to_text(&context, value, ty) }
         };

@@ -18,6 +18,7 @@ use meridian_plan::masked;
 use meridian_services::statistics::Took;
 use meridian_trace::{Context, Kind, Span};
 
+use crate::client::Client;
 use crate::measure::StatementClock;
 use crate::session::Session;
 
@@ -158,6 +159,15 @@ impl StatementClock {
 }
 
 impl Session {
+    /// Pauses timing between messages of the extended protocol, except during a COPY.
+    pub(crate) fn pause_watch(&mut self) {
+        if let Some(watch) = self.client.clock.watch.get_mut().as_mut().filter(|_| self.copy.is_none()) {
+            watch.pause();
+        }
+    }
+}
+
+impl Client {
     /// A query string begins. Returns the text to run.
     pub(crate) fn watch_query(&mut self, sql: &str) -> Arc<str> {
         let (text, parent) = split(sql);
@@ -213,13 +223,6 @@ impl Session {
             conflict: None,
             state: SqlState::SUCCESSFUL_COMPLETION,
         }));
-    }
-
-    /// Pauses timing between messages of the extended protocol, except during a COPY.
-    pub(crate) fn pause_watch(&mut self) {
-        if let Some(watch) = self.clock.watch.get_mut().as_mut().filter(|_| self.copy.is_none()) {
-            watch.pause();
-        }
     }
 
     /// Ends the watch: logs a slow statement and closes its span.

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use meridian_datum::SqlError;
 use meridian_keys::{IndexKey, Pretty};
 
-use crate::session::Session;
+use crate::client::Client;
 
-impl Session {
+impl Client {
     /// Adds the older transaction to the detail of a wound.
     pub(super) fn with_wound(&self, error: SqlError) -> SqlError {
         if error.wounder.is_none() {

@@ -8,7 +8,8 @@ use meridian_plan::session::ArgumentCalls;
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
-use crate::protocol::statements::{Prepared, duplicate_statement, unknown_statement};
+use crate::client::Client;
+use crate::protocol::statements::{Prepared, PreparedStatements, duplicate_statement, unknown_statement};
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::journal::{Call, Request};
@@ -25,10 +26,11 @@ impl Session {
         }
         let plan = Arc::new(self.plan(&parsed, types)?);
         let text = parsed.query_string();
-        self.statements
-            .by_name
-            .insert(name.to_owned(), Arc::new(Prepared::new(text, Some(parsed), plan, true, self.now())));
-        self.note_prepared();
+        self.statements.by_name.insert(
+            name.to_owned(),
+            Arc::new(Prepared::new(text, Some(parsed), plan, true, self.client.now())),
+        );
+        self.client.note_prepared(&mut self.statements);
         Ok("PREPARE")
     }
 
@@ -92,7 +94,8 @@ impl Session {
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
             }
             // The arguments are no earlier statement, which partitioned DML and AS OF SYSTEM TIME would refuse.
-            let (is_walk, is_past) = (crate::walk::applies(self, &plan), plan.planned.as_of.is_some());
+            let (is_walk, is_past) =
+                (crate::walk::applies(&self.client, &self.txn, &plan), plan.planned.as_of.is_some());
             if let Some(t) = self.txn.open_mut().filter(|_| is_walk || is_past) {
                 t.attempt.has_run = had_run;
                 if is_past && !had_kv && t.attempt.kv_read_only {
@@ -115,28 +118,34 @@ impl Session {
             // The journal has the statement that has called the routine.
             let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
             let result = self.run_nested(Task::Call(&Call::new(plan.clone(), params, rows)), sink).await;
-            crate::audit::end(self, audited, result.as_ref().err(), false);
+            crate::audit::end(&self.client, audited, result.as_ref().err(), false);
             return result;
         }
         // The prepared statement ends by itself, so that it can run again alone after a schema change.
         if calls != ArgumentCalls::Absent {
-            self.take_late_locks().await?;
+            self.client.take_late_locks(&self.txn).await?;
             crate::carry::end_work(self).await;
         }
         self.txn.calls.takes_late_locks = false;
         Box::pin(self.submit(Request::Run(Call { describes, ..Call::new(plan, params, rows) }), sink)).await
     }
+}
 
-    pub(super) fn deallocate(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
+impl Client {
+    pub(super) fn deallocate(
+        &mut self,
+        statements: &mut PreparedStatements,
+        name: Option<&str>,
+    ) -> Result<&'static str, SqlError> {
         let tag = match name {
             None => {
-                self.statements.by_name.clear();
+                statements.by_name.clear();
                 "DEALLOCATE ALL"
             }
-            Some(name) if self.statements.by_name.remove(name).is_some() => "DEALLOCATE",
+            Some(name) if statements.by_name.remove(name).is_some() => "DEALLOCATE",
             Some(name) => return Err(unknown_statement(name)),
         };
-        self.note_prepared();
+        self.note_prepared(statements);
         Ok(tag)
     }
 }

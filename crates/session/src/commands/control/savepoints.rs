@@ -3,83 +3,105 @@
 use meridian_datum::SqlError;
 
 use super::only_in_block;
-use crate::session::Session;
+use crate::client::Client;
+use crate::run::portals::Portals;
+use crate::temporary::Temporaries;
+use crate::txn::Txn;
 use crate::txn::checkpoint::Undo;
 
-impl Session {
-    pub(super) fn savepoint(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = &self.txn;
-        if !t.is_explicit() {
+impl Client {
+    pub(super) fn savepoint(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+        name: &str,
+    ) -> Result<&'static str, SqlError> {
+        if !txn.is_explicit() {
             return Err(only_in_block("SAVEPOINT"));
         }
-        self.mark(name);
+        self.mark(txn, temporary, portals, name);
         Ok("SAVEPOINT")
     }
 
     /// Creates a savepoint.
-    pub(crate) fn mark(&mut self, name: &str) {
-        let (mut mark, t) = (self.checkpoint(), &mut self.txn);
+    pub(crate) fn mark(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+        name: &str,
+    ) {
+        let (mut mark, t) = (self.checkpoint(txn, temporary, portals), &mut *txn);
         mark.kv = t.attempt.kv.as_ref().filter(|_| !t.attempt.kv_is_spent).map(|kv| kv.savepoint());
         t.attempt.savepoints.push((name.to_owned(), mark));
     }
 
-    pub(super) fn release(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = &mut self.txn;
-        if !t.is_explicit() {
+    pub(super) fn release(&mut self, txn: &mut Txn, name: &str) -> Result<&'static str, SqlError> {
+        if !txn.is_explicit() {
             return Err(only_in_block("RELEASE SAVEPOINT"));
         }
-        self.release_mark(name)?;
+        self.release_mark(txn, name)?;
         Ok("RELEASE")
     }
 
     /// Releases the latest savepoint of this name, and all later ones.
-    pub(crate) fn release_mark(&mut self, name: &str) -> Result<(), SqlError> {
-        let t = &mut self.txn;
-        let at = t.find_savepoint(name)?;
-        if let (Some(kv), Some(mark)) = (&t.attempt.kv, t.attempt.savepoints[at].1.kv) {
+    pub(crate) fn release_mark(&mut self, txn: &mut Txn, name: &str) -> Result<(), SqlError> {
+        let at = txn.find_savepoint(name)?;
+        if let (Some(kv), Some(mark)) = (&txn.attempt.kv, txn.attempt.savepoints[at].1.kv) {
             kv.release(mark);
         }
-        t.modes.read_only = t.attempt.savepoints[at].1.modes.read_only;
-        t.attempt.savepoints.truncate(at);
-        self.note_modes();
+        txn.modes.read_only = txn.attempt.savepoints[at].1.modes.read_only;
+        txn.attempt.savepoints.truncate(at);
+        self.note_modes(txn);
         Ok(())
     }
 
-    pub(super) async fn roll_back_to(&mut self, name: &str) -> Result<&'static str, SqlError> {
-        let t = &mut self.txn;
-        if !t.is_explicit() {
+    pub(super) async fn roll_back_to(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &mut Option<Temporaries>,
+        portals: &mut Portals,
+        name: &str,
+    ) -> Result<&'static str, SqlError> {
+        if !txn.is_explicit() {
             return Err(only_in_block("ROLLBACK TO SAVEPOINT"));
         }
-        self.roll_back_to_mark(name).await?;
+        self.roll_back_to_mark(txn, temporary, portals, name).await?;
         Ok("ROLLBACK")
     }
 
     /// Rolls back to the latest savepoint of this name, which stays defined.
-    pub(crate) async fn roll_back_to_mark(&mut self, name: &str) -> Result<(), SqlError> {
-        let t = &mut self.txn;
-        let at = t.find_savepoint(name)?;
-        t.attempt.savepoints.truncate(at + 1);
-        let outcome = match (&t.attempt.kv, t.attempt.savepoints[at].1.kv) {
+    pub(crate) async fn roll_back_to_mark(
+        &mut self,
+        txn: &mut Txn,
+        temporary: &mut Option<Temporaries>,
+        portals: &mut Portals,
+        name: &str,
+    ) -> Result<(), SqlError> {
+        let at = txn.find_savepoint(name)?;
+        txn.attempt.savepoints.truncate(at + 1);
+        let outcome = match (&txn.attempt.kv, txn.attempt.savepoints[at].1.kv) {
             (Some(kv), Some(to)) => kv.rollback_to(to).await,
             // A snapshot stays. Only rows of temporary tables have been written beside it.
-            (Some(_), None) if t.attempt.kv_read_only => {
-                self.temporary.iter().for_each(|temporary| temporary.undo_writes());
+            (Some(_), None) if txn.attempt.kv_read_only => {
+                temporary.iter().for_each(|temporary| temporary.undo_writes());
                 Ok(())
             }
             // The store's transaction began after the savepoint, so all of it is undone.
             (Some(_), None) => {
-                t.roll_back_kv().await;
+                txn.roll_back_kv().await;
                 Ok(())
             }
             (None, _) => Ok(()),
         };
         outcome.map_err(meridian_exec::sql_error)?;
         // Without the store's savepoint no row is left, so the transaction keeps its catalog.
-        let (name, mut mark) = t.attempt.savepoints.remove(at);
-        t.return_to_origin(mark.origin.take().filter(|_| mark.kv.is_some()));
-        self.restore(&mark, Undo::Savepoint);
-        self.txn.attempt.savepoints.push((name, mark));
-        Box::pin(self.txn.trim_scaffolds()).await;
+        let (name, mut mark) = txn.attempt.savepoints.remove(at);
+        txn.return_to_origin(mark.origin.take().filter(|_| mark.kv.is_some()));
+        self.restore(txn, temporary, portals, &mark, Undo::Savepoint);
+        txn.attempt.savepoints.push((name, mark));
+        Box::pin(txn.trim_scaffolds()).await;
         Ok(())
     }
 }

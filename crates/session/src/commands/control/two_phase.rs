@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::boxed;
-use meridian_catalog::{DatabaseId, TableId};
+use meridian_catalog::{CatalogSnapshot, DatabaseId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::two_phase::{self, Named};
-use meridian_exec::{Deferred, outdated_plan, sql_error};
+use meridian_exec::two_phase::Named;
+use meridian_exec::{Deferred, outdated_plan, sql_error, two_phase};
 use meridian_kv_api::{KvTxn, ReadWriteOptions};
 use meridian_types::Gate;
 
 use super::not_in_block;
 use crate::api::ResultSink;
+use crate::client::Client;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// The longest identifier, as in PostgreSQL.
 const GID_BYTES_MAX: usize = 199;
@@ -41,10 +43,10 @@ impl Session {
         if self.txn.open().is_some_and(|t| t.attempt.carry.is_on && t.attempt.kv.is_some()) {
             crate::carry::to_present(self).await?;
         }
-        let mut named = self.named(gid);
-        let advisory = self.locks.of_transaction()?;
+        let mut named = self.client.named(&self.snapshot(), gid);
+        let advisory = self.client.locks.of_transaction()?;
         // Older nodes would drop the owner's oid from the record, and never release its advisory locks.
-        let is_upgraded = self.shared.server.cluster.has(Gate::Catalog4);
+        let is_upgraded = self.client.shared.server.cluster.has(Gate::Catalog4);
         if !is_upgraded {
             named.role_id = 0;
         }
@@ -53,7 +55,7 @@ impl Session {
         if gid.len() > GID_BYTES_MAX {
             return Err(SqlError::invalid_parameter(format!("transaction identifier \"{gid}\" is too long")));
         }
-        if !self.shared.server.cluster.has(Gate::Transactions3) {
+        if !self.client.shared.server.cluster.has(Gate::Transactions3) {
             let message = "PREPARE TRANSACTION needs version 3 of the cluster";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("Finish the upgrade with SET CLUSTER SETTING version = 3."));
@@ -71,14 +73,14 @@ impl Session {
         }
         let own = t.attempt.kv.clone().filter(|_| !t.attempt.kv_read_only);
         let txn: Arc<dyn KvTxn> =
-            own.unwrap_or_else(|| self.shared.kv.begin(ReadWriteOptions::default()).into());
-        txn.set_lock_timeout(self.settings.effective().lock_timeout);
+            own.unwrap_or_else(|| self.client.shared.kv.begin(ReadWriteOptions::default()).into());
+        txn.set_lock_timeout(self.client.settings.effective().lock_timeout);
         let used = crate::carry::lock_descriptors(self, &*txn).await?;
         let t = &self.txn;
-        let (store, log, catalog) = (&*self.shared.kv, t.attempt.deferred.log(), self.snapshot());
-        let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
+        let (store, log, catalog) = (&*self.client.shared.kv, t.attempt.deferred.log(), self.snapshot());
+        let held = self.client.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
         // A publication changes no descriptor of its tables, but subscribers would miss rows that were not logged for it.
-        let latest = self.shared.catalog.acquire().await.map_err(sql_error)?;
+        let latest = self.client.shared.catalog.acquire().await.map_err(sql_error)?;
         if !used.iter().all(|id| catalog.logs_the_same(latest.snapshot(), TableId(id.0))) {
             return Err(outdated_plan());
         }
@@ -92,13 +94,21 @@ impl Session {
         (t.attempt.kv, t.attempt.deferred) = (None, Deferred::default());
         Ok(())
     }
+}
 
-    pub(super) async fn finish_prepared(&mut self, gid: &str, commits: bool) -> Result<&'static str> {
+impl Client {
+    pub(super) async fn finish_prepared(
+        &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        gid: &str,
+        commits: bool,
+    ) -> Result<&'static str> {
         let tag = if commits { "COMMIT PREPARED" } else { "ROLLBACK PREPARED" };
-        if self.txn.open().is_some_and(|t| t.is_block() || t.attempt.has_run) {
+        if txn.open().is_some_and(|t| t.is_block() || t.attempt.has_run) {
             return Err(not_in_block(tag));
         }
-        let named = self.named(gid);
+        let named = self.named(catalog, gid);
         two_phase::finish(&*self.shared.kv, &named, commits).await.map(|()| tag)
     }
 
@@ -110,13 +120,13 @@ impl Session {
         Err(SqlError::new(SqlState::OBJECT_IN_USE, "database is being used by prepared transactions"))
     }
 
-    fn named(&self, gid: &str) -> Named {
-        let database = self.snapshot().database(&self.database).map_or(0, |database| database.id.0);
+    fn named(&self, catalog: &Arc<CatalogSnapshot>, gid: &str) -> Named {
+        let database = catalog.database(&self.database).map_or(0, |database| database.id.0);
         Named {
             gid: gid.to_owned(),
             role: self.role().to_string(),
-            role_id: self.snapshot().roles().named(&self.role()).map_or(0, |role| role.id.0),
-            is_superuser: self.is_superuser(),
+            role_id: catalog.roles().named(&self.role()).map_or(0, |role| role.id.0),
+            is_superuser: self.is_superuser(catalog),
             database,
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{PG_CRON, SchemaId, quote_ident};
+use meridian_catalog::{CatalogSnapshot, PG_CRON, SchemaId, quote_ident};
 use meridian_datum::{Result, SqlError};
 use meridian_plan::StatementPlan;
 use meridian_plan::ddl::Ddl;
@@ -44,10 +44,9 @@ const LIBRARIES: [(&str, &str, &str); 2] = [
 ];
 
 /// The scripts to run before a change and after it. Each is one DO.
-fn scripts(session: &Session, ddl: &Ddl) -> [Vec<String>; 2] {
+fn scripts(catalog: &Arc<CatalogSnapshot>, ddl: &Ddl) -> [Vec<String>; 2] {
     let [mut before, mut after] = [Vec::new(), Vec::new()];
     let Ddl::Extensions { database, extensions } = ddl else { return [before, after] };
-    let catalog = session.snapshot();
     let had =
         |name: &str| catalog.database_by_id(*database).and_then(|d| d.notes.extensions.get(name).copied());
     match (had(PG_CRON), extensions.get(PG_CRON)) {
@@ -71,8 +70,8 @@ fn scripts(session: &Session, ddl: &Ddl) -> [Vec<String>; 2] {
 }
 
 /// `true` if the change creates or drops such an extension.
-pub(crate) fn is_concerned(session: &Session, ddl: &Ddl) -> bool {
-    scripts(session, ddl).iter().any(|scripts| !scripts.is_empty())
+pub(crate) fn is_concerned(catalog: &Arc<CatalogSnapshot>, ddl: &Ddl) -> bool {
+    scripts(catalog, ddl).iter().any(|scripts| !scripts.is_empty())
 }
 
 /// Runs such a change. The script runs while the database lacks the extension, which protects its objects.
@@ -83,7 +82,7 @@ pub(crate) fn change<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let [before, after] = scripts(session, ddl);
+        let [before, after] = scripts(&session.snapshot(), ddl);
         let t = &mut session.txn;
         let has_more = std::mem::replace(&mut t.has_more, true);
         let mut answer = Answer::new(sink);
@@ -100,7 +99,7 @@ pub(crate) fn change<'a>(
         };
         let tag = changed.await;
         session.txn.has_more = has_more;
-        tag?.into_iter().for_each(|tag| session.complete(sink, tag));
+        tag?.into_iter().for_each(|tag| session.client.complete(sink, tag));
         Ok(())
     })
 }

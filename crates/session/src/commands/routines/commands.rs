@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, Draft, TableDesc, Temporary};
+use meridian_catalog::{CatalogSnapshot, TableDesc};
 use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::routine::{Command, Outcome, Present, Request, grown};
 use meridian_exec::{Deferred, Statement};
@@ -16,6 +16,7 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 use super::{Answer, is_routine, refuse};
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::checkpoint::Undo;
@@ -73,7 +74,7 @@ impl Session {
         let _served = deferred.commands().set_served(true);
         let (has_client, mut timer) = (sink.is_some(), None);
         loop {
-            let alarm = &self.view.notices.alarm;
+            let alarm = &self.client.view.notices.alarm;
             let next = std::future::poll_fn(|cx| match work.as_mut().poll(cx) {
                 Poll::Ready(done) => Poll::Ready(ControlFlow::Break(done)),
                 Poll::Pending => match deferred.commands().take(cx) {
@@ -88,7 +89,8 @@ impl Session {
             if let Some(request) = request {
                 self.answer_request(request, &deferred).await;
             } else if let Some(sink) = &mut sink {
-                Box::pin(crate::commands::routines::commands::send_ahead(self, &mut **sink)).await;
+                Box::pin(crate::commands::routines::commands::send_ahead(&mut self.client, &mut **sink))
+                    .await;
             }
         }
     }
@@ -98,14 +100,16 @@ impl Session {
         Box::pin(async move {
             let busy = deferred.commands().set_served(false);
             if let Some(before) = request.before {
-                before.get_or_init(|| Box::new(self.checkpoint()));
+                before.get_or_init(|| {
+                    Box::new(self.client.checkpoint(&self.txn, &self.temporary, &self.portals))
+                });
             }
             let result = match request.command {
                 Command::Run(text, command) => {
                     match crate::audit::begin(self, &command.planned, || text.clone()) {
                         Ok(audited) => {
                             let result = grown(self.run_for_function(&command)).await;
-                            crate::audit::end(self, audited, result.as_ref().err(), false);
+                            crate::audit::end(&self.client, audited, result.as_ref().err(), false);
                             result
                         }
                         Err(stalled) => Err(stalled),
@@ -114,7 +118,13 @@ impl Session {
                 Command::Undo(before) => {
                     let mark =
                         before.get().and_then(|mark| mark.downcast_ref()).expect("it was filled above");
-                    self.restore(mark, Undo::Handler);
+                    self.client.restore(
+                        &mut self.txn,
+                        &mut self.temporary,
+                        &mut self.portals,
+                        mark,
+                        Undo::Handler,
+                    );
                     Ok(Outcome::default())
                 }
                 Command::LastingEffect => {
@@ -149,14 +159,14 @@ impl Session {
         }
         let calls = &mut self.txn.calls;
         let outer = calls.command.replace(command.clone());
-        let (owner, last_tag) = (command.session.owner(), self.last_tag);
-        let caller = owner.map(|owner| self.settings.lock().set_owner(Some(owner.clone())));
+        let (owner, last_tag) = (command.session.owner(), self.client.last_tag);
+        let caller = owner.map(|owner| self.client.settings.lock().set_owner(Some(owner.clone())));
         let done = self.run_for_routine(&command.planned, command.params.clone(), false, None).await;
         if let Some(caller) = caller {
-            self.settings.lock().set_owner(caller);
-            self.note_superuser();
+            self.client.settings.lock().set_owner(caller);
+            self.client.note_superuser();
         }
-        self.last_tag = last_tag;
+        self.client.last_tag = last_tag;
         if let Some(t) = self.txn.open_mut() {
             t.calls.command = outer;
         }
@@ -189,7 +199,8 @@ impl Session {
         }
         let (catalog, private) = (self.snapshot(), self.private_catalog());
         let plan = Arc::new(CachedPlan::new(planned.clone(), None, None, &catalog, private.as_ref()));
-        let mut answer = Answer { inner: sink, notices: Some(self.view.notices.clone()), outcome, tag: None };
+        let mut answer =
+            Answer { inner: sink, notices: Some(self.client.view.notices.clone()), outcome, tag: None };
         let calls = &mut self.txn.calls;
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
         calls.is_in_utility |= is_atomic || !is_routine(planned);
@@ -214,10 +225,10 @@ fn refuse_in_query(statement: &SessionStatement) -> Result<(), SqlError> {
 }
 
 /// Sends all notices that the answer has so far, or will have.
-pub(crate) async fn send_ahead(session: &mut Session, sink: &mut dyn ResultSink) {
-    session.view.notices.alarm.clear();
-    let effective = session.settings.effective().into_owned();
-    let mut pending = session.view.notices.warnings();
+pub(crate) async fn send_ahead(client: &mut Client, sink: &mut dyn ResultSink) {
+    client.view.notices.alarm.clear();
+    let effective = client.settings.effective().into_owned();
+    let mut pending = client.view.notices.warnings();
     pending.retain(|(severity, _)| effective.sends(*severity));
     sink.send_notices_ahead(&pending).await;
 }

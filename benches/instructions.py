@@ -1,0 +1,89 @@
+#!/usr/bin/python3
+"""The instructions that one node runs for a select and an update by key, counted by callgrind.
+
+    instructions.py BINARY... [--profiles FOLDER]
+
+The binaries must be of one profile, and without the code layout. Needs valgrind and pgbench.
+Only the threads of SQL connections count: they also step the replica, and the others' work depends on timing.
+"""
+
+import argparse
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+PORT = 16900
+URL = f"postgresql://root@127.0.0.1:{PORT + 1}/defaultdb"
+CLOCK = ("--clock=system", "--clock-error=1ms")
+TRANSACTIONS = 1000
+STATEMENTS = {"select": "SELECT v FROM t WHERE k = :k", "update": "UPDATE t SET v = v + 1 WHERE k = :k"}
+SCHEMA = "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 50) g"
+
+
+def call(*command: object) -> None:
+    subprocess.run(list(map(str, command)), check=True, capture_output=True, timeout=300)
+
+
+def patiently(*command: object) -> None:
+    """A node takes a while to start under valgrind."""
+    for _ in range(120):
+        try:
+            return call(*command)
+        except subprocess.CalledProcessError:
+            time.sleep(1)
+    raise SystemExit(f"no answer to {command}")
+
+
+def instructions(profile: Path) -> int:
+    found = re.search(r"^totals: (\d+)", profile.read_text(), re.MULTILINE)
+    return int(found[1]) if found else 0
+
+
+def count(pid: int, folder: Path, statement: str) -> Path:
+    """Returns the profile of the connection's thread."""
+    script = folder / "script.sql"
+    script.write_text(f"\\set k random(1, 50)\n{statement}\n")
+    pgbench = ("pgbench", "--no-vacuum", "--protocol=prepared", "--random-seed=1", "--file", script, URL)
+    call(*pgbench, "--transactions", 200)
+    earlier = set(folder.glob("profile.*"))
+    call("callgrind_control", "--zero", pid)
+    call(*pgbench, "--transactions", TRANSACTIONS)
+    call("callgrind_control", "--dump", pid)
+    profiles = set(folder.glob("profile.*")) - earlier
+    return max((one for one in profiles if "meridian_pgwire_server" in one.read_text()), key=instructions)
+
+
+def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
+    valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--instr-atstart=no", "--fair-sched=yes"]
+    ports = [f"--{name}=127.0.0.1:{PORT + n}" for n, name in enumerate(("listen", "pg", "http"))]
+    start = [str(binary), "start", "--insecure", f"--data={folder}/data", *ports, f"--join=127.0.0.1:{PORT}", *CLOCK]
+    command = [*valgrind, f"--callgrind-out-file={folder}/profile", *start]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as node:
+        try:
+            patiently("psql", URL, "-c", SCHEMA)
+            call("callgrind_control", "--instr=on", node.pid)
+            for name, statement in STATEMENTS.items():
+                profile = count(node.pid, folder, statement)
+                print(f"| {binary.name} | {name} | {instructions(profile) // TRANSACTIONS:,} |", flush=True)
+                if profiles:
+                    shutil.copy(profile, profiles / f"{binary.name}.{name}")
+        finally:
+            node.kill()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", nargs="+", type=Path)
+    parser.add_argument("--profiles", type=Path, help="keeps the profiles there, for callgrind_annotate")
+    options = parser.parse_args()
+    print("| binary | statement by key | instructions |\n|---|---|---|")
+    for binary in options.binaries:
+        with tempfile.TemporaryDirectory() as folder:
+            measure(binary.resolve(), Path(folder), options.profiles)
+
+
+if __name__ == "__main__":
+    main()

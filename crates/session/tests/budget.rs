@@ -1,0 +1,57 @@
+//! Holds a select and an update by key to recorded counts, so that no feature taxes them unnoticed.
+//!
+//! The counts include the store in memory and the sink of the tests. `benches/instructions.py` measures a real node.
+
+use meridian_session::{BindParams, Session};
+
+use super::injection::watched;
+use super::walks::run;
+use super::{TextSink, World};
+
+/// A statement, whether it runs in a block, its allocations, and its calls of the store. Lower a count that has fallen.
+const BUDGETS: [(&str, bool, u64, usize); 4] = [
+    ("select v from t where k = $1", false, 0, 1),
+    ("update t set v = v + 1 where k = $1", false, 0, 3),
+    ("select v from t where k = $1", true, 0, 1),
+    ("update t set v = v + 1 where k = $1", true, 0, 2),
+];
+
+/// An optimiser removes some allocations, so a build may stay so far below the budget.
+const SLACK: u64 = 2;
+
+async fn execute(session: &mut Session, sink: &mut TextSink) {
+    let params = BindParams { parameter_formats: &[], parameters: &[Some(b"1")], result_formats: &[] };
+    sink.out.clear();
+    session.bind("", "by key", params).await.unwrap();
+    session.execute("", 0, sink).await.unwrap();
+    session.sync(sink).await.unwrap();
+}
+
+/// The least counts of several executions. Others also grow a vector or renew a lease.
+fn count(sql: &str, is_in_block: bool) -> (u64, usize) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (mut session, calls) = runtime.block_on(async {
+        let (world, calls) = watched(&World::new().await);
+        let mut session = world.session().await;
+        run(&mut session, "create table t (k int primary key, v int); insert into t values (1, 0)").await;
+        run(&mut session, if is_in_block { "begin" } else { "" }).await;
+        session.parse("by key", sql, &[]).await.unwrap();
+        (session, calls)
+    });
+    let mut sink = TextSink::default();
+    let once = |_| {
+        calls.lock().count = 0;
+        let heap = allocation_counter::measure(|| runtime.block_on(execute(&mut session, &mut sink)));
+        (heap.count_total, calls.lock().count)
+    };
+    (0..30).map(once).min().unwrap()
+}
+
+#[test]
+fn statements_by_key_keep_to_their_budgets() {
+    let counted = BUDGETS.map(|(sql, is_in_block, ..)| count(sql, is_in_block));
+    for ((sql, _, allocations, calls), found) in BUDGETS.into_iter().zip(counted) {
+        let fits = (found.0..=found.0 + SLACK).contains(&allocations) && found.1 == calls;
+        assert!(fits, "{sql} has left its budget; the counts are {counted:?}");
+    }
+}
