@@ -65,6 +65,8 @@ chaos: release
 	$(TARGET)/release/meridian sim --for 60s
 	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test whole_nodes
 	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test sessions random_backups
+	for route in template extended limited pipelined prepared; do MERIDIAN_ROUTE=$$route $(CARGO) test --release $(CRATES) \
+		--exclude meridian-sim-planted --test processes -- sql_files_answer isolation_anomalies levels:: || exit; done
 	$(CARGO) build --release $(CRATES) --bin chaos --bin slt
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network

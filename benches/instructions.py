@@ -17,7 +17,7 @@ from pathlib import Path
 
 PORT = 16900
 URL = f"postgresql://root@127.0.0.1:{PORT + 1}/defaultdb"
-CLOCK = ("--clock=system", "--clock-error=1ms")
+PEER, TIME_MASTER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 3}"
 TRANSACTIONS = 1000
 STATEMENTS = {"select": "SELECT v FROM t WHERE k = :k", "update": "UPDATE t SET v = v + 1 WHERE k = :k"}
 SCHEMA = "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 50) g"
@@ -25,6 +25,10 @@ SCHEMA = "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 F
 
 def call(*command: object) -> None:
     subprocess.run(list(map(str, command)), check=True, capture_output=True, timeout=300)
+
+
+def spawn(command: list[str]) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def patiently(*command: object) -> None:
@@ -59,10 +63,11 @@ def count(pid: int, folder: Path, statement: str) -> Path:
 def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
     valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--instr-atstart=no", "--fair-sched=yes"]
     ports = [f"--{name}=127.0.0.1:{PORT + n}" for n, name in enumerate(("listen", "pg", "http"))]
-    start = [str(binary), "start", "--insecure", f"--data={folder}/data", *ports, f"--join=127.0.0.1:{PORT}", *CLOCK]
-    command = [*valgrind, f"--callgrind-out-file={folder}/profile", *start]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as node:
+    start = [str(binary), "start", "--insecure", f"--data={folder}/data", f"--join={PEER}", f"--time-masters={TIME_MASTER}"]
+    command = [*valgrind, f"--callgrind-out-file={folder}/profile", *start, *ports]
+    with spawn([str(binary), "time-master", "--listen", TIME_MASTER]) as master, spawn(command) as node:
         try:
+            patiently(binary, "init", "--host", PEER)
             patiently("psql", URL, "-c", SCHEMA)
             call("callgrind_control", "--instr=on", node.pid)
             for name, statement in STATEMENTS.items():
@@ -72,6 +77,7 @@ def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
                     shutil.copy(profile, profiles / f"{binary.name}.{name}")
         finally:
             node.kill()
+            master.kill()
 
 
 def main() -> None:

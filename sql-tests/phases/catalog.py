@@ -89,6 +89,8 @@ def scripts(server: Path) -> Iterator[Phase]:
         yield Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
 
     yield drill("operators at random", "operators 1 3 rehearse set_back fail_over", 0.6)
+    drivers = drill("five drivers under contention", "drivers", 1)
+    yield replace(drivers, programs=[server, server.with_name("bank")])
     yield drill("alerts", "alerts --quick", 0.4)
     yield drill("packages", "dist", 0.8, ["docs/tutorial.md", "docs/testing.md"])
     yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.4"])

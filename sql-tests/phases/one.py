@@ -65,11 +65,11 @@ def run(name: str, arguments: Sequence[str]) -> int:
         return subprocess.call([SERVER.with_name("slt"), "demo", *files])
     drill = ROOT / "sql-tests/drills" / name.removeprefix("sql-tests/").removeprefix("drills/")
     if drill.is_file() and os.access(drill, os.X_OK):
-        build_server("slt")
+        build_server("slt", "bank")
         return subprocess.call([drill, *arguments])
     if phase := next((phase for phase in scripts(SERVER) if name in (phase.name, phase.slug)), None):
         if SERVER in phase.programs:
-            build_server("differential")
+            build_server("differential", "bank")
         command = f'port={FIRST_PORT}; {phase.command} "$@"'
         return subprocess.call(["bash", "-ec", command, name, *arguments], cwd=phase.folder)
     targets = cargo.targets()
