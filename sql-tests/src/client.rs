@@ -131,7 +131,11 @@ const FAILURES_MAX: usize = 100;
 /// an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
 pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     let records = read_file(path)?;
-    let route = Route::of(path);
+    // A file whose statements mean something else on a route says so in a comment.
+    let is_unfit = |route: &Route| {
+        std::fs::read_to_string(path).is_ok_and(|text| text.contains(&format!("# Not {}:", route.name())))
+    };
+    let route = Some(Route::of(path)).filter(|route| !is_unfit(route)).unwrap_or(Route::Simple);
     let relay = Relay::start(&in_version_of(path, url), route).await;
     let url = relay.url.clone();
     let mut runner = Runner::new(move || {

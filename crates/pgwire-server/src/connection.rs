@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures::FutureExt;
+use futures::future::Either;
 use meridian_datum::{SqlError, SqlState};
 use meridian_session::{
     BindParams, CancelHandle, Flow, Format, NetworkSettings, ResultSink, Session, TransactionStatus,
@@ -15,13 +16,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use crate::bodies::{Bind, Message, Parse, Target};
-use crate::encode;
 use crate::errors::protocol_violation;
 use crate::frames::FrameError;
-use crate::function_call;
 use crate::input::Input;
 use crate::sink::WireSink;
 use crate::streaming::{StreamEnd, stream};
+use crate::{encode, function_call};
 
 /// How long a running statement gets to stop after its session is terminated.
 pub(crate) const STOP_WITHIN: Duration = Duration::from_secs(2);
@@ -123,8 +123,14 @@ where
         exchange.idle = None;
         let check_interval = exchange.network.check_interval;
         exchange.sync_follows = input.has_next(b'S');
+        // Describe computes nothing, so its time and its memory need no account.
+        let is_supervised = !matches!(message, Message::Describe { .. });
         let request = pin!(exchange.handle(message));
-        let mut step = pin!(supervisor.request(request));
+        let mut step = pin!(if is_supervised {
+            Either::Left(supervisor.request(request))
+        } else {
+            Either::Right(request)
+        });
         // Most statements end at the first poll.
         let next = match futures::poll!(&mut step) {
             Poll::Ready(next) => next,

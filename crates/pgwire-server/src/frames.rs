@@ -51,7 +51,9 @@ impl Frames {
         buffer: &mut BytesMut,
         frame: &'f mut BytesMut,
     ) -> Result<Option<Message<'f>>, FrameError> {
-        self.skip(buffer);
+        if self.refused > 0 {
+            self.skip(buffer);
+        }
         if buffer.len() < 5 {
             return Ok(None);
         }

@@ -134,6 +134,7 @@ impl SessionInfo {
     }
 
     /// What the session does from now on.
+    #[inline]
     pub fn enter(&mut self, state: &'static str, now: i64) {
         if self.state != state {
             self.tally.spend(self.state, now - self.state_changed);

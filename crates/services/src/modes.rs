@@ -35,16 +35,19 @@ pub fn isolation_name(level: Isolation) -> &'static str {
 
 pub fn isolation_of(name: &str) -> Option<Isolation> {
     let all = [
-        Isolation::ReadUncommitted,
+        Isolation::Serializable,
         Isolation::ReadCommitted,
         Isolation::RepeatableRead,
-        Isolation::Serializable,
+        Isolation::ReadUncommitted,
     ];
-    all.into_iter().find(|level| isolation_name(*level).eq_ignore_ascii_case(name))
+    // Each transaction asks, and its level is spelled in lower case.
+    all.into_iter()
+        .find(|level| isolation_name(*level) == name || isolation_name(*level).eq_ignore_ascii_case(name))
 }
 
 impl Modes {
     /// The session's default modes.
+    #[inline]
     pub fn new(effective: &Effective) -> Self {
         let isolation = effective.default_isolation.clone();
         Modes {
@@ -59,6 +62,7 @@ impl Modes {
     }
 
     /// `true` if the client has chosen the isolation level.
+    #[inline]
     pub fn names_level(&self) -> bool {
         self.requested.is_some()
     }

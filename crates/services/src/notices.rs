@@ -40,6 +40,7 @@ impl NoticeAlarm {
         }
     }
 
+    #[inline]
     pub fn clear(&self) {
         *self.due.lock() = None;
     }
@@ -180,6 +181,7 @@ impl Notices {
     }
 
     /// What the client is to be warned of since it was asked last.
+    #[inline]
     pub fn take_warnings(&self) -> Vec<(Severity, SqlError)> {
         if !self.has_warnings() || !self.has_warnings.swap(false, Ordering::SeqCst) {
             return Vec::new();
@@ -188,11 +190,13 @@ impl Notices {
         std::mem::take(&mut self.state.lock().warnings)
     }
 
+    #[inline]
     pub fn has_warnings(&self) -> bool {
         self.has_warnings.load(Ordering::SeqCst)
     }
 
     /// Drops the messages of a statement that has ended, or that runs again.
+    #[inline]
     pub fn clear(&self) {
         self.take_warnings();
     }

@@ -63,6 +63,7 @@ impl Services {
     }
 
     /// The same, only if the catalog has changed.
+    #[inline]
     pub fn follow_limits(&self) {
         if self.limits.version.load(Ordering::Acquire) != self.catalog.version() {
             self.read_limits();

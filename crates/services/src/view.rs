@@ -96,11 +96,13 @@ impl View {
     }
 
     /// `true` if no part of the open transaction may run again.
+    #[inline]
     pub fn has_outside_effects(&self) -> bool {
         self.has_outside_effects.load(Ordering::Relaxed)
     }
 
     /// A transaction begins.
+    #[inline]
     pub fn forget_outside_effects(&self) {
         self.has_outside_effects.store(false, Ordering::Relaxed);
         // A cancelled call has left it set.

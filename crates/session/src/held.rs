@@ -32,14 +32,13 @@ impl SessionMemory {
 impl Session {
     /// Counts pending writes, the journal, temporary tables, prepared statements and portals. Returns their size.
     pub(crate) fn note_held(&self) -> usize {
-        let transaction = self.txn.open();
         // The count of an open transaction includes the temporary tables.
-        let writes = match transaction.and_then(|t| t.attempt.kv.as_ref()) {
+        let writes = match &self.txn.attempt.kv {
             Some(kv) => kv.held_bytes(),
             None => self.temporary.as_ref().map_or(0, Temporaries::bytes),
         };
         let portals: usize = self.portals.all().map(|(_, portal)| portal.held_bytes()).sum();
-        let others = transaction.map_or(0, |t| t.journal.held_bytes()) + portals + self.statements.bytes();
+        let others = self.txn.journal.held_bytes() + portals + self.statements.bytes();
         self.client.memory.supervisor.writes().set(writes);
         self.client.memory.held.set(others);
         writes + others

@@ -12,15 +12,13 @@
 //!                                   KvTxn <── begin, commit, savepoints
 //! ```
 //!
-//! # Life of a statement
-//! 1. [`Session::simple_query`] or [`Session::execute`] finds the plan in the cache or plans the statement (`cache`,
-//!    `simple`).
-//! 2. Outside a block an implicit transaction begins and leases the catalog (`catalog_access`). The store's transaction
-//!    begins with the first statement that reads or writes (`txn::store`).
-//! 3. `execute` runs point statements directly and operator trees batch by batch. `control` runs session commands. In a
-//!    block, `recording` adds the statement to the journal.
-//! 4. The implicit transaction commits at the end of the query string, or at Sync (`transaction`).
-//! 5. A conflict in step 3 or 4 enters the retry loop (`txn::retry`), which runs statements through `rerun`.
+//! # Parts
+//! - `protocol` turns messages into requests, and finds their plans.
+//! - `run` is the one way in which a request runs, and runs again.
+//! - `txn` has the transaction's state, journal and checkpoints, and decides on retries.
+//! - `commands` has the statements that are neither queries nor writes.
+//!
+//! `meridian_services` lies below this crate, and `meridian_background` above. ARCHITECTURE.md follows one statement.
 //!
 //! # Invariants
 //! - Every statement runs inside a transaction, implicit or explicit. None is open when ReadyForQuery reports `I`.

@@ -69,6 +69,9 @@ impl Session {
 impl Client {
     /// `true` if the statement must first wait for `after_receipt`.
     pub(crate) fn awaits_receipt(&self, txn: &Txn, parsed: &ParsedStatement) -> bool {
+        if !self.settings.effective().receipts.may_wait {
+            return false;
+        }
         let Some(after) = self.settings.lock().after_receipt() else { return false };
         self.info.lock().causes.arrival(Some(&after)).is_none()
             && !txn.is_failed()

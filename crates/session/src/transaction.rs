@@ -51,10 +51,13 @@ impl Session {
 
     /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
-        let tables = self.txn.open().map(crate::carry::tables_with_new_actions).unwrap_or_default();
+        let tables = crate::carry::tables_with_new_actions(&self.txn);
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
-        let commit = crate::trips::Commit::begin(&self.client, &self.snapshot(), &self.txn)?;
+        let commit = match crate::trips::spans_regions(&self.client) {
+            true => crate::trips::Commit::begin(&self.client, &self.snapshot(), &self.txn)?,
+            false => None,
+        };
         let committed = self.commit_store().await;
         if let Err(error) = &committed {
             self.client.view.trail.note_failed_commit(error);
@@ -85,17 +88,17 @@ impl Session {
             Some(visit) => visit.before_commit(&mut self.client, &mut self.txn).await?,
             None => crate::sent::learn(&mut self.client, &mut self.txn),
         }
-        if let Some(gid) = self.txn.open().and_then(|t| t.prepares_as.clone()) {
+        if let Some(gid) = self.txn.prepares_as.clone() {
             self.prepare_store(&gid).await?;
         }
-        let Some(t) = self.txn.open() else { return Ok(()) };
-        let told = match t.attempt.deferred.notifications() {
+        let told = match self.txn.attempt.deferred.notifications() {
             Some(pending) => Some(
-                self.client.announce(&self.snapshot(), &mut self.txn, &mut self.listening, pending).await?,
+                Box::pin(self.client.announce(&self.snapshot(), &mut self.txn, &mut self.listening, pending))
+                    .await?,
             ),
             None => None,
         };
-        let Some(t) = self.txn.open() else { return Ok(()) };
+        let t = &self.txn;
         // A read-only transaction may still have emitted logical messages.
         if (t.attempt.kv.is_none() || t.attempt.kv_read_only)
             && let Some(log) = t.attempt.deferred.log()
@@ -120,10 +123,9 @@ impl Session {
         }
         // The transaction has committed, so no trip may fail it any more.
         meridian_kv_api::trips::allow();
-        let new_tables =
-            self.txn.open_mut().map(|t| std::mem::take(&mut t.attempt.new_tables)).unwrap_or_default();
-        let stated = self.txn.open().map(|t| t.attempt.deferred.stated_statistics()).unwrap_or_default();
-        let gid = self.txn.open().and_then(|t| t.prepares_as.as_deref());
+        let new_tables = std::mem::take(&mut self.txn.attempt.new_tables);
+        let stated = self.txn.attempt.deferred.stated_statistics();
+        let gid = self.txn.prepares_as.as_deref();
         self.client.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
         self.txn.end();
         if let Some(temporary) = &mut self.temporary {
@@ -135,7 +137,7 @@ impl Session {
         self.client.close_portals(&self.txn, &mut self.portals, true);
         self.client.settings.lock().end_transaction();
         if let Some(told) = told {
-            self.client.tell(&mut self.listening, told).await?;
+            Box::pin(self.client.tell(&mut self.listening, told)).await?;
         }
         if !new_tables.is_empty() {
             self.split_new_tables(new_tables).await;

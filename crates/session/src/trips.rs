@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::session::Session;
 use crate::txn::Txn;
 
-fn spans_regions(client: &Client) -> bool {
+pub(crate) fn spans_regions(client: &Client) -> bool {
     client.shared.kv.geography().spans_regions()
 }
 
@@ -103,7 +103,7 @@ pub(crate) struct Commit {
 }
 
 impl Commit {
-    /// Returns `None` in one region.
+    /// Returns `None` outside a transaction.
     ///
     /// # Errors
     /// `enforce_home_region` is on, and the transaction has written a GLOBAL table.
@@ -112,7 +112,7 @@ impl Commit {
         catalog: &Arc<CatalogSnapshot>,
         txn: &Txn,
     ) -> Result<Option<Commit>, SqlError> {
-        let Some(t) = txn.open().filter(|_| spans_regions(client)) else {
+        let Some(t) = txn.open() else {
             return Ok(None);
         };
         let written = t.attempt.deferred.footprint(|footprint| footprint.written().to_vec());

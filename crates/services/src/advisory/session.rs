@@ -373,6 +373,7 @@ impl SessionLocks {
     }
 
     /// A new request of the client begins.
+    #[inline]
     pub fn begin_statement(&self) {
         let mut state = self.state.lock();
         if !state.changes.0.is_empty() || !state.finished.0.is_empty() {
@@ -393,6 +394,7 @@ impl SessionLocks {
     }
 
     /// A statement begins that may be restarted alone. Its restart leaves the locks of earlier statements as they are.
+    #[inline]
     pub fn begin_restartable(&self) {
         let state = &mut *self.state.lock();
         state.finished.absorb(&mut state.changes);

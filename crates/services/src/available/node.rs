@@ -38,6 +38,7 @@ impl NodeCopies {
     }
 
     /// False until some database has copies. Until then statements pay only for this load.
+    #[inline]
     pub fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Acquire)
     }

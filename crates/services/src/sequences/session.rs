@@ -87,6 +87,7 @@ impl SessionSequences {
     }
 
     /// Begins a statement. It reuses the `reserved` values of an earlier attempt before it draws new ones.
+    #[inline]
     pub fn begin(&self, reserved: Vec<Drawn>) {
         let mut state = self.state.lock();
         state.drawn.clear();
@@ -94,11 +95,13 @@ impl SessionSequences {
     }
 
     /// Takes the values drawn since [`Self::begin`].
+    #[inline]
     pub fn drawn(&self) -> Vec<Drawn> {
         std::mem::take(&mut self.state.lock().drawn)
     }
 
     /// The number of values drawn since [`Self::begin`].
+    #[inline]
     pub fn drawn_count(&self) -> usize {
         self.state.lock().drawn.len()
     }

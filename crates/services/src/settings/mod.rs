@@ -275,6 +275,7 @@ impl Settings {
     }
 
     /// The decoded values.
+    #[inline]
     pub fn effective(&self) -> &Arc<Effective> {
         &self.effective
     }
@@ -369,7 +370,7 @@ impl Settings {
                 None => Arc::make_mut(&mut self.session).remove(&key),
             };
         }
-        if is_receipt {
+        if is_receipt && self.effective.receipts.may_wait {
             return Ok(());
         }
         if is_decoded && !is_path {
@@ -452,6 +453,7 @@ impl Settings {
     }
 
     /// Where a transaction or savepoint begins.
+    #[inline]
     pub fn mark(&self) -> SettingsMark {
         SettingsMark { session: self.session.clone(), local: self.local.clone() }
     }
@@ -467,6 +469,7 @@ impl Settings {
     }
 
     /// A transaction ends: `SET LOCAL` is forgotten.
+    #[inline]
     pub fn end_transaction(&mut self) {
         if self.local.is_empty() {
             return;
@@ -482,6 +485,7 @@ impl Settings {
     }
 
     /// Reported settings that changed since this was last called.
+    #[inline]
     pub fn changed_reports(&mut self) -> Vec<(&'static str, Arc<str>)> {
         if self.told_generation == self.generation {
             return Vec::new();

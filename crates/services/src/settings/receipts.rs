@@ -12,6 +12,8 @@ pub(super) const AFTER_RECEIPT: &str = "after_receipt";
 /// The other settings of receipts, decoded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReceiptSettings {
+    /// `false` while `after_receipt` has never had a value, which spares statements its look-up.
+    pub may_wait: bool,
     /// `report_receipt`
     pub is_reported: bool,
     /// `monotonic_reads`. An available session has this guarantee also on a node that runs it strictly.
@@ -29,6 +31,10 @@ impl Settings {
     pub(super) fn receipts(&self) -> ReceiptSettings {
         let millis = value::parse_int(&self.value("receipt_timeout"), Unit::Milliseconds);
         ReceiptSettings {
+            may_wait: self.effective.receipts.may_wait
+                || [&self.defaults, &*self.session, &*self.local]
+                    .iter()
+                    .any(|layer| layer.contains_key(AFTER_RECEIPT)),
             is_reported: &*self.value("report_receipt") == "on",
             is_monotonic: &*self.value("monotonic_reads") == "on" || self.wants_available(),
             timeout: millis

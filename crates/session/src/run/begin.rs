@@ -18,7 +18,7 @@ use crate::session::Session;
 use crate::txn::redo::Effect;
 
 /// A statement that has passed all checks. The executor starts from nothing else.
-pub struct Begun(Statement);
+pub struct Begun(Arc<Statement>);
 
 impl std::ops::Deref for Begun {
     type Target = Statement;
@@ -32,11 +32,11 @@ impl Begun {
     /// Narrows or observes the statement's reads.
     #[must_use]
     pub fn map(self, change: impl FnOnce(Statement) -> Statement) -> Begun {
-        Begun(change(self.0))
+        Begun(Arc::new(change(Arc::into_inner(self.0).expect("it is shared only when it starts"))))
     }
 
     pub(super) fn share(self) -> Arc<Statement> {
-        Arc::new(self.0)
+        self.0
     }
 }
 
@@ -91,7 +91,24 @@ impl Session {
         params: Vec<Datum>,
     ) -> Result<Begun, SqlError> {
         self.preserve_cursors(planned).await?;
-        self.statement(planned, params).map(Begun)
+        let begun = Begun(Arc::new(Statement::new(planned.clone(), self.environment(planned, params)?)));
+        Ok(match &self.txn.calls.command {
+            Some(command) => begun.map(|statement| statement.in_place_of(command)),
+            None => begun,
+        })
+    }
+
+    /// The context for the expressions and reads of a command, which starts no plan.
+    pub(crate) fn statement(
+        &mut self,
+        planned: &Arc<PlannedStatement>,
+        params: Vec<Datum>,
+    ) -> Result<Statement, SqlError> {
+        let statement = Statement::new(planned.clone(), self.environment(planned, params)?);
+        Ok(match &self.txn.calls.command {
+            Some(command) => statement.in_place_of(command),
+            None => statement,
+        })
     }
 
     /// Lets open cursors read their remaining rows before a statement that would change them: a write, and at READ
@@ -105,13 +122,12 @@ impl Session {
         Ok(())
     }
 
-    /// Checks access mode and privileges, begins the store's transaction if needed, and builds the context of a
-    /// statement's expressions.
-    pub(crate) fn statement(
+    /// Checks access mode and privileges, and begins the store's transaction if needed.
+    fn environment(
         &mut self,
-        planned: &Arc<PlannedStatement>,
+        planned: &PlannedStatement,
         params: Vec<Datum>,
-    ) -> Result<Statement, SqlError> {
+    ) -> Result<Environment, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
             // The protocol and savepoints move and close cursors too. The statement's functions may name any of them.
             if !self.client.info.lock().cursors.is_empty() {
@@ -190,7 +206,7 @@ impl Session {
             txn = t.attempt.deferred.listing_locks(txn, &planned.uses);
         }
         t.attempt.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
-        let environment = Environment {
+        Ok(Environment {
             txn,
             kv: self.client.shared.kv.clone(),
             cluster: self.client.shared.cluster.clone(),
@@ -201,11 +217,6 @@ impl Session {
             eval,
             params,
             deferred: t.attempt.deferred.clone(),
-        };
-        let statement = Statement::new(planned.clone(), environment);
-        Ok(match &t.calls.command {
-            Some(command) => statement.in_place_of(command),
-            None => statement,
         })
     }
 }
