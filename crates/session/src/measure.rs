@@ -20,6 +20,8 @@ use crate::watch::Watch;
 pub(crate) struct StatementClock {
     /// Arrival of the current request, in microseconds of the PostgreSQL epoch: `statement_timestamp()`.
     pub(crate) started: i64,
+    /// What `'now'` meant to a Parse or a Bind. The transaction that their Execute opens starts then.
+    pub(crate) told: Option<i64>,
     /// The `application_name` that statements are counted under.
     pub(crate) application: Arc<str>,
     /// Nanoseconds spent parsing the statement that is planned next.

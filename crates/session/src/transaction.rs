@@ -228,12 +228,13 @@ impl Session {
 impl Client {
     /// Opens an implicit transaction. The store's transaction begins later, with the first statement that needs it.
     pub(crate) fn open_txn(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals) {
-        (txn.modes, txn.started) = (Modes::new(&self.settings.effective()), self.clock.started);
+        let started = self.clock.told.take().unwrap_or(self.clock.started);
+        (txn.modes, txn.started) = (Modes::new(&self.settings.effective()), started);
         txn.start = Some(self.checkpoint(txn, temporary, portals));
         txn.pass(Transition::Open);
         let mut info = self.info.lock();
         (info.transaction_id, info.has_id) = (None, false);
-        (info.modes, info.transaction_started) = (Some(txn.modes.clone()), Some(self.clock.started));
+        (info.modes, info.transaction_started) = (Some(txn.modes.clone()), Some(started));
         self.view.forget_outside_effects();
         self.view.trail.begin_transaction();
     }

@@ -39,12 +39,18 @@ async fn sessions_read_the_literals_of_a_function_with_their_own_settings() {
 async fn a_parameter_reads_the_clock_of_its_transaction() {
     let world = World::new().await;
     let (mut s, mut sink) = (world.session().await, TextSink::default());
-    run(&mut s, "begin").await;
-    s.parse("", "select $1 = now()", &[DataType::TimestampTz.oid()]).await.unwrap();
-    let params = BindParams { parameter_formats: &[], parameters: &[Some(b"now")], result_formats: &[] };
-    s.bind("", "", params).await.unwrap();
-    s.execute("", 0, &mut sink).await.unwrap();
-    assert_eq!(sink.out, "t\nSELECT 1\n");
+    for before in ["select", "begin"] {
+        run(&mut s, before).await;
+        for sql in ["select $1 = now()", "select $1 = now() and now() = any ('{now}'::timestamptz[])"] {
+            s.parse("", sql, &[DataType::TimestampTz.oid()]).await.unwrap();
+            let params =
+                BindParams { parameter_formats: &[], parameters: &[Some(b"now")], result_formats: &[] };
+            s.bind("", "", params).await.unwrap();
+            s.execute("", 0, &mut sink).await.unwrap();
+            s.sync(&mut sink).await.unwrap();
+            assert_eq!(std::mem::take(&mut sink.out), "t\nSELECT 1\n", "{sql} after {before}");
+        }
+    }
 }
 
 #[tokio::test]

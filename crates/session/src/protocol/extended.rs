@@ -106,6 +106,9 @@ impl Session {
             }
         };
         self.check_failed(&plan.planned)?;
+        if plan.has_read_clock && self.txn.is_idle() {
+            self.client.clock.told.get_or_insert(self.client.clock.started);
+        }
         let prepared = Prepared::new(text, parsed, plan, false, self.client.now());
         self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
@@ -224,8 +227,9 @@ impl Session {
         let params = if types.is_empty() {
             Vec::new()
         } else {
+            let catalog = self.snapshot();
             meridian_datum::interruptible(usize::MAX, || {
-                self.client.decode_params(&self.snapshot(), &self.txn, types, bind)
+                self.client.decode_params(&catalog, &self.txn, types, bind)
             })?
         };
         let rows = plan.rows_as(bind.result_formats);
@@ -343,6 +347,7 @@ impl Session {
     #[boxed]
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.client.clock.resume_watch();
+        self.client.clock.told = None;
         // The wait for the client's Sync does not count against the commit.
         self.client.start_timeout();
         let result = self.end_implicit(sink).await;
@@ -381,7 +386,7 @@ impl Client {
     }
 
     fn decode_params(
-        &self,
+        &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &Txn,
         types: &[DataType],
@@ -399,7 +404,7 @@ impl Client {
         // Numbers and strings can't name the time, so they spare a reading of the clock.
         let is_timeless = types.iter().all(|ty| ty.is_number() || ty.is_string());
         let now = if is_timeless { self.clock.started } else { self.now() };
-        let clock = self.volatile.clock(now, txn.open().map(|t| t.started));
+        let clock = self.volatile.clock(now, txn.open().map(|t| t.started).or(self.clock.told));
         let profile = self.settings.effective().profile.clone();
         let eval = meridian_exec::RunContext { profile, clock }.eval(0);
         let mut out = Vec::with_capacity(types.len());
@@ -421,6 +426,9 @@ impl Client {
                 (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
                 (Some(bytes), Format::Text) => self.text_param(catalog, &eval, client_text(bytes)?, ty)?,
             });
+        }
+        if eval.has_told_time() && txn.is_idle() {
+            self.clock.told.get_or_insert(now);
         }
         Ok(out)
     }
