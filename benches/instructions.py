@@ -63,7 +63,8 @@ def count(pid: int, folder: Path, statement: str) -> Path:
 def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
     valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--instr-atstart=no", "--fair-sched=yes"]
     ports = [f"--{name}=127.0.0.1:{PORT + n}" for n, name in enumerate(("listen", "pg", "http"))]
-    start = [str(binary), "start", "--insecure", f"--data={folder}/data", f"--join={PEER}", f"--time-masters={TIME_MASTER}"]
+    start = [str(binary), "start", "--insecure", f"--data={folder}/data"]
+    start += [f"--join={PEER}", f"--time-masters={TIME_MASTER}"]
     command = [*valgrind, f"--callgrind-out-file={folder}/profile", *start, *ports]
     with spawn([str(binary), "time-master", "--listen", TIME_MASTER]) as master, spawn(command) as node:
         try:

@@ -50,7 +50,7 @@ impl StatementStore {
 
     /// The node's answer to `Cluster::other_statements`.
     pub fn report(sessions: &Arc<Services>) -> Bytes {
-        own_report(&sessions).to_bytes()
+        own_report(sessions).to_bytes()
     }
 
     /// Stores the counts until `stop` resolves, and then once more.

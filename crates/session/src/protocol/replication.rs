@@ -190,8 +190,8 @@ impl Client {
                     "READ_REPLICATION_SLOT"
                 }
                 Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
-                    self.create_slot(catalog, txn, replication, &name, &plugin, is_temporary, snapshot, sink)
-                        .await?;
+                    let owner = is_temporary.then_some(&mut *replication);
+                    self.create_slot(catalog, txn, owner, (&name, &plugin), snapshot, sink).await?;
                     "CREATE_REPLICATION_SLOT"
                 }
                 Command::DropSlot { name, waits } => {
@@ -287,14 +287,13 @@ impl Client {
         self.send_row(txn, &fields, &row, sink)
     }
 
+    /// A slot with an `owner` is temporary, and ends with that connection.
     async fn create_slot(
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &mut Txn,
-        replication: &mut Replication,
-        name: &str,
-        plugin: &str,
-        is_temporary: bool,
+        owner: Option<&mut Replication>,
+        (name, plugin): (&str, &str),
         snapshot: Snapshot,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
@@ -311,7 +310,7 @@ impl Client {
             name: name.to_owned(),
             plugin: plugin.to_owned(),
             database,
-            is_temporary,
+            is_temporary: owner.is_some(),
             created: at,
             confirmed: at,
             hold: None,
@@ -319,13 +318,12 @@ impl Client {
             is_forked: false,
         };
         let slots = self.slots();
-        if is_temporary {
+        if slot.is_temporary {
             slot.take(reader, now, self.shared.server.cluster.gc_ttl())?;
         }
         self.cancel.guard(slots.create(&slot)).await??;
-        if is_temporary {
-            let keeper = SlotKeeper::new(slots, &slot, reader);
-            replication.temporary.push(keeper);
+        if let Some(owner) = owner {
+            owner.temporary.push(SlotKeeper::new(slots, &slot, reader));
         }
         if snapshot == Snapshot::Use {
             let modes = TransactionModes { as_of: Some(AsOf::At(at)), ..TransactionModes::default() };

@@ -269,7 +269,7 @@ impl Client {
         if let SubscriptionAction::Create { connection, publications, options } = &statement.action {
             let options = Options::read(options, FOR_NEW)?;
             return self
-                .subscribe(catalog, txn, &store, (database, name), (connection, publications), options, sink)
+                .subscribe(catalog, txn, (database, name), (connection, publications), options, sink)
                 .await;
         }
         let Some(known) = store.find(database, name).await? else {
@@ -401,7 +401,6 @@ impl Client {
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &Txn,
-        store: &Subscriptions,
         (database, name): (DatabaseId, &str),
         (connection, publications): (&str, &[String]),
         mut options: Options,
@@ -426,6 +425,7 @@ impl Client {
             ..SubscriptionOptions::default()
         });
         self.check_options_are_open(catalog, newer)?;
+        let store = &Subscriptions::new(self.shared.kv.clone());
         if store.find(database, name).await?.is_some() {
             let message = format!("subscription \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
