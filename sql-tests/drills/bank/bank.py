@@ -35,8 +35,9 @@ class Psycopg:
 
     async def lone(self, number: int) -> None:
         async with self.db.pipeline():
-            # The row is fetched before the Sync that commits it.
-            await (await self.db.execute(DEPOSIT, [number])).fetchone()
+            rows = await self.db.execute(DEPOSIT, [number])
+        # A client that reads its row before the Sync has an open transaction, which can fail as a block can.
+        await rows.fetchone()
 
     async def batch(self, number: int) -> None:
         async with self.db.pipeline():
@@ -51,9 +52,15 @@ class Psycopg:
             assert len(first + await rows.fetchall()) == 10
 
 
+def sqlstate(error: BaseException | None) -> str | None:
+    """Finds the server's error, which psycopg may cover with one of its own at the end of a pipeline."""
+    return None if error is None else getattr(error, "sqlstate", None) or sqlstate(error.__context__)
+
+
 async def main(driver: str, port: str, rounds: str) -> None:
     client: Asyncpg | Psycopg = Asyncpg() if driver == "asyncpg" else Psycopg()
-    await client.connect(f"postgresql://root@127.0.0.1:{port}/defaultdb")
+    url = f"postgresql://root@127.0.0.1:{port}/defaultdb"
+    await client.connect(url)
     await client.db.execute("CALL await_others()")
     for turn in range(int(rounds)):
         for work in (client.lone, client.batch, client.cursor):
@@ -61,7 +68,10 @@ async def main(driver: str, port: str, rounds: str) -> None:
                 await work(turn % 3)
                 print(work.__name__, "ok")
             except (asyncpg.PostgresError, psycopg.Error) as error:
-                print(work.__name__, error.sqlstate)
+                print(work.__name__, sqlstate(error))
+                # After an error, psycopg 3.1 may fail to leave pipeline mode.
+                await client.db.close()
+                await client.connect(url)
 
 
 asyncio.run(main(*sys.argv[1:]))
