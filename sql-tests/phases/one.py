@@ -29,6 +29,8 @@ def test_names(target: Target) -> Iterator[str]:
         if "test]" not in text and "test(" not in text:
             continue
         modules = [name for name in file.relative_to(target.source.parent).with_suffix("").parts if name != "mod"]
+        if file == target.source and target.kind == "test":
+            modules = []
         names = TEST_FUNCTION.findall(text)
         if TEST_MACRO.search(text):
             names += re.findall(r"\w+", " ".join(MACRO_ARGUMENTS.findall(text)))

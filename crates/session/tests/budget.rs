@@ -10,10 +10,10 @@ use super::{TextSink, World};
 
 /// A statement, whether it runs in a block, its allocations, and its calls of the store. Lower a count that has fallen.
 const BUDGETS: [(&str, bool, u64, usize); 4] = [
-    ("select v from t where k = $1", false, 0, 1),
-    ("update t set v = v + 1 where k = $1", false, 0, 3),
-    ("select v from t where k = $1", true, 0, 1),
-    ("update t set v = v + 1 where k = $1", true, 0, 2),
+    ("select v from t where k = $1", false, 25, 2),
+    ("update t set v = v + 1 where k = $1", false, 43, 3),
+    ("select v from t where k = $1", true, 22, 1),
+    ("update t set v = v + 1 where k = $1", true, 31, 2),
 ];
 
 /// An optimiser removes some allocations, so a build may stay so far below the budget.

@@ -98,7 +98,7 @@ async fn the_totals_count_each_statement_of_a_client_once() {
     let before = totals();
     run(&mut s, &["insert into t values (1)", "select * from t", "begin", "delete from t", "commit"]).await;
     assert!(run_block(&mut s, "selec").await.contains("42601"));
-    world.factory.ask("SELECT * FROM t").await.unwrap();
+    world.factory.ask("SELECT * FROM public.t").await.unwrap();
     assert!(world.factory.ask("selec").await.is_err());
     let grown: Vec<u64> = totals().iter().zip(before).map(|(now, before)| now - before).collect();
     assert_eq!(grown, [4, 4, 1, 2, 1]);

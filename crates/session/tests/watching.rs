@@ -8,14 +8,15 @@ async fn the_node_asks_unseen() {
     let mut root = world.session().await;
     run_block(&mut root, "create table t (x int primary key); insert into t values (1), (2)").await;
     let ask = async |sql: &str| world.factory.ask(sql).await;
-    let json =
-        ask("SELECT x, array[x] AS list, '<b>' AS \"<i>\", null AS none FROM t ORDER BY x").await.unwrap();
+    let json = ask("SELECT x, array[x] AS list, '<b>' AS \"<i>\", null AS none FROM public.t ORDER BY x")
+        .await
+        .unwrap();
     let row = |x| format!("{{\"x\":{x},\"list\":[{x}],\"\\u003ci>\":\"\\u003cb>\",\"none\":null}}");
     let columns = "\"x\",\"list\",\"\\u003ci>\",\"none\"";
     assert_eq!(json, format!("{{\"columns\":[{columns}],\"rows\":[{},\n{}]}}", row(1), row(2)));
-    let none = ask("SELECT x FROM t WHERE x = 3").await.unwrap();
+    let none = ask("SELECT x FROM public.t WHERE x = 3").await.unwrap();
     assert_eq!(none, "{\"columns\":[\"x\"],\"rows\":[]}");
-    assert!(ask("SELECT y FROM t").await.is_err());
+    assert!(ask("SELECT x FROM t").await.is_err(), "no user's schema is on the node's search path");
     let sessions = ask("SELECT count(*) AS n FROM meridian.sessions").await.unwrap();
     assert!(sessions.contains("{\"n\":1}"), "{sessions}");
     let own = ask("SELECT count(*) AS n FROM meridian.statements WHERE statement LIKE '%sessions%'").await;
