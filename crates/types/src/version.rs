@@ -78,6 +78,12 @@ pub enum Gate {
     /// The additions of version 4 for security and operations: new classes of the audit log, encrypted backups, limits of
     /// roles, and stored charts.
     Operations4,
+    /// The additions of version 5 to the language: kinds of objects, fields of descriptors, and marks of rows.
+    Sql5,
+    /// The additions of version 5 to schema changes and jobs.
+    Migrations5,
+    /// The additions of version 5 for keys, logins and imports.
+    Operations5,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -85,7 +91,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 18] = [
+    pub const ALL: [Gate; 21] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -103,6 +109,9 @@ impl Gate {
         Gate::Regions4,
         Gate::Sql4,
         Gate::Operations4,
+        Gate::Sql5,
+        Gate::Migrations5,
+        Gate::Operations5,
         Gate::Rehearsal,
     ];
 
@@ -126,6 +135,7 @@ impl Gate {
             | Gate::Regions4
             | Gate::Sql4
             | Gate::Operations4 => 4,
+            Gate::Sql5 | Gate::Migrations5 | Gate::Operations5 => 5,
             Gate::Rehearsal => 1_000_000,
         })
     }
