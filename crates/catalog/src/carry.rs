@@ -123,7 +123,7 @@ impl CatalogSnapshot {
             && self.has_same_row_regions(next, old)
             && old.partition == new.partition
             && old.is_available() == new.is_available()
-            && self.relatives(old) == next.relatives(new)
+            && self.children(old.id).map(|child| child.id).eq(next.children(new.id).map(|child| child.id))
             && old.columns.iter().all(|column| self.can_carry_values(next, &column.ty, need))
     }
 
@@ -152,12 +152,11 @@ impl CatalogSnapshot {
         asks_more || self.tightens_domain(next, base)
     }
 
-    /// The tables that share rows or keys with a table: all partitions of its tree, its heirs and interleaved children.
-    fn relatives(&self, table: &TableDesc) -> Vec<TableId> {
+    /// The tables that share rows or keys with a table: all partitions of its tree, and its heirs.
+    pub fn relatives(&self, table: &TableDesc) -> Vec<TableId> {
         let above = self.partition_ancestors(table).into_iter().map(|ancestor| ancestor.id);
         let partitions = above.chain([table.id]).flat_map(|id| self.partition_tree(id));
-        let all = partitions.chain(self.descendants(table.id)).chain(self.children(table.id));
-        all.map(|relative| relative.id).collect()
+        partitions.chain(self.descendants(table.id)).map(|relative| relative.id).collect()
     }
 
     /// `false` if a role may have lost a right to the object.

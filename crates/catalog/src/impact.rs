@@ -28,7 +28,18 @@ impl Impact {
     pub const ACTIONS: Impact = Impact(4);
     /// The primary key by which a cursor knows its row may name another row.
     pub const KEYS: Impact = Impact(8);
-    pub const ALL: Impact = Impact(15);
+    /// The change raises a write barrier (docs/decisions/0173).
+    pub const WRITES: Impact = Impact(16);
+    /// All impacts of a change.
+    pub const ALL: Impact = Impact(31);
+    /// A transaction is about to lock the whole table.
+    pub const LOCK: Impact = Impact(32);
+
+    /// This set without the members of `other`.
+    #[must_use]
+    pub fn without(self, other: Impact) -> Impact {
+        Impact(self.0 & !other.0)
+    }
 
     /// `true` if the sets have a member in common.
     pub fn meets(self, other: Impact) -> bool {
@@ -64,7 +75,7 @@ impl TableDesc {
     }
 
     /// The table as plans know it. Only writers know of a scaffold.
-    fn as_planned(&self) -> Cow<'_, TableDesc> {
+    pub(crate) fn as_planned(&self) -> Cow<'_, TableDesc> {
         if self.scaffold.is_some() { Cow::Owned(self.without_scaffold()) } else { Cow::Borrowed(self) }
     }
 
@@ -84,7 +95,7 @@ impl TableDesc {
     fn impact_of(&self, next: &TableDesc) -> Impact {
         // A locking rewrite has all of its impact at its first step, since writers would wait with its last.
         if self.is_locked_for_rewrite() || next.is_locked_for_rewrite() {
-            return Impact::ALL.only_if(!self.is_locked_for_rewrite());
+            return Impact::ALL.without(Impact::WRITES).only_if(!self.is_locked_for_rewrite());
         }
         let (old, new) = (self.as_planned(), next.as_planned());
         // A rewrite has its impact at its first step too, where its client can still give up the wait.

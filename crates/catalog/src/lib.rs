@@ -22,6 +22,7 @@ pub mod advisory;
 mod attnum;
 pub mod autonomy;
 mod available;
+mod barrier;
 mod beyond_15;
 mod cache;
 mod carry;
@@ -89,6 +90,7 @@ pub use available::{
     ChangeRecord, Copies, MergeRule, Quorums, ROW_STAMPS, SiblingRecord, StampRecord, StampsRecord,
     WriteQuorum,
 };
+pub use barrier::{Barred, Harm};
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use cron::{Cron, PG_CRON};
 pub use derived_oids::{

@@ -76,6 +76,10 @@ pub struct Notes {
     pub revocations: u64,
     /// Counts a table's changes over which no uncommitted row may be carried (docs/decisions/0118).
     pub barriers: u64,
+    /// Counts the changes of a table or a view that no answered write may cross (docs/decisions/0173).
+    pub write_barriers: u64,
+    /// Counts the changes that have given a table's columns other values by USING.
+    pub conversions: u64,
 }
 
 /// Applies to `current` the removals and replacements that lead from `before` to `after`.
@@ -119,6 +123,7 @@ impl Notes {
             policy.oid
         });
         self.dropped_columns.extend(&after.dropped_columns);
+        self.conversions = after.conversions;
         self.revocations += after.revocations - before.revocations;
     }
 
@@ -253,6 +258,10 @@ pub(crate) struct NotesRecord {
     revocations: u64,
     #[prost(uint64, tag = "80")]
     barriers: u64,
+    #[prost(uint64, tag = "170")]
+    write_barriers: u64,
+    #[prost(uint64, tag = "171")]
+    conversions: u64,
     #[prost(message, optional, tag = "5")]
     security: Option<SecurityRecord>,
     #[prost(message, optional, tag = "120")]
@@ -374,6 +383,8 @@ impl NotesRecord {
             defaults: notes.defaults.iter().map(default).collect(),
             revocations: notes.revocations,
             barriers: notes.barriers,
+            write_barriers: notes.write_barriers,
+            conversions: notes.conversions,
             skips_keys: notes.skips_keys,
             dropped_columns: notes.dropped_columns.iter().map(|(id, ty)| (id.0, *ty)).collect(),
             walks: notes.walks.iter().map(|job| job.get()).collect(),
@@ -408,6 +419,8 @@ impl NotesRecord {
             defaults: defaults.into_iter().map(default).collect::<Result<_, CodecError>>()?,
             revocations,
             barriers: record.barriers,
+            write_barriers: record.write_barriers,
+            conversions: record.conversions,
             dropped_columns: record.dropped_columns.into_iter().map(|(id, ty)| (ColumnId(id), ty)).collect(),
             skips_keys,
             walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),

@@ -18,6 +18,8 @@ use crate::snapshot::CatalogSnapshot;
 #[derive(Default)]
 pub struct Reach {
     tables: BTreeSet<TableId>,
+    /// The routines and views on the way.
+    pub(crate) definitions: Vec<ObjectId>,
     /// A statement is put together at run time, and may name any table.
     is_dynamic: bool,
     /// One of the routines may write to the tables.
@@ -112,6 +114,7 @@ impl CatalogSnapshot {
                 }
             }
             let Some(object @ (Object::Routine(_) | Object::View(_))) = self.object(id) else { continue };
+            reach.definitions.push(id);
             let Object::Routine(routine) = object else {
                 open.extend(object.references().iter().map(|reference| reference.to.0));
                 continue;

@@ -194,6 +194,25 @@ impl PlannedStatement {
         }
     }
 
+    /// The table that an INSERT, UPDATE, DELETE, MERGE or COPY names as its target.
+    pub fn target(&self) -> Option<meridian_catalog::TableId> {
+        match &self.plan {
+            _ if self.is_read_only => None,
+            StatementPlan::Query(plan) => crate::writes::target(plan),
+            StatementPlan::PointUpdate(point) => Some(point.table.id),
+            StatementPlan::PointDelete(point) => Some(point.table.id),
+            StatementPlan::PointInsert(insert) => Some(insert.table.id),
+            StatementPlan::Session(statement) => match &**statement {
+                SessionStatement::Copy(copy) => match &copy.direction {
+                    CopyDirection::From { table, .. } => Some(table.id),
+                    _ => None,
+                },
+                _ => None,
+            },
+            StatementPlan::PointSelect(_) | StatementPlan::Ddl(_) | StatementPlan::Explain(_) => None,
+        }
+    }
+
     /// `true` if it writes and locks only rows of temporary tables, which a read-only transaction allows.
     pub fn writes_only_temporary(&self) -> bool {
         // Row locks in subqueries are not among the operators of the tree.

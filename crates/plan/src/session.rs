@@ -153,6 +153,8 @@ pub enum SessionStatement {
         tables: Vec<TableRef>,
         /// Writers and readers are kept out, not only writers.
         exclusive: bool,
+        /// The mode is SHARE or above.
+        awaits_writers: bool,
         /// `NOWAIT`
         nowait: bool,
     },

@@ -8,6 +8,18 @@ pub(crate) fn has_write(p: &Plan) -> bool {
     !all(p, &|op| !matches!(op, Operator::Modify(_)))
 }
 
+/// The table of a tree's first write.
+pub(crate) fn target(p: &Plan) -> Option<meridian_catalog::TableId> {
+    let found = std::cell::Cell::new(None);
+    all(p, &|op| {
+        if let Operator::Modify(modify) = op {
+            found.set(Some(modify.table.id));
+        }
+        found.get().is_none()
+    });
+    found.get()
+}
+
 /// Whether a write evaluates subqueries after its first row was written: in RETURNING, in further rows, in DO UPDATE.
 pub(crate) fn reads_while_writing(p: &Plan) -> bool {
     let of_modify = |m: &Modify| {

@@ -38,7 +38,7 @@ const AHEAD_OF_LEASE: Duration = Duration::from_millis(3_600);
 pub(crate) const AHEAD_MAX: Duration = Duration::from_secs(10);
 
 /// So many attempts of a change give way to a transaction that waits for their claims while they wait for it.
-const ATTEMPTS_THAT_GIVE_WAY: u32 = 4;
+const ATTEMPTS_THAT_GIVE_WAY: u32 = 16;
 
 /// Whether a plan that was made before the change could go wrong after it.
 pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -> bool {
@@ -157,7 +157,7 @@ impl DdlServices {
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
             txn.set_lock_timeout(self.lock_timeout);
             let manner = if tried < ATTEMPTS_THAT_GIVE_WAY { Manner::GivesWay } else { Manner::Insists };
-            let closing = self.closing(changes, before, manner);
+            let closing = self.closing(changes, before, &[], manner);
             if !draft.claims().is_empty() {
                 // It must wait for a transaction that is being prepared, and not wound it.
                 txn.take_precedence();

@@ -15,6 +15,7 @@ use meridian_plan::ddl::{
     AlterAction, Dropped, NewColumn, needs_transaction, only_unique, relabelled, writers_wait,
 };
 use meridian_plan::{Expr, PlannedStatement};
+use meridian_types::Gate;
 
 use crate::failed_row::naming_row;
 use crate::scaffold::Obstacle;
@@ -294,6 +295,9 @@ pub(crate) async fn plan(
         }
     }
     a.settle_keys(services, &statement.catalog, table).await?;
+    if statement.catalog.has(Gate::Migrations5) && actions.iter().any(AlterAction::converts_values) {
+        a.table.notes.conversions += 1;
+    }
     if a.rewrites {
         a.table.storage = services.allocate_table(table.schema).await?;
         a.table.columns.iter_mut().for_each(|c| c.missing = None);
@@ -324,6 +328,10 @@ impl Alteration {
     ) -> Result<()> {
         self.rewrites |= action.rewrites();
         match action {
+            AlterAction::RebuildIndex(old) => {
+                self.new_indexes.push(index::renew(services, &mut self.table, *old).await?);
+                self.dropped_indexes.push(*old);
+            }
             AlterAction::DropUsers(dropped) => self.drop_users(&statement.catalog, dropped),
             AlterAction::AddColumn { column, default } => {
                 let missing = match default {

@@ -39,12 +39,13 @@ impl DdlServices {
             if let Some(scaffolds) = &self.scaffolding.block {
                 scaffolds.end_with(&mut draft).await?;
             }
+            let held = self.hold_tables(txn, &mut draft, guard.snapshot()).await?;
             let draft = &draft;
             if guard.snapshot().autonomous().next().is_some() {
                 let changes = draft.changes_on(guard.snapshot());
                 self.await_regions(&changes, guard.snapshot()).await?;
             }
-            let closing = &self.closing_of_draft(draft, Manner::Insists);
+            let closing = &self.closing_of_draft(draft, &held, Manner::Insists);
             let committer = Committer::Block { used };
             let mut commit = Commit { services: self, txn, draft, base: guard, closing, committer, caution };
             Ok(commit.run().await.map_err(Failure::into_error)?.committed)
@@ -84,8 +85,11 @@ impl DdlServices {
                 Ddl::Truncate { tables, restart } => {
                     // It may delete rows one by one, and its descriptors lack the indexes of scaffolds.
                     scaffold::wait_for_others(tables.iter().map(|table| table.id), &statement.catalog, None)?;
+                    let ids = tables.iter().map(|table| table.id).collect();
+                    let drained = self.drain(ids, &*statement.txn, LockWait::Wait).await?;
                     let changes =
                         self.truncate(statement, tables, restart, &mut outcome.split_points).await?;
+                    drained.locked();
                     if !changes.is_empty() {
                         self.apply(statement, committed, changes, &mut outcome).await?;
                     }

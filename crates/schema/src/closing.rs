@@ -1,4 +1,4 @@
-//! Waits for the transactions that could not outlive a change (docs/decisions/0165).
+//! Waits for the transactions that could not outlive a change (docs/decisions/0165), and for open writers (0173).
 //!
 //! ```text
 //!   claims -> close the tables on all nodes --no reliance is listed--> version, fence, commit, in force -> open
@@ -6,23 +6,28 @@
 //!                  `----------------------------------------------------------------------'
 //! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use meridian_catalog::{CatalogChange, CatalogSnapshot, Draft};
+use async_trait::boxed;
+use meridian_catalog::{Barred, CatalogChange, CatalogSnapshot, Draft, Harm, Impact, ObjectId, TableId};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::{Closure, Heeded, sessions_behind, sql_error};
 use meridian_kv_api::{KvError, KvTxn};
-use meridian_types::Gate;
+use meridian_types::{Gate, TxnId};
 use tokio::time::Instant;
 
 use crate::{DdlServices, placeholder};
 
-/// The longest pause between two looks at the sessions in the way.
+/// The shortest and the longest pause between two looks at the sessions in the way.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The longest time between two searches for a deadlock, each of which reads all lock tables.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
+/// So long the first closure lasts while sessions are in the way. Each later one lasts twice as long.
+const FIRST_CLOSURE: Duration = Duration::from_millis(100);
 /// So long a change waits for routines that might compute the name of its table.
 const DYNAMIC_SQL_PATIENCE: Duration = Duration::from_secs(2);
 /// The client is told about a wait that lasts so long.
@@ -42,7 +47,9 @@ pub(crate) enum Manner {
 /// The tables of one attempt at a change. Keep it until the change is in force.
 pub(crate) struct Closing {
     /// `None` if the change has no impact.
-    closure: Option<Box<dyn Closure>>,
+    pub(crate) closure: Option<Box<dyn Closure>>,
+    /// The objects on which the commit raises a write barrier.
+    pub(crate) barred: Barred,
     manner: Manner,
     is_closed: AtomicBool,
 }
@@ -54,7 +61,7 @@ impl Closing {
     /// A conflict if a session is in the way.
     pub(crate) async fn close_at_once(&self) -> Result<()> {
         let Some(closure) = self.open_closure() else { return Ok(()) };
-        if !closure.close(&Heeded { ignored: Vec::new(), fears_dynamic_sql: true }).await.is_empty() {
+        if !closure.close(&Heeded { fears_dynamic_sql: true, ..Heeded::default() }).await.is_empty() {
             return Err(self.refusal());
         }
         self.is_closed.store(true, Ordering::Relaxed);
@@ -74,22 +81,44 @@ impl Closing {
 }
 
 impl DdlServices {
+    /// The closing of changes to `before`. It also bars the writers of the `held` tables.
     pub(crate) fn closing(
         &self,
         changes: &[CatalogChange],
         before: &CatalogSnapshot,
+        held: &[TableId],
         manner: Manner,
     ) -> Closing {
-        let impacts =
-            Some(before.impacts(changes)).filter(|all| !all.is_empty() && before.has(Gate::Migrations4));
-        let closure = impacts.and_then(|impacts| self.session.closure(&impacts));
-        Closing { closure, manner, is_closed: AtomicBool::new(false) }
+        let (mut impacts, mut barred) = (before.impacts(changes), before.barred(changes));
+        barred.extend(held.iter().map(|id| (ObjectId::from(*id), Harm::Meaning)));
+        // The listed writers of a locked table wait for the lock, and have written nothing.
+        let locks = self.scaffolding.table_locks.as_ref();
+        for id in barred.keys().filter(|id| !locks.is_some_and(|locks| locks.has(**id))) {
+            let impact = impacts.entry(*id).or_default();
+            *impact = *impact | Impact::WRITES;
+        }
+        impacts.retain(|_, _| before.has(Gate::Migrations4));
+        Closing { barred, ..self.closing_of(&impacts, manner) }
     }
 
-    pub(crate) fn closing_of_draft(&self, draft: &Draft, manner: Manner) -> Closing {
+    pub(crate) fn closing_of(&self, impacts: &BTreeMap<ObjectId, Impact>, manner: Manner) -> Closing {
+        let closure = if impacts.is_empty() { None } else { self.session.closure(impacts) };
+        Closing { closure, barred: Barred::new(), manner, is_closed: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn closing_of_draft(&self, draft: &Draft, held: &[TableId], manner: Manner) -> Closing {
         let latest = self.catalog.latest();
         let changes = if draft.concerns_plans { draft.changes_on(&latest) } else { Vec::new() };
-        self.closing(&changes, &latest, manner)
+        self.closing(&changes, &latest, held, manner)
+    }
+
+    /// The pids of the sessions that wait for this one or for `txn`, directly or through others.
+    ///
+    /// # Errors
+    /// The nodes cannot be asked, or the statement is cancelled.
+    #[boxed]
+    pub async fn sessions_behind(&self, txn: Option<TxnId>) -> Result<BTreeSet<i32>> {
+        sessions_behind(&self.reading(&Arc::new(placeholder())).await?, txn).await
     }
 
     /// Waits until no transaction relies on the tables, and closes them. `txn` has the change's claims, and not yet the
@@ -106,35 +135,62 @@ impl DdlServices {
     }
 
     async fn await_gap(&self, closing: &Closing, closure: &dyn Closure, txn: &dyn KvTxn) -> Result<()> {
-        let (begun, mut heeded) = (Instant::now(), Heeded { ignored: Vec::new(), fears_dynamic_sql: true });
-        let (mut next_search, mut has_told) = (Duration::ZERO, false);
-        while !self.cancel.guard(closure.close(&heeded)).await?.is_empty() {
-            let mut pause = Duration::from_millis(2);
-            loop {
-                let waited = begun.elapsed();
-                heeded.fears_dynamic_sql = waited < DYNAMIC_SQL_PATIENCE;
-                let pids = self.cancel.guard(closure.reopen(&heeded)).await?;
-                self.check_wait(waited)?;
-                let Some(first) = pids.first() else { break };
-                self.session.note_waits_for(&pids);
-                if !has_told && waited >= NOTICE_AFTER {
-                    has_told = true;
-                    self.note(format!("the change waits for the transaction of process {first}"));
-                }
-                if waited >= next_search {
-                    next_search = waited + waited.min(SEARCH_EVERY);
-                    let behind =
-                        sessions_behind(&self.reading(&Arc::new(placeholder())).await?, txn.id()).await?;
-                    let deadlocked: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
-                    if !deadlocked.is_empty() && closing.manner == Manner::GivesWay {
-                        return Err(closing.refusal());
-                    }
-                    heeded.ignored.extend(deadlocked);
-                }
-                self.cancel.guard(tokio::time::sleep(pause)).await?;
-                pause = PAUSE_MAX.min(2 * pause);
+        let (begun, mut heeded) = (Instant::now(), Heeded { fears_dynamic_sql: true, ..Heeded::default() });
+        let (mut next_search, mut has_told, mut pause) = (Duration::ZERO, false, PAUSE_MIN);
+        let mut suspects: Vec<i32> = Vec::new();
+        let may_pass_over = closing.barred.values().max() == Some(&Harm::Actions);
+        // The tables are closed until this time, and open while it is `None`.
+        let (mut closed_until, mut lasts) = (Some(begun), FIRST_CLOSURE);
+        loop {
+            let ask = if closed_until.is_some() { closure.close(&heeded) } else { closure.reopen(&heeded) };
+            let pids = self.cancel.guard(ask).await?;
+            if pids.is_empty() && closed_until.is_some() {
+                return Ok(());
             }
+            let waited = begun.elapsed();
+            heeded.fears_dynamic_sql = waited < DYNAMIC_SQL_PATIENCE;
+            if may_pass_over
+                && !heeded.passes_over_writers
+                && self.lock_timeout.is_some_and(|limit| waited >= limit)
+            {
+                (heeded.passes_over_writers, closed_until) = (true, Some(begun));
+                continue;
+            }
+            self.check_wait(waited)?;
+            let Some(first) = pids.first() else {
+                // Transactions that overlap leave no gap, unless a closure outlasts them.
+                lasts *= 2;
+                (closed_until, pause) = (Some(Instant::now() + lasts), PAUSE_MIN);
+                continue;
+            };
+            self.session.note_waits_for(&pids);
+            if closed_until.take_if(|until| *until <= Instant::now()).is_some() {
+                continue;
+            }
+            if !has_told && waited >= NOTICE_AFTER {
+                has_told = true;
+                self.note(format!("the change waits for the transaction of process {first}"));
+            }
+            if waited >= next_search {
+                next_search = waited + waited.min(SEARCH_EVERY);
+                let behind = self.sessions_behind(txn.id()).await?;
+                let deadlocked: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
+                if closed_until.is_some() {
+                    // The closure itself may be a part of the cycle.
+                    closed_until.take_if(|_| !deadlocked.is_empty());
+                } else if deadlocked.iter().any(|pid| suspects.contains(pid))
+                    && closing.manner == Manner::GivesWay
+                {
+                    return Err(closing.refusal());
+                } else {
+                    // The graph is no snapshot, and may still have the waits for the closure. A deadlock stays.
+                    heeded.ignored.extend(deadlocked.iter().filter(|pid| suspects.contains(pid)));
+                    next_search = if deadlocked.is_empty() { next_search } else { waited };
+                    suspects = deadlocked;
+                }
+            }
+            self.cancel.guard(tokio::time::sleep(pause)).await?;
+            pause = PAUSE_MAX.min(2 * pause);
         }
-        Ok(())
     }
 }

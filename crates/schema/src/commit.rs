@@ -297,7 +297,10 @@ impl<'a> Commit<'a> {
         activation: Option<Activation>,
     ) -> Result<CatalogVersion, Failure> {
         let at = activation.filter(|_| self.is_lone()).map(|activation| activation.at);
-        let complete = |change: &mut CatalogChange| at.into_iter().for_each(|at| date(change, at));
+        let complete = |change: &mut CatalogChange| {
+            at.into_iter().for_each(|at| date(change, at));
+            newest.raise_barrier(change, &self.closing.barred);
+        };
         let stored = self.services.cancel.guard(self.draft.store(txn, newest, &complete)).await?;
         let stored = self.unless_refused(stored).await?;
         if !self.is_lone() && !self.draft.concerns_plans {

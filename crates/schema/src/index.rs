@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnId, IndexId, IndexState, JobPhase, JobWork, TableDesc, TableRef,
+    CatalogChange, CatalogSnapshot, ColumnId, IndexDesc, IndexId, IndexState, JobPhase, JobWork, Part,
+    TableDesc, TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
@@ -15,10 +16,9 @@ use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
 use meridian_plan::ddl::NewIndex;
 use meridian_types::{Key, KeyValues};
 
-use crate::backfill;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
-use crate::{DdlServices, claims, create, foreign_key, near};
+use crate::{DdlServices, backfill, claims, create, foreign_key, near};
 
 /// Entries that a transaction loads at a time.
 const LOT_BYTES: usize = 8 << 20;
@@ -52,6 +52,32 @@ async fn add(
     desc.indexes.push(index);
     desc.set_index_parameters(id, &new.parameters);
     Ok(Some(id))
+}
+
+/// A copy of an index under the table's next numbers, which has no entries yet.
+pub(crate) fn renumbered(desc: &mut TableDesc, old: &IndexDesc) -> IndexDesc {
+    let mut index = IndexDesc { id: IndexId(desc.next_index), memo: Default::default(), ..old.clone() };
+    desc.next_index += 1;
+    for expression in &mut index.expressions {
+        let (old, new) = (expression.id, ColumnId(desc.next_column));
+        index.columns.iter_mut().filter(|part| part.column == old).for_each(|part| part.column = new);
+        (expression.id, desc.next_column) = (new, new.0 + 1);
+    }
+    index
+}
+
+/// Replaces an index by one that has yet to be filled, for REINDEX. Returns its number.
+pub(crate) async fn renew(services: &DdlServices, desc: &mut TableDesc, id: IndexId) -> Result<IndexId> {
+    let at = desc.indexes.iter().position(|index| index.id == id).ok_or_else(meridian_exec::outdated_plan)?;
+    let old = desc.indexes.remove(at);
+    let mut new = renumbered(desc, &old);
+    new.near = near::learn(services, desc, &new).await?;
+    desc.notes.pass_on(Part::Index(id), Part::Index(new.id));
+    for (old, new) in old.expressions.iter().zip(&new.expressions) {
+        desc.notes.pass_on(Part::Column(old.id), Part::Column(new.id));
+    }
+    desc.indexes.insert(at, new);
+    Ok(desc.indexes[at].id)
 }
 
 /// A table with more indexes that are readable at once: their entries are written in the same transaction.

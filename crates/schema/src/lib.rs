@@ -72,6 +72,7 @@ mod shifted;
 mod small;
 pub mod stored;
 mod sweep;
+mod table_locks;
 mod truncate;
 mod upkeep;
 mod violations;
@@ -84,6 +85,7 @@ pub use near::outgrown_indexes;
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};
 pub use shifted::clamp_record;
+pub use table_locks::{Drained, TableLocks};
 pub use upkeep::RegionalUpkeep;
 
 use std::collections::BTreeSet;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, ColumnId, IndexDesc, IndexId, IndexState, Job, JobWish, JobWork,
-    NearDesc, Part, TableDesc, TableId,
+    CatalogChange, CatalogSnapshot, IndexDesc, IndexId, IndexState, Job, JobWish, JobWork, NearDesc, Part,
+    TableDesc, TableId,
 };
 use meridian_datum::plain::near::{LISTS_MAX, Lists};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -184,25 +184,9 @@ impl DdlServices {
                 if !near.lists.is_learnt() || !improves(near.lists.count(), &known.lists) {
                     continue;
                 }
-                // The replacement has the same expression under an id of its own.
-                let (mut columns, mut expressions) = (old.columns.clone(), old.expressions.clone());
-                if let [expression] = expressions.as_mut_slice() {
-                    expression.id = ColumnId(desc.next_column);
-                    columns[0].column = expression.id;
-                    desc.next_column += 1;
-                }
-                desc.indexes.push(IndexDesc {
-                    columns,
-                    expressions,
-                    id: IndexId(desc.next_index),
-                    oid: self.allocate().await?,
-                    near: Some(near),
-                    is_internal: true,
-                    state: IndexState::WriteOnly,
-                    memo: Default::default(),
-                    ..old.clone()
-                });
-                desc.next_index += 1;
+                let new = crate::index::renumbered(&mut desc, old);
+                let (oid, state) = (self.allocate().await?, IndexState::WriteOnly);
+                desc.indexes.push(IndexDesc { oid, near: Some(near), is_internal: true, state, ..new });
                 names.push(old.name.as_str());
             }
             if names.is_empty() {

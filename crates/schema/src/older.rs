@@ -1,4 +1,5 @@
-//! Waits for open transactions whose rows miss a new trigger or default (docs/decisions/0118).
+//! Waits for open transactions whose rows miss a new trigger or default, in a cluster of version 4
+//! (docs/decisions/0118). From version 5 on, such a change waits before it takes effect (`closing`).
 //!
 //! Such rows are carried over the change. If the change answered before they commit, a backfill that follows it would
 //! not find them. Sessions list the tables that they have written, so ordinary writers take no lock for this.
@@ -36,7 +37,7 @@ impl DdlServices {
     /// Waits for the open ones among those transactions. Returns `true` if prepared ones may remain.
     async fn await_open_writers(&self, tables: &[TableId]) -> Result<bool> {
         let catalog = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
-        if tables.is_empty() || !catalog.has(Gate::Migrations4) {
+        if tables.is_empty() || !catalog.has(Gate::Migrations4) || catalog.has(Gate::Migrations5) {
             return Ok(false);
         }
         let waited = self.watch_writers(tables, catalog.version()).await;
@@ -89,7 +90,7 @@ impl DdlServices {
     /// [`Self::await_carried_rows`] for a lone statement, which began on the catalog `before`.
     pub(crate) async fn await_rows_carried_over(&self, ddl: &Ddl, before: &CatalogSnapshot) -> Result<()> {
         let own = ddl.guarded_tables(before);
-        if own.is_empty() {
+        if own.is_empty() || before.has(Gate::Migrations5) {
             return Ok(());
         }
         let mut tables = before.tables_with_new_actions(&self.catalog.latest());

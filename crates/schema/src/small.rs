@@ -79,7 +79,7 @@ impl DdlServices {
         let deadline = tokio::time::Instant::now() + afar.unwrap_or(ATTEMPT_TIMEOUT);
         let outcome = match &tokio::time::timeout_at(deadline, drafted).await {
             Ok(Ok(draft)) => {
-                let closing = &self.closing_of_draft(draft, Manner::GivesUp);
+                let closing = &self.closing_of_draft(draft, &[], Manner::GivesUp);
                 let committer = Committer::Small { used: &planned.uses, ahead, deadline };
                 Commit { services: self, txn: &*txn, draft, base: &guard, closing, committer, caution }
                     .run()

@@ -17,6 +17,10 @@ pub enum Bug {
     GuardsLockNothing,
     /// Rows that a block's locked reads have missed are carried over it.
     BlockLeavesNoBarrier,
+    /// Changes and table locks do not wait for open writers (M-5).
+    WritersAreNotListed,
+    /// An answered write is carried or replayed over a barrier.
+    BarrierIsCrossed,
     /// A transaction moves to the new catalog, and its rows get no new entries.
     RowsAreNotCarried,
     /// A writer breaks W-2.

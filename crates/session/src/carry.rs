@@ -5,7 +5,7 @@
 //!   after a statement    it has run past an activation: undo it, carry, and run it again
 //!   before the commit    let a near activation pass, and carry
 //! ```
-//! Changes wait for a statement that cannot run again ([`reliance`]).
+//! Changes wait for a statement that cannot run again ([`reliance`]), and most wait for open [`writers`].
 //!
 //! A transaction with a fixed snapshot keeps its catalog until the commit, because a newer index may be incomplete at
 //! that snapshot. A transaction that cannot be carried keeps its catalog too, and its commit is a conflict.
@@ -17,6 +17,7 @@ mod locks;
 mod prepare;
 mod reliance;
 mod rewrites;
+pub(crate) mod writers;
 
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
 use meridian_plan::PlannedStatement;
 use meridian_services::planted::{Bug, has};
+use meridian_services::reliances::registry::Courtesy;
 use meridian_services::unattended::write_placeholder;
 use meridian_types::{Duration, Gate};
 
@@ -39,11 +41,12 @@ use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::carry::{Origin, Reading};
 use crate::txn::checkpoint::Undo;
+use crate::txn::guards::storage_span;
 use crate::txn::journal::is_transient;
 pub(crate) use locks::{keep_in_place, may_need_securing, secure};
 pub(crate) use prepare::lock_descriptors;
 pub(crate) use reliance::{
-    before_command, before_deferred_checks, before_lasting_effect, before_portal, begin_portal,
+    before_command, before_deferred_checks, before_lasting_effect, before_portal, begin_portal, catch_up,
     continue_routine, exposure_of_statement, release, rely_ahead,
 };
 
@@ -67,16 +70,18 @@ pub(crate) fn end_statement(client: &mut Client, txn: &mut Txn) -> bool {
         t.attempt.carry.mark = None;
         return true;
     }
-    let Some(lease) = &t.attempt.lease else { return true };
     // The tables are listed before the clock is read. A change that takes effect later therefore finds them.
-    let (version, carry) = (lease.committed().version(), &mut t.attempt.carry);
-    let tables = t.attempt.deferred.footprint(|footprint| footprint.written()[carry.listed..].to_vec());
-    if !tables.is_empty() {
+    writers::try_list(client, t, None, Courtesy::None);
+    let Some(lease) = &t.attempt.lease else { return true };
+    let (catalog, carry) = (lease.committed(), &mut t.attempt.carry);
+    let count = t.attempt.deferred.footprint(|footprint| footprint.written().len());
+    if count > carry.listed && !catalog.has(Gate::Migrations5) {
+        let tables = t.attempt.deferred.footprint(|footprint| footprint.written()[carry.listed..].to_vec());
         let written = carry.written.get_or_insert_default();
-        written.lock().extend(tables.iter().map(|table| (*table, version)));
+        written.lock().extend(tables.iter().map(|table| (*table, catalog.version())));
         client.info.lock().written = Arc::downgrade(written);
-        carry.listed += tables.len();
     }
+    carry.listed = count;
     let is_in_time = client.shared.kv.now().is_ok_and(|now| now.latest() <= lease.guard().limit());
     if is_in_time {
         (carry.is_running, carry.late_on, carry.awaited, carry.mark) = (false, None, carry.listed, None);
@@ -219,6 +224,7 @@ pub(crate) async fn before_statement(session: &mut Session) {
         && let Ok(Some(newest)) = session.client.shared.catalog.try_acquire()
         && newest.snapshot().version() != t.attempt.carry.refused
     {
+        session.txn.attempt.carry.began_late_on = Some(lease.committed().version());
         Box::pin(follow(session, newest)).await;
     }
 }
@@ -285,7 +291,19 @@ fn can_carry(t: &Txn, newest: &CatalogGuard, is_late: bool) -> bool {
                 || ((!is_late || old.reads_rows_of(new)) && keeps_state(t, &**kv, old, new))
         })
     };
-    lease.used_objects().iter().all(|id| old.can_carry(new, *id, is_late) && fits_table(id))
+    // At READ COMMITTED no earlier read has missed the rows of a new partition or heir.
+    let is_past = kv.reads() == Reads::Statement && !is_late && new.has(Gate::Migrations5);
+    let fits_tree = |id: &ObjectId| {
+        old.table(TableId(id.0)).zip(new.table(TableId(id.0))).is_none_or(|(before, after)| {
+            let may_be_misplaced =
+                old.is_in_default_partition(before) && kv.may_have_written(&storage_span(before));
+            (!may_be_misplaced && (is_past || old.means_the_same(new, *id)))
+                || old.relatives(before) == new.relatives(after)
+        })
+    };
+    !t.writes.is_barred(new)
+        && lease.used_objects().iter().all(fits_tree)
+        && lease.used_objects().iter().all(|id| old.can_carry(new, *id, is_late) && fits_table(id))
         && t.draft().is_none_or(|draft| draft.check(old, new).is_ok())
 }
 
@@ -340,6 +358,7 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
 
     let (savepoint, deferred, was_running) =
         (kv.savepoint(), t.attempt.deferred.mark(), t.attempt.carry.is_running);
+    let is_misled = origin.guard.snapshot().misleads(newest.snapshot(), t.answered_uses());
     t.move_to(newest);
     let carried = match own_statement(session) {
         Ok(statement) => {
@@ -360,6 +379,7 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
                 mark.origin.get_or_insert_with(|| origin.clone());
             }
             (t.attempt.carry.is_running, t.attempt.carry.late_on) = (false, None);
+            t.attempt.carry.is_misled |= is_misled;
             t.attempt.carry.has_missed |= *has_missed;
             Ok(())
         }
@@ -445,6 +465,9 @@ pub(crate) async fn before_commit(
 ) -> Result<Option<CommitPermit>, SqlError> {
     for passed in 1..=ACTIVATIONS_MAX {
         to_present(session).await?;
+        if session.txn.is_barred() {
+            return Err(outdated_plan());
+        }
         let (t, catalog) = (&session.txn, &session.client.shared.catalog);
         let (Some(lease), bytes) = (&t.attempt.lease, kv.written_bytes()) else { break };
         if t.has_draft() || bytes > PERMIT_BYTES_MAX || kv.is_large() {
@@ -495,7 +518,9 @@ pub(crate) fn add_barriers(t: &Txn, draft: &mut Draft, committed: &CatalogSnapsh
 /// The tables to which the transaction adds a trigger or a default.
 pub(crate) fn tables_with_new_actions(t: &Txn) -> Vec<TableId> {
     match (t.draft(), &t.attempt.lease) {
-        (Some(draft), Some(lease)) => lease.committed().tables_with_new_actions(draft.catalog()),
+        (Some(draft), Some(lease)) if !lease.committed().has(Gate::Migrations5) => {
+            lease.committed().tables_with_new_actions(draft.catalog())
+        }
         _ => Vec::new(),
     }
 }

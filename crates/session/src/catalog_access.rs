@@ -376,6 +376,8 @@ impl Session {
             t.attempt.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let mut services = self.ddl_services();
             services.scaffolding.block.clone_from(&t.scaffolds);
+            services.scaffolding.table_locks.clone_from(&t.guards.table_locks);
+            services.scaffolding.guarded = t.guards.tables();
             let caution = t.caution(self.client.now(), self.client.settings.effective().transparent_retries);
             return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
         }

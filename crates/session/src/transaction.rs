@@ -207,7 +207,7 @@ impl Session {
                     kv.rollback().await;
                 }
                 if is_over {
-                    t.attempt.carry = Default::default();
+                    (t.attempt.carry, t.writes, t.guards) = Default::default();
                     t.undo_scaffolds().await;
                     self.client.close_portals(&self.txn, &mut self.portals, false);
                     self.client.locks.end_transaction().await;

@@ -163,6 +163,7 @@ impl Transition {
             self.with_id_counters(if is_made { &self.after } else { &self.before }, current.version + 1);
         let mut table = TableDesc { notes: current.notes.clone(), owner: current.owner.clone(), ..table };
         if is_made {
+            table.notes.conversions = self.after.notes.conversions;
             table.repeat_hints(&self.before, &self.after);
         }
         table

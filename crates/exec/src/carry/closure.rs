@@ -9,6 +9,8 @@ pub struct Heeded {
     pub ignored: Vec<i32>,
     /// Routines that compute their statements count as users of every table of their database.
     pub fears_dynamic_sql: bool,
+    /// The change passes over open writers, whose transactions then fail.
+    pub passes_over_writers: bool,
 }
 
 /// Closes the objects of one attempt at a schema change on all nodes. Dropping it opens them.

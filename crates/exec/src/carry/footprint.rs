@@ -31,6 +31,10 @@ pub struct Footprint {
     pub has_unlisted_locks: bool,
     /// A function of the running statement has run a statement on a snapshot of its own.
     pub has_later_snapshots: bool,
+    /// Rows were written since the session last reset this.
+    pub has_new_writes: bool,
+    /// The sequences from which writers of a guarded table draw, each with a key of that table.
+    pub guarded_sequences: Vec<(ObjectId, Key)>,
 }
 
 impl Footprint {
@@ -45,6 +49,7 @@ impl Footprint {
 
     pub(crate) fn note_written(&mut self, table: TableId) {
         self.note_used(&[table.into()]);
+        self.has_new_writes |= !table.is_temporary();
         if !self.has_written(table) && !table.is_temporary() {
             self.written.push(table);
         }
@@ -98,6 +103,18 @@ impl Footprint {
 }
 
 impl Statement {
+    /// Precedes a look at a sequence's state. Writers of a guarded table would go on drawing from it, so the look counts
+    /// as a read of that table, which stops them (docs/decisions/0104).
+    pub(crate) async fn before_sequence_read(&self, sequence: ObjectId) -> Result<()> {
+        let key = self.deferred.footprint(|footprint| {
+            footprint.guarded_sequences.iter().find(|(id, _)| *id == sequence).map(|(_, key)| key.clone())
+        });
+        let Some(key) = key else { return Ok(()) };
+        self.wait(self.txn.get(key, Locking::PLAIN)).await?;
+        self.deferred.footprint(|footprint| footprint.guarded_sequences.retain(|(id, _)| *id != sequence));
+        Ok(())
+    }
+
     /// Makes schema changes of the written tables wait for this transaction, which is too large to be carried.
     ///
     /// # Errors

@@ -246,6 +246,14 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         return slots::call(stmt, function, args).await;
     }
     let of = || sequence(stmt, args[0].as_int().unwrap_or_default() as u32);
+    // The keys of new rows need only be unique, whatever others draw.
+    let draws_keys =
+        matches!(stmt.planned.tag, meridian_plan::CommandTag::Insert | meridian_plan::CommandTag::Copy);
+    if matches!(function, F::SetValue | F::SequenceLastValue)
+        || (matches!(function, F::NextValue) && !draws_keys)
+    {
+        stmt.before_sequence_read(of()?.head.id).await?;
+    }
     let call = match function {
         F::NextValue => SequenceCall::Next { of: of()?, more: stmt.expected_rows() },
         F::CurrentValue => SequenceCall::Current(of()?),

@@ -213,9 +213,12 @@ pub(super) async fn activity_rows(stmt: &Statement) -> Result<Rows> {
             return row;
         }
         let wait = match &*s.state {
-            "active" => {
-                locks.as_ref().and_then(|l| l.awaited(s)).map(|what| ("Lock", what)).or(event(s.awaits))
-            }
+            "active" => locks
+                .as_ref()
+                .and_then(|l| l.awaited(s))
+                .map(|what| ("Lock", what))
+                .or(event(s.awaits))
+                .or((!s.waits_for.is_empty()).then_some(("Lock", "relation"))),
             _ => Some(("Client", "ClientRead")),
         };
         row.extend([

@@ -60,7 +60,7 @@ impl Binder<'_> {
                 self.check_reindex(what, *alone)?;
                 statement
             }
-            Command::Lock { tables, exclusive, nowait, enough, inherited } => {
+            Command::Lock { tables, exclusive, awaits_writers, nowait, enough, inherited } => {
                 // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
                 let enough = if self.postgres_version().is_18() { enough.and(*inherited) } else { *enough };
                 let enough = enough.and(meridian_catalog::Privileges::MAINTAIN);
@@ -83,7 +83,12 @@ impl Binder<'_> {
                     }
                 }
                 let tables = self.resolver.with_partitions(all);
-                SessionStatement::LockTable { tables, exclusive: *exclusive, nowait: *nowait }
+                SessionStatement::LockTable {
+                    tables,
+                    exclusive: *exclusive,
+                    awaits_writers: *awaits_writers,
+                    nowait: *nowait,
+                }
             }
             Command::Prepare { name, types, statement } => {
                 let types = types

@@ -218,6 +218,8 @@ pub enum AlterAction {
     },
     /// Writes all keys anew, with this release's collations.
     Reindex,
+    /// Builds a secondary index anew, under its name and oid.
+    RebuildIndex(IndexId),
     /// The COLLATE of `ALTER COLUMN ... TYPE`.
     SetCollation {
         /// Its ordinal.
@@ -283,6 +285,7 @@ impl AlterAction {
             AlterAction::AddCheck(check) => !check.not_valid,
             AlterAction::SetNullable { nullable, is_proven, .. } => !nullable && !is_proven,
             AlterAction::AddUnique { .. }
+            | AlterAction::RebuildIndex(_)
             | AlterAction::ValidateCheck { .. }
             | AlterAction::ValidateForeignKey { .. } => true,
             AlterAction::AddForeignKey(key) => key.enforced,
@@ -306,6 +309,15 @@ impl AlterAction {
             AlterAction::SetType { is_relabel, .. } => !is_relabel,
             _ => false,
         }
+    }
+
+    /// `true` for a change of type whose USING does more than cast the column.
+    pub fn converts_values(&self) -> bool {
+        let AlterAction::SetType { column, using, is_relabel: false, .. } = self else { return false };
+        let is_plain = |e: &Expr| {
+            matches!(e, Expr::Cast { .. }) || matches!(e, Expr::Column { index, .. } if index == column)
+        };
+        using.any(&mut |e| !is_plain(e))
     }
 
     /// Whether it is a part of ATTACH PARTITION.

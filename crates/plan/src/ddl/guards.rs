@@ -170,6 +170,7 @@ impl Locked<'_> {
             | AlterAction::SetExpression { .. }
             | AlterAction::SetKeyCollation { .. }
             | AlterAction::Reindex
+            | AlterAction::RebuildIndex(_)
             | AlterAction::HideRegion { .. }
             | AlterAction::SetLayout { .. }
             | AlterAction::SetCollation { .. }

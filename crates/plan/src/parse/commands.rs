@@ -32,7 +32,14 @@ pub(crate) enum Command {
     /// `REINDEX`, `CLUSTER`; `alone`: not in a transaction block.
     Rebuild { what: Rebuilt, alone: bool },
     /// `LOCK TABLE`; each privilege of `enough` allows the mode, and each of `inherited` allows a stronger one.
-    Lock { tables: Vec<TableName>, exclusive: bool, nowait: bool, enough: Privileges, inherited: Privileges },
+    Lock {
+        tables: Vec<TableName>,
+        exclusive: bool,
+        awaits_writers: bool,
+        nowait: bool,
+        enough: Privileges,
+        inherited: Privileges,
+    },
     /// `ATTACH PARTITION`, `DETACH PARTITION`
     Partition { table: TableName, if_exists: bool, action: Box<PartitionAction> },
     /// `ALTER INDEX ... ATTACH PARTITION`

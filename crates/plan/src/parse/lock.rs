@@ -18,7 +18,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
             break;
         }
     }
-    let mut exclusive = true;
+    let (mut exclusive, mut awaits_writers) = (true, true);
     let mut enough = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
     let mut inherited = Privileges::NONE;
     if c.word("IN") {
@@ -32,6 +32,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
         ];
         if let Some(words) = shared.iter().find(|w| c.words(w)) {
             exclusive = words.len() == 3;
+            awaits_writers = matches!(words, ["SHARE"] | ["SHARE", "ROW", "EXCLUSIVE"]);
             match words {
                 ["ACCESS", "SHARE"] => {
                     (enough, inherited) = (Privileges::SELECT, enough.and(Privileges::INSERT))
@@ -47,5 +48,5 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     }
     let nowait = c.word("NOWAIT");
     c.expect_end()?;
-    Ok(Command::Lock { tables, exclusive, nowait, enough, inherited })
+    Ok(Command::Lock { tables, exclusive, awaits_writers, nowait, enough, inherited })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId, IndexState, Notes,
     Numbered, Object, ObjectId, Part, Scaffold, Source, Successor, TableDesc, TableId, TableRef, Transition,
-    quote_ident,
+    TypeKind, quote_ident,
 };
 use meridian_datum::{DataType, Datum};
 use meridian_exec::table::TableWriter;
@@ -330,8 +330,12 @@ impl Design {
 
     fn add_check(&mut self, own: &TableDesc, text: &str) -> Result<(), Obstacle> {
         let expr = self.translate(own, text)?;
+        // An equal text is another rule if the block has changed an object that it names.
+        let references = self.target().references();
+        let names_object =
+            |oid| references.iter().any(|r| r.from.1 == Part::Constraint(oid) && r.to.0 != r.from.0);
         let checks = &mut self.target().checks;
-        if checks.iter().any(|check| check.enforced && check.expr == expr) {
+        if checks.iter().any(|check| check.enforced && check.expr == expr && !names_object(check.oid)) {
             return Ok(());
         }
         // Writers try checks in the order of their names, so a committed one fails first.
@@ -460,6 +464,33 @@ pub(crate) fn compare_alike(stored: &TableDesc, own: &TableDesc, columns: &[Colu
     })
 }
 
+/// `false` if the block has renamed a label or an attribute within a type, so that other sessions convert its values to
+/// another text.
+fn is_spelt_alike(ty: &DataType, own: &CatalogSnapshot, committed: &CatalogSnapshot) -> bool {
+    let mut open: Vec<ObjectId> = ty.user_type().map(|ty| ObjectId(ty.oid)).into_iter().collect();
+    while let Some(id) = open.pop() {
+        let (Some(stored @ Object::Type(old)), Some(Object::Type(new))) =
+            (committed.object(id), own.object(id))
+        else {
+            continue;
+        };
+        let is_alike = match (&old.kind, &new.kind) {
+            (TypeKind::Enum(old), TypeKind::Enum(new)) => {
+                old.iter().all(|label| new.iter().any(|kept| kept == label))
+            }
+            (TypeKind::Composite(old), TypeKind::Composite(new)) => {
+                old.fields.iter().map(|field| &field.name).eq(new.fields.iter().map(|field| &field.name))
+            }
+            _ => true,
+        };
+        if !is_alike {
+            return false;
+        }
+        open.extend(stored.references().iter().map(|reference| reference.to.0).filter(|inner| *inner != id));
+    }
+    true
+}
+
 /// Checks that other sessions can maintain a scaffold: all that it names is committed, and means what it does in the block.
 fn check_committed(site: &Site<'_>, host: &TableDesc) -> Result<(), Obstacle> {
     let (own, committed): (&CatalogSnapshot, _) = (&site.statement.catalog, site.committed);
@@ -484,7 +515,12 @@ fn check_committed(site: &Site<'_>, host: &TableDesc) -> Result<(), Obstacle> {
             && columns(own) == columns(committed)
             && (!matches!(own.object(id), Some(Object::Routine(_))) || routines_agree())
     };
-    let is_sound = all(host).iter().all(|r| known.contains(r) || is_key(r.from.1) || agrees(r.to.0))
+    // A successor has the table's references, and computes their expressions anew.
+    let of_successor = host.successor.iter().flat_map(|successor| successor.table.references());
+    let is_routine = |id: &ObjectId| matches!(own.object(*id), Some(Object::Routine(_)));
+    let is_sound = of_successor.map(|r| r.to.0).filter(is_routine).all(agrees)
+        && host.columns.iter().all(|column| is_spelt_alike(&column.ty, own, committed))
+        && all(host).iter().all(|r| known.contains(r) || is_key(r.from.1) || agrees(r.to.0))
         && host.fault().is_none()
         && TableWriter::ignoring_lock(committed, host).is_ok();
     if is_sound { Ok(()) } else { Err(Obstacle::Uncommitted) }

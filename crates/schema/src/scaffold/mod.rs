@@ -34,6 +34,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::{check_writable, unfinished_change};
 use meridian_exec::{Statement, sql_error};
 use meridian_keys::JobId;
+use meridian_kv_api::LockWait;
 use meridian_plan::ddl::Ddl;
 use parking_lot::Mutex;
 
@@ -49,6 +50,10 @@ pub struct Scaffolding {
     pub block: Option<Arc<Scaffolds>>,
     /// The tables whose writers the transaction has stopped already.
     pub locked: Vec<TableId>,
+    /// The transaction's table locks, once it guards or locks a table.
+    pub table_locks: Option<Arc<crate::TableLocks>>,
+    /// At a block's commit: the tables that it guards.
+    pub guarded: Vec<TableId>,
     /// `schema_change_locking` is `refuse`.
     pub refuses_locking: bool,
     /// In a block's job: its id. The job changes tables under the block's claims.
@@ -306,6 +311,10 @@ impl DdlServices {
         });
         if let Method::Locking(obstacle) = &method {
             self.announce_locking(&site.host, obstacle).await?;
+            let drained = self.drain(vec![table.id], &*statement.txn, LockWait::Wait).await?;
+            alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
+            drained.locked();
+            return Ok(outcome);
         }
         let Method::Scaffold(stages) = method else {
             alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;

@@ -3,12 +3,13 @@
 //! Constraints and indexes that a block drops stay in force for other sessions until it commits. So a block that has not
 //! written their tables can take them back without reading a row.
 
-use meridian_catalog::{ForeignKeyDesc, IndexDesc, IndexState, Part, TableDesc};
+use meridian_catalog::{ColumnId, ForeignKeyDesc, IndexDesc, IndexState, Part, TableDesc};
 
 use super::design::compare_alike;
 use super::method::Site;
 use crate::alter::Alteration;
-use crate::null_columns::{self, refers_to_nothing};
+use crate::null_columns;
+use crate::null_columns::refers_to_nothing;
 
 /// Takes needless validations and index builds out of a change of `before`, whose rows are the committed ones.
 pub(super) async fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut Alteration) {
@@ -41,7 +42,8 @@ pub(super) async fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut A
     });
 }
 
-/// `true` if a valid, committed key asks the same of the same rows.
+/// `true` if a valid, committed key asks the same of the same rows, and the block has widened its columns. Any other key
+/// is added again in order to find the orphans of a load without checks.
 fn is_enforced(site: &Site<'_>, stored: &TableDesc, table: &TableDesc, key: &ForeignKeyDesc) -> bool {
     let is_same = |old: &ForeignKeyDesc| {
         old.validated
@@ -57,7 +59,11 @@ fn is_enforced(site: &Site<'_>, stored: &TableDesc, table: &TableDesc, key: &For
     let (Some(parent), Some(stored_parent)) = (parent, site.committed.table(key.parent)) else {
         return false;
     };
+    let is_retyped = |old: &TableDesc, new: &TableDesc, columns: &[ColumnId]| {
+        columns.iter().any(|id| old.columns[old.ordinal(*id)].ty != new.columns[new.ordinal(*id)].ty)
+    };
     stored.foreign_keys.iter().any(is_same)
+        && (is_retyped(stored, table, &key.columns) || is_retyped(stored_parent, parent, &key.referenced))
         && site.is_unchanged(parent)
         && compare_alike(stored, table, &key.columns)
         && compare_alike(stored_parent, parent, &key.referenced)
@@ -67,7 +73,9 @@ fn has_same_entries(old: &IndexDesc, new: &IndexDesc) -> bool {
     let is_plain = |i: &IndexDesc| {
         i.predicate.is_none() && i.expressions.is_empty() && i.excluded.is_none() && i.near.is_none()
     };
+    // REINDEX keeps the oid, and doubts the entries.
     old.state == IndexState::Public
+        && old.oid != new.oid
         && is_plain(old)
         && is_plain(new)
         && (old.method, old.unique, old.nulls_equal, old.buckets, old.is_global)

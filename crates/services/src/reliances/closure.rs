@@ -93,8 +93,11 @@ impl ClusterClosure {
     }
 
     async fn ask(&self, step: Step, heeded: &Heeded) -> Vec<i32> {
-        let Heeded { ignored, fears_dynamic_sql } = heeded.clone();
-        let request = Request { step: step.into(), ignored, fears_dynamic_sql, ..self.ending.clone() };
+        let Heeded { ignored, fears_dynamic_sql, passes_over_writers } = heeded.clone();
+        let mut request = Request { step: step.into(), ignored, fears_dynamic_sql, ..self.ending.clone() };
+        if passes_over_writers {
+            request.impacts.values_mut().for_each(|bits| *bits = Impact(*bits).without(Impact::WRITES).0);
+        }
         let (shared, catalog) = (&self.shared, self.shared.catalog.latest());
         let (own, others) =
             join(shared.reliances.answer(&request, &catalog), ask_others(shared, &request)).await;

@@ -110,6 +110,8 @@ struct Known {
     expires: Instant,
     /// The sessions whose reliances have outlasted a closure.
     slow: BTreeSet<i32>,
+    /// The number of the first reliance that was listed after the last closure.
+    first_later: u64,
 }
 
 #[derive(Default)]
@@ -120,10 +122,26 @@ struct State {
 }
 
 impl State {
-    fn in_the_way_of(&self, change: &Request, catalog: &CatalogSnapshot) -> BTreeSet<i32> {
-        let heeded = self.listed.values().filter(|need| !change.ignored.contains(&need.pid));
+    /// The sessions whose reliances with a number below `end` hold the change off.
+    fn in_the_way_of(&self, change: &Request, end: u64, catalog: &CatalogSnapshot) -> BTreeSet<i32> {
+        let listed = self.listed.range(..end).map(|(_, need)| need);
+        let heeded = listed.filter(|need| !change.ignored.contains(&need.pid));
         let in_the_way = heeded.filter(|need| need.holds_off(change, change.fears_dynamic_sql, catalog));
         in_the_way.map(|need| need.pid).collect()
+    }
+
+    /// `true` if the change waits for a session already, which must then not wait for the change.
+    fn waits_for(&self, change: &Request, pid: i32, catalog: &CatalogSnapshot) -> bool {
+        self.listed
+            .values()
+            .any(|need| need.pid == pid && need.holds_off(change, change.fears_dynamic_sql, catalog))
+    }
+
+    fn list(&mut self, registry: &Arc<Registry>, need: Arc<Need>) -> Reliance {
+        let number = self.next_number;
+        self.next_number += 1;
+        self.listed.insert(number, need.clone());
+        Reliance { registry: registry.clone(), number, need }
     }
 
     fn find(&mut self, change: &Request) -> Option<&mut Known> {
@@ -171,7 +189,9 @@ impl Registry {
             let step = known.request.step();
             let is_due =
                 step == Step::Close || (step == Step::Reopen && yields && known.slow.contains(&need.pid));
-            is_due && need.holds_off(&known.request, true, catalog)
+            is_due
+                && need.holds_off(&known.request, true, catalog)
+                && !state.waits_for(&known.request, need.pid, catalog)
         };
         if courtesy != Courtesy::None
             && !has(Bug::ClosureStopsNobody)
@@ -179,10 +199,35 @@ impl Registry {
         {
             return Err(known.request.pid);
         }
-        let number = state.next_number;
-        state.next_number += 1;
-        state.listed.insert(number, need.clone());
-        Ok(Reliance { registry: self.clone(), number, need: need.clone() })
+        Ok(state.list(self, need.clone()))
+    }
+
+    /// Adds objects to a writer's reliance, or returns the pid of a change or a table lock that has closed one of them.
+    pub fn try_list_writer(
+        self: &Arc<Self>,
+        reliance: &mut Option<Reliance>,
+        (pid, impact): (i32, Impact),
+        objects: &[ObjectId],
+        courtesy: Courtesy,
+        catalog: &CatalogSnapshot,
+    ) -> Result<(), i32> {
+        let mut state = self.state.lock();
+        if !state.closures.is_empty() && courtesy != Courtesy::None && !has(Bug::ClosureStopsNobody) {
+            state.forget_expired();
+            for change in state.closures.iter().map(|known| &known.request) {
+                let is_closed =
+                    |id: &ObjectId| change.impacts.get(&id.0).is_some_and(|bits| Impact(*bits).meets(impact));
+                let is_in_the_way =
+                    change.step() == Step::Close && change.pid != pid && objects.iter().any(is_closed);
+                if is_in_the_way && !state.waits_for(change, pid, catalog) {
+                    return Err(change.pid);
+                }
+            }
+        }
+        let impact = if has(Bug::WritersAreNotListed) { Impact::NONE } else { impact };
+        let list = || state.list(self, Arc::new(Need { pid, impact, objects: Mutex::default(), code: None }));
+        reliance.get_or_insert_with(list).extend(objects);
+        Ok(())
     }
 
     /// Takes a change's request in. Returns `false` if its attempt has ended.
@@ -193,7 +238,7 @@ impl Registry {
         match state.find(change) {
             Some(known) if known.request.step() == Step::End => return false,
             Some(known) => (known.request, known.expires) = (request, expires),
-            None => state.closures.push(Known { request, expires, slow: BTreeSet::new() }),
+            None => state.closures.push(Known { request, expires, slow: BTreeSet::new(), first_later: 0 }),
         }
         self.changed.notify_waiters();
         change.step() != Step::End
@@ -209,13 +254,18 @@ impl Registry {
             let changed = self.changed.notified();
             {
                 let mut state = self.state.lock();
-                let pids = state.in_the_way_of(change, catalog);
                 let Some(known) = state.find(change) else { return Vec::new() };
+                // A session that writes without a pause is in the way at every look, so only its old reliances count.
                 if change.step() == Step::Reopen {
-                    return pids.intersection(&known.slow).copied().collect();
+                    let (end, slow) = (known.first_later, known.slow.clone());
+                    return state.in_the_way_of(change, end, catalog).intersection(&slow).copied().collect();
                 }
-                if pids.is_empty() || Instant::now() >= deadline {
+                let (end, pids) = (state.next_number, state.in_the_way_of(change, u64::MAX, catalog));
+                if let Some(known) =
+                    state.find(change).filter(|_| pids.is_empty() || Instant::now() >= deadline)
+                {
                     known.slow.extend(&pids);
+                    known.first_later = end;
                     return pids.into_iter().collect();
                 }
             }

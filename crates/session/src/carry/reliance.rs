@@ -33,7 +33,7 @@ use crate::txn::journal::Call;
 use crate::txn::redo::Effect;
 
 /// A waiting reliance looks so often whether a closure has expired.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Lists a reliance on `objects`, once the changes that go first are in force.
 pub(super) async fn rely(
@@ -80,7 +80,7 @@ pub(super) async fn rely(
     listed?
 }
 
-fn is_past_limit(client: &Client, txn: &Txn) -> bool {
+pub(super) fn is_past_limit(client: &Client, txn: &Txn) -> bool {
     let lease = txn.attempt.lease.as_ref();
     lease.is_some_and(|lease| client.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit()))
 }
@@ -149,12 +149,18 @@ pub(crate) async fn rely_ahead(
         }
     }
     let reliance = rely(&mut session.client, &session.txn, impact, objects).await?;
+    catch_up(session).await?;
+    session.txn.attempt.carry.running = Some(reliance);
+    Ok(())
+}
+
+/// Moves the transaction over the changes that a statement has let go first.
+pub(crate) async fn catch_up(session: &mut Session) -> Result<()> {
     if is_past_limit(&session.client, &session.txn)
         && Box::pin(newest_catalog(&mut session.client)).await.is_some()
     {
         Box::pin(session.lease()).await?;
     }
-    session.txn.attempt.carry.running = Some(reliance);
     Ok(())
 }
 

@@ -166,8 +166,8 @@ impl Session {
                 }
                 tag
             }
-            SessionStatement::LockTable { tables, exclusive, nowait } => {
-                self.lock_tables(tables, *exclusive, *nowait).await?
+            SessionStatement::LockTable { tables, exclusive, awaits_writers, nowait } => {
+                self.lock_tables(tables, *exclusive, *awaits_writers, *nowait).await?
             }
             SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {
@@ -191,7 +191,10 @@ impl Session {
                     .await?;
                 }
                 if *command == "REINDEX" {
-                    Box::pin(crate::commands::event_triggers::around_reindex(self, indexes, sink)).await?;
+                    Box::pin(crate::commands::event_triggers::around_reindex(
+                        self, indexes, &call.plan, sink,
+                    ))
+                    .await?;
                     self.client.send_warnings(sink);
                 }
                 command
@@ -334,6 +337,7 @@ impl Session {
         &mut self,
         tables: &[meridian_catalog::TableRef],
         exclusive: bool,
+        awaits_writers: bool,
         nowait: bool,
     ) -> Result<&'static str, SqlError> {
         let t = &self.txn;
@@ -349,9 +353,14 @@ impl Session {
         let planned = Arc::new(meridian_services::unattended::write_placeholder());
         let statement = self.statement(&planned, Vec::new())?;
         meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;
+        let services = self.ddl_services();
+        let awaited = tables.iter().filter(|_| awaits_writers).map(|table| table.id).collect();
+        let drained =
+            self.txn.guards.share_with(services).drain(awaited, &*statement.txn, locking.wait).await?;
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
+        drained.locked();
         crate::carry::keep_in_place(
             &mut self.client,
             &mut self.txn,

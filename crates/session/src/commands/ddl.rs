@@ -48,6 +48,7 @@ impl Txn {
 
     /// Gives a schema change the transaction's draft and scaffolds.
     fn share_with(&mut self, services: DdlServices) -> DdlServices {
+        let services = self.guards.share_with(services);
         let lease = self.attempt.lease.as_ref().expect("the catalog is leased");
         let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
         let scaffolding = Scaffolding {
@@ -219,7 +220,7 @@ impl Session {
         if taken == 0 { (plan, 0) } else { (plan.with_indexes(more, &following[..taken]), taken) }
     }
 
-    async fn run_ddl_in_block(
+    pub(super) async fn run_ddl_in_block(
         &mut self,
         ddl: &Ddl,
         plan: &CachedPlan,
@@ -244,7 +245,7 @@ impl Session {
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =
             if plan.stands_alone() { BTreeSet::new() } else { planned.guarded_tables(&statement.catalog) };
-        if let Some(txn) = t.guard(tables, (&self.client.shared.kv, &self.client.view.notices)) {
+        if let Some(txn) = t.guard(tables, &services, &self.client.view.notices) {
             let observer = statement.eval.observer.clone();
             statement = statement.observed(txn, observer);
         }
@@ -513,8 +514,8 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     }
     let statement =
         session.statement(&Arc::new(meridian_services::unattended::write_placeholder()), Vec::new())?;
-    let t = &mut session.txn;
-    t.guard(tables, (&session.client.shared.kv, &session.client.view.notices));
+    let (services, t) = (session.ddl_services(), &mut session.txn);
+    t.guard(tables, &services, &session.client.view.notices);
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,
         None => Ok(()),

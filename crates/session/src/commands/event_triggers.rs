@@ -87,23 +87,25 @@ pub(crate) fn try_login<'a>(
     })
 }
 
-/// Runs a REINDEX of these indexes between its triggers. Nothing is rebuilt, so they are all that it does.
+/// Runs a REINDEX of these indexes between its triggers.
 pub(crate) async fn around_reindex(
     session: &mut Session,
     indexes: &[(TableId, IndexId)],
+    plan: &CachedPlan,
     sink: &mut dyn ResultSink,
 ) -> Result<(), SqlError> {
     let catalog = session.snapshot();
     let is_called = catalog
         .event_triggers(&session.client.database)
         .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(&session.client, t, "REINDEX"));
-    if !is_called {
-        return Ok(());
-    }
     session.lease().await?;
+    if !is_called {
+        return super::reindex::rebuild(session, indexes, plan, sink).await;
+    }
     let depth = session.txn.next_event_depth()?;
     session.fire(Firing::new(DdlEvent::Start, "REINDEX", depth), sink).await?;
     let commands = reindexed(&session.snapshot(), indexes);
+    super::reindex::rebuild(session, indexes, plan, sink).await?;
     session.fire(Firing { commands, ..Firing::new(DdlEvent::End, "REINDEX", depth) }, sink).await
 }
 

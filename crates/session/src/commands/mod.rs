@@ -9,4 +9,5 @@ pub(crate) mod ddl;
 pub(crate) mod event_triggers;
 pub(crate) mod extensions;
 pub(crate) mod large_objects;
+mod reindex;
 pub(crate) mod routines;

@@ -170,6 +170,7 @@ impl Session {
             && effective.lock_timeout != t.attempt.lock_timeout
         {
             kv.set_lock_timeout(effective.lock_timeout);
+            t.guards.set_lock_timeout(effective.lock_timeout);
             t.attempt.lock_timeout = effective.lock_timeout;
         }
         if let Some(kv) = &t.attempt.kv {

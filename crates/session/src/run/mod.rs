@@ -29,6 +29,7 @@ use meridian_exec::is_retry;
 use meridian_services::copied::Copied;
 
 use crate::api::{Flow, ResultSink};
+use crate::carry::writers;
 use crate::client::Client;
 use crate::run::portal::Portal;
 use crate::run::step_kind::{Kind, copies_in, restarts_alone};
@@ -125,7 +126,7 @@ impl Session {
 
     /// Makes one attempt at a request.
     async fn perform(&mut self, request: &mut Request, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
-        match request {
+        let flow = match request {
             Request::Run(call) => self.run_call(call, sink).await,
             Request::Fetch { portal, max_rows } => self.fetch(portal, *max_rows, sink).await,
             Request::CopyData(data) => self.continue_copy(Some(data), sink).await,
@@ -138,7 +139,12 @@ impl Session {
                 self.client.visit.iter().for_each(|visit| visit.note_output(sink));
                 self.commit().await.map(|()| Flow::Done)
             }
+        }?;
+        if !writers::confirm(&self.client, &mut self.txn) {
+            let confirmed = writers::confirm_late(&mut self.client, &mut self.txn).await;
+            confirmed.inspect_err(|_| self.client.withdraw_tag(sink))?;
         }
+        Ok(flow)
     }
 
     /// Finds a request's part, and prepares the journal for it.

@@ -101,6 +101,12 @@ impl Session {
             };
             conflict = match outcome {
                 Ok(true) => return Ok(true),
+                Ok(false) if self.txn.is_barred() => {
+                    self.txn.abandon(Lost::PassedOver).await;
+                    return Err(Lost::PassedOver
+                        .explain(conflict)
+                        .with_hint("Run the transaction again from its beginning."));
+                }
                 Ok(false) => {
                     count(&self.client.shared.retries.blocks_changed);
                     self.txn.abandon(Lost::Changed).await;
@@ -158,6 +164,8 @@ impl Session {
         // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
         if awaits_schema_change(conflict) {
             t.excuse_retry();
+            // No graph shows this wait, so the change must not wait for the transaction in turn.
+            t.writes.unlist();
             if self.client.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
                 may_go_on = Err(sql_error(KvError::LockTimeout));
             }
@@ -195,7 +203,13 @@ impl Session {
         (self.txn.first_step, self.txn.start) = (first_step, start);
 
         let pause = backoff(self.txn.retries(), &mut self.client.volatile.rng.lock());
-        let slept = self.client.cancel.guard(tokio::time::sleep(pause)).await;
+        let (catalog, patience) =
+            (&self.client.shared.catalog, self.client.settings.effective().lock_timeout);
+        let wait = async {
+            tokio::time::sleep(pause).await;
+            self.txn.yield_scaffolds(conflict, catalog, patience).await
+        };
+        let slept = self.client.cancel.guard(wait).await.and_then(|waited| waited);
         slept.inspect_err(|_| self.txn.journal.lose(Lost::Interrupted))
     }
 
@@ -252,6 +266,9 @@ impl Session {
             // An interrupted step is skipped: the ROLLBACK TO that follows it undoes its effects anyway.
             if matches!(step.ending, Ending::Done | Ending::Failed) {
                 self.lease().await?;
+                if self.txn.is_barred() {
+                    return Ok(false);
+                }
                 let mut digest = Digesting::discarding(sink);
                 let result = self.repeat(step, &mut digest).await;
                 let (answer, weakest) =
@@ -264,7 +281,7 @@ impl Session {
                 self.txn.pass(Transition::Fail);
             }
         }
-        self.lease().await.map(|()| true)
+        self.lease().await.map(|()| !self.txn.is_barred())
     }
 
     /// Runs a step again with its recorded inputs, and with a new plan if the catalog has changed.

@@ -9,11 +9,12 @@ use meridian_exec::{Statement, contained, is_retry};
 use meridian_plan::StatementPlan;
 use meridian_plan::planned::Explain;
 use meridian_plan::session::SessionStatement;
+use meridian_services::reliances::registry::Courtesy;
 
 use super::begin::Begun;
 use super::redo::Resume;
 use crate::api::{Flow, ResultSink};
-use crate::carry;
+use crate::carry::{self, writers};
 use crate::client::Client;
 use crate::commands::routines::is_routine;
 use crate::session::Session;
@@ -44,6 +45,14 @@ impl Session {
         let start = sink.position();
         let outcome = loop {
             let routine = |call: &Call| is_routine(&call.plan.planned).then(|| call.plan.clone());
+            if let target @ Some(_) = writers::target(&mut self.txn, &call.plan.planned)
+                && writers::try_list(&self.client, &mut self.txn, target, Courtesy::Closures).is_some()
+            {
+                writers::await_opening(self, target).await?;
+                Box::pin(carry::catch_up(self)).await?;
+                call.refresh(self)?;
+                continue;
+            }
             if let Some(impact) = carry::exposure_of_statement(self, call) {
                 self.txn.attempt.carry.routine = routine(call);
                 Box::pin(carry::rely_ahead(self, impact, &call.plan.planned)).await?;
@@ -67,6 +76,13 @@ impl Session {
             if matches!(outcome, Ok(Flow::Done))
                 && carry::may_need_securing(&self.txn, &self.portals)
                 && let Err(error) = Box::pin(carry::secure(self)).await
+            {
+                self.client.withdraw_tag(sink);
+                outcome = Err(error);
+            }
+            if matches!(outcome, Ok(Flow::Done))
+                && writers::try_list(&self.client, &mut self.txn, None, Courtesy::Closures).is_some()
+                && let Err(error) = writers::await_opening(self, None).await
             {
                 self.client.withdraw_tag(sink);
                 outcome = Err(error);

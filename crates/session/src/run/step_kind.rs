@@ -128,6 +128,7 @@ pub(crate) fn restarts_alone(planned: &PlannedStatement) -> bool {
     match **statement {
         SessionStatement::Execute { .. }
         | SessionStatement::Declare { .. }
+        | SessionStatement::Maintenance { command: "REINDEX", .. }
         | SessionStatement::LargeObjects { .. } => true,
         SessionStatement::Copy(_) => !copies_in(planned),
         _ => is_routine(planned),

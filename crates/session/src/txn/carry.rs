@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogGuard, Impact};
+use meridian_catalog::{CatalogGuard, Impact, ObjectId};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::activity::WrittenTables;
@@ -35,8 +35,16 @@ pub(crate) struct CarryState {
     /// The state before the statement. It stays until the statement ends, even once it is of no use, because its
     /// release also releases the savepoints of open exception blocks.
     pub(crate) mark: Option<Box<Checkpoint>>,
+    /// The catalog version that was outdated already when the last statement began.
+    pub(crate) began_late_on: Option<u64>,
+    /// So many of the used objects, and of the written tables, belong to statements that have answered.
+    pub(crate) answered_uses: usize,
+    pub(crate) answered_writes: usize,
+    /// It was carried over the conversion or the swap of a table that it had read, so it must not write.
+    pub(crate) is_misled: bool,
+    /// The written tables, for the changes of a cluster of version 4.
     pub(crate) written: Option<Arc<WrittenTables>>,
-    /// The length of `written`.
+    /// So many of the written tables are listed.
     pub(crate) listed: usize,
     /// So many of `written` were listed before any trigger or default that they miss took effect.
     pub(crate) awaited: usize,
@@ -86,6 +94,17 @@ pub(crate) struct Origin {
 }
 
 impl Txn {
+    /// The objects of the statements that have answered.
+    pub(crate) fn answered_uses(&self) -> &[ObjectId] {
+        let used = self.attempt.lease.as_ref().map_or(&[][..], |lease| lease.used_objects());
+        &used[..used.len().min(self.attempt.carry.answered_uses)]
+    }
+
+    /// `true` if a change has passed over an answered write, so that the transaction can only fail.
+    pub(crate) fn is_barred(&self) -> bool {
+        self.attempt.lease.as_ref().is_some_and(|lease| self.writes.is_barred(lease.committed()))
+    }
+
     /// Has a client's statement begin with a checkpoint, if it can be undone. Most commands and all schema changes have
     /// effects beside their writes.
     pub(crate) fn asks_for_mark(&mut self, call: &Call) -> bool {

@@ -143,6 +143,8 @@ pub(crate) enum Lost {
     Sent,
     /// A replayed step has answered differently.
     Changed,
+    /// A schema change has passed over one of its answered writes.
+    PassedOver,
     /// A retry was cancelled, failed or ran out of attempts.
     Interrupted,
 }
@@ -173,6 +175,9 @@ impl Lost {
             }
             Lost::Refused => "A statement was refused in it; it is therefore not run again unnoticed.",
             Lost::Sent => "A part of the statement's answer had been sent.",
+            Lost::PassedOver => {
+                "A schema change could not wait for this transaction, which had written its table."
+            }
             Lost::Changed => "Run again, it would have answered differently than before.",
             Lost::Interrupted => "It was interrupted while it was run again.",
         }

@@ -14,6 +14,7 @@ mod scaffolds;
 pub(crate) mod state;
 pub(crate) mod store;
 pub(crate) mod turns;
+mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +64,7 @@ pub(crate) struct Txn {
     pub(crate) timer: Option<Timer>,
     pub(crate) calls: crate::commands::routines::Calls,
     pub(crate) guards: Guards,
+    pub(crate) writes: writes::Writes,
     /// The online work of its schema changes, which outlasts a retry. `None` until the first change begins.
     pub(crate) scaffolds: Option<Arc<Scaffolds>>,
     /// The identifier of a PREPARE TRANSACTION, which takes the place of the commit.
@@ -123,6 +125,7 @@ impl Txn {
             timer: None,
             calls: Default::default(),
             guards: Guards::default(),
+            writes: Default::default(),
             scaffolds: None,
             prepares_as: None,
             retry_of: None,

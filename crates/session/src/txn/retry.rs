@@ -41,7 +41,7 @@ impl Txn {
 
     /// Empties the journal for a restart from scratch of the request that arrived at `started`.
     pub(crate) fn forget_statements(&mut self, started: i64) {
-        self.started = started;
+        (self.started, self.writes) = (started, Default::default());
         if self.is_implicit_block {
             self.keep_journal();
             // The forecast that all statements only read may have caused the conflict.
@@ -125,6 +125,7 @@ impl Txn {
         let is_binding = has_written
             || call.suspends.is_some()
             || self.guards.has_table_locks
+            || self.writes.binds_reads
             || self.attempt.deferred.has_cursors();
         self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !is_binding
     }

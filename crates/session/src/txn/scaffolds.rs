@@ -1,7 +1,12 @@
 //! A transaction's hold on its scaffolds (docs/decisions/0117), across statements, savepoints and attempts.
 
-use meridian_catalog::Draft;
+use std::time::Duration;
+
+use meridian_catalog::{CatalogCache, Draft};
 use meridian_datum::SqlError;
+use meridian_exec::sql_error;
+use meridian_exec::table::unfinished_change;
+use meridian_kv_api::KvError;
 use meridian_schema::BlockChange;
 use meridian_services::planted;
 use meridian_services::planted::Bug;
@@ -39,6 +44,33 @@ impl Txn {
         if let Err(error) = scaffolds.undo_from(kept).await {
             tracing::debug!(%error, "scaffolds stay until the transaction's next schema change or its end");
         }
+    }
+
+    /// Gives way to an older block whose scaffold has caused the `conflict`, and waits for its end. Scaffolds outlast an
+    /// attempt, so two blocks could otherwise wait for each other's without end (wait-die).
+    pub(crate) async fn yield_scaffolds(
+        &mut self,
+        conflict: &SqlError,
+        catalog: &CatalogCache,
+        patience: Option<Duration>,
+    ) -> Result<(), SqlError> {
+        let Some(own) = self.scaffolds.as_ref().and_then(|scaffolds| scaffolds.job()) else { return Ok(()) };
+        let older = catalog.latest().tables().find_map(|table| {
+            table
+                .scaffold_job()
+                .filter(|job| *job < own && unfinished_change(table).message == conflict.message)
+        });
+        let Some(older) = older else { return Ok(()) };
+        self.undo_scaffolds().await;
+        self.guards.table_locks = None;
+        let begun = tokio::time::Instant::now();
+        while catalog.latest().scaffolded_by(older).next().is_some() {
+            if patience.is_some_and(|patience| begun.elapsed() >= patience) {
+                return Err(sql_error(KvError::LockTimeout));
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
     }
 
     /// Undoes all scaffolds. Their tables are as before when this returns, unless the store is unavailable.

@@ -13,7 +13,7 @@ mod store;
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, TableDesc, TableId, TableRef};
+use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, ObjectId, TableDesc, TableId, TableRef};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::lock_span;
 use meridian_keys as keys;
@@ -21,6 +21,7 @@ use meridian_kv_api::{
     Kv, KvError, KvTxn, LockWait, Locking, Newer, ReadBound, ReadLock, ReadOnlyOptions, RetryReason,
     ScanRequest,
 };
+use meridian_schema::{DdlServices, TableLocks};
 use meridian_services::notices::Notices;
 use meridian_services::planted::{Bug, has};
 use meridian_types::{Key, Span};
@@ -44,6 +45,8 @@ pub(crate) struct Guards {
     pub(crate) has_table_locks: bool,
     /// The tables of LOCK TABLE.
     named: Vec<TableId>,
+    /// The tables whose writers it has waited for, and then locked out.
+    pub(crate) table_locks: Option<Arc<TableLocks>>,
 }
 
 /// The claims and table locks of failed attempts. A retry takes them before anything else.
@@ -74,9 +77,11 @@ struct State {
     /// All table locks that were asked for, granted or not.
     asked: Vec<(Span, Locking)>,
     to_retake: Option<Earlier>,
+    /// Waits for the writers of a table before its lock.
+    services: Option<DdlServices>,
     /// `schema_change_locking` is `refuse`.
     refuses_locks: bool,
-    /// The error of a lock that was refused for that reason. The store's errors cannot carry it.
+    /// The error of a lock that was refused for that reason, or whose wait has failed. The store's errors cannot carry it.
     refusal: Option<SqlError>,
 }
 
@@ -102,7 +107,8 @@ impl Txn {
     pub(crate) fn guard(
         &mut self,
         tables: impl IntoIterator<Item = TableId>,
-        services: Outlets<'_>,
+        services: &DdlServices,
+        notices: &Arc<Notices>,
     ) -> Option<Arc<dyn KvTxn>> {
         let lease = self.attempt.lease.as_mut()?;
         let catalog = lease.committed().clone();
@@ -114,16 +120,23 @@ impl Txn {
         }
         // A guard names a storage, so the transaction must not outlive a change of the table.
         tables.iter().for_each(|table| lease.note_used(&[table.id.into()]));
-        let guarded = self.guards.current.clone().or_else(|| self.wrap_kv(services))?;
+        let guarded = self.guards.current.clone().or_else(|| self.wrap_kv((&services.kv, notices)))?;
         self.guards.has_table_locks = true;
         let mut state = guarded.state.lock();
         for table in tables {
             if state.guards.iter().all(|guard| guard.table.id != table.id) {
                 let unlocked = table.partitioning.is_none().then(|| row_span(&catalog, table));
+                let drawn = table
+                    .references()
+                    .into_iter()
+                    .map(|r| r.to.0)
+                    .filter(|id| catalog.sequence(*id).is_some());
+                let drawn = drawn.map(|sequence| (sequence, row_span(&catalog, table).start));
+                self.attempt.deferred.footprint(|footprint| footprint.guarded_sequences.extend(drawn));
                 state.guards.push(Guard { table: table.clone(), unlocked });
             }
         }
-        state.catalog = catalog;
+        (state.catalog, state.services) = (catalog, Some(self.guards.share_with(services.clone())));
         self.attempt.kv.clone()
     }
 
@@ -144,6 +157,7 @@ impl Txn {
             small: Vec::new(),
             asked: Vec::new(),
             to_retake: self.guards.earlier.as_deref().cloned(),
+            services: None,
             refuses_locks: false,
             refusal: None,
         };
@@ -173,6 +187,30 @@ impl Txn {
 impl Guards {
     pub(crate) fn current(&self) -> Option<Arc<Guarded>> {
         self.current.clone()
+    }
+
+    /// Gives a schema change or LOCK TABLE the transaction's table locks.
+    pub(crate) fn share_with(&mut self, mut services: DdlServices) -> DdlServices {
+        services.scaffolding.table_locks = Some(self.table_locks.get_or_insert_default().clone());
+        services
+    }
+
+    /// `true` if the table's other writers are locked out.
+    pub(crate) fn has_locked(&self, table: ObjectId) -> bool {
+        self.table_locks.as_ref().is_some_and(|locks| locks.has(table))
+    }
+
+    /// The guarded tables.
+    pub(crate) fn tables(&self) -> Vec<TableId> {
+        let Some(guarded) = &self.current else { return Vec::new() };
+        guarded.state.lock().guards.iter().map(|guard| guard.table.id).collect()
+    }
+
+    /// Tells the guards a statement's `lock_timeout`.
+    pub(crate) fn set_lock_timeout(&self, timeout: Option<std::time::Duration>) {
+        if let Some(guarded) = &self.current {
+            guarded.state.lock().services.iter_mut().for_each(|services| services.lock_timeout = timeout);
+        }
     }
 
     /// `true` if the rows of a guarded table are locked.
@@ -290,11 +328,22 @@ impl Guarded {
             self.state.lock().refusal = Some(refused(first));
             return Err(KvError::LockNotAvailable);
         }
+        // Writers list a partitioned table before they know the partition.
+        let is_whole = due.len() == guards.iter().filter(|guard| guard.unlocked.is_some()).count();
+        let parents =
+            guards.iter().map(|guard| &guard.table).filter(|t| is_whole && t.partitioning.is_some());
+        let tables = due.iter().map(|(table, _)| *table).chain(parents).map(|table| table.id).collect();
+        let services = self.state.lock().services.clone().expect("a guard has come with the services");
+        let drained = services.drain(tables, &*self.kv, LockWait::Wait).await.map_err(|error| {
+            self.state.lock().refusal = Some(error);
+            KvError::LockTimeout
+        })?;
         for (table, rows) in &due {
             if self.lock(rows, Locking::SHARED).await? >= NOTICE_ROWS {
                 self.notices.tell(Severity::Notice, writers_wait(table));
             }
         }
+        drained.locked();
         if !self.kv.catch_up().await? {
             return Err(KvError::Retry { reason: RetryReason::Changed });
         }
@@ -378,7 +427,7 @@ fn keeps_rows(locking: Locking) -> bool {
     }
 }
 
-pub(super) fn storage_span(table: &TableDesc) -> Span {
+pub(crate) fn storage_span(table: &TableDesc) -> Span {
     keys::table_span(keys::TableId::new(u64::from(table.storage.0)))
 }
 

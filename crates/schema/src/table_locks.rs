@@ -1,0 +1,129 @@
+//! Lets a table's open writers end before a transaction locks it (docs/decisions/0173).
+//!
+//! The lock of the rows alone would miss an insert without a key, which locks nothing until its commit. It would also
+//! deadlock with a writer that goes on to another row, and the retry would move that writer behind the lock.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::boxed;
+use meridian_catalog::{CatalogChange, CatalogSnapshot, Claims, Draft, Impact, Object, ObjectId, TableId};
+use meridian_datum::Result;
+use meridian_exec::Heeded;
+use meridian_kv_api::{KvTxn, LockWait};
+use meridian_types::Gate;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use crate::closing::Manner;
+use crate::{DdlServices, catalog_error, scaffold};
+
+/// Nodes open a table whose closure is not renewed within a few of these.
+const RENEW_EVERY: Duration = Duration::from_secs(1);
+
+/// The tables that a transaction has locked, through all of its attempts. Dropping them lets their writers in.
+#[derive(Default)]
+pub struct TableLocks {
+    tables: Mutex<BTreeSet<TableId>>,
+    renewals: Mutex<Vec<JoinSet<()>>>,
+}
+
+impl TableLocks {
+    /// `true` if the table is locked, and so has no other writer.
+    pub fn has(&self, table: ObjectId) -> bool {
+        self.tables.lock().contains(&TableId(table.0))
+    }
+}
+
+/// Tables that have no open writer, and get none while this lives.
+#[must_use]
+pub struct Drained {
+    locks: Arc<TableLocks>,
+    tables: Vec<TableId>,
+    /// The lock of the rows will not stop all writers.
+    lacks_key: bool,
+    renewal: JoinSet<()>,
+}
+
+impl Drained {
+    /// Records that the rows are locked now.
+    pub fn locked(self) {
+        self.locks.tables.lock().extend(self.tables);
+        if self.lacks_key {
+            self.locks.renewals.lock().push(self.renewal);
+        }
+    }
+}
+
+impl DdlServices {
+    /// Waits for the open writers of tables that `txn` is about to lock, and closes the tables to new ones.
+    ///
+    /// # Errors
+    /// 55P03 after `lock_timeout`, or if it may not wait; a cancellation.
+    #[boxed]
+    pub async fn drain(&self, mut tables: Vec<TableId>, txn: &dyn KvTxn, wait: LockWait) -> Result<Drained> {
+        let catalog = self.catalog.latest();
+        // A snapshot takes no locks, and the change of a small table gives up if it meets a writer.
+        let is_wanted =
+            self.scaffolding.table_locks.is_some() && txn.id().is_some() && catalog.has(Gate::Migrations5);
+        let locks = self.scaffolding.table_locks.clone().unwrap_or_default();
+        tables.retain(|id| is_wanted && catalog.table(*id).is_some() && !locks.has((*id).into()));
+        let impacts = tables.iter().map(|id| (ObjectId::from(*id), Impact::LOCK)).collect();
+        let closing =
+            self.closing_of(&impacts, if wait == LockWait::Wait { Manner::Insists } else { Manner::GivesUp });
+        self.close(&closing, txn).await?;
+        let mut renewal = JoinSet::new();
+        if let Some(closure) = closing.closure {
+            renewal.spawn(async move {
+                loop {
+                    tokio::time::sleep(RENEW_EVERY).await;
+                    closure.close(&Heeded::default()).await;
+                }
+            });
+        }
+        let lacks_key = tables.iter().filter_map(|id| catalog.table(*id)).any(|table| table.hides_key());
+        Ok(Drained { locks, tables, lacks_key, renewal })
+    }
+
+    /// The tables that get a write barrier whatever the draft does to them: those that its block has locked, and those
+    /// that it guards if it replaces a routine. Each gets a new version, so that waiting statements are planned again.
+    pub(crate) async fn hold_tables(
+        &self,
+        txn: &dyn KvTxn,
+        draft: &mut Draft,
+        committed: &CatalogSnapshot,
+    ) -> Result<Vec<TableId>> {
+        let Some(locks) = self.scaffolding.table_locks.as_ref() else { return Ok(Vec::new()) };
+        if !draft.concerns_plans || !committed.has(Gate::Migrations5) {
+            return Ok(Vec::new());
+        }
+        let (mut held, changes) = (locks.tables.lock().clone(), draft.changes_on(&self.catalog.latest()));
+        let replaces_routine = changes.iter().any(|change| match change {
+            CatalogChange::ReplaceObject(new @ Object::Routine(_)) => {
+                committed.object(new.id()).is_some_and(|old| !old.means_the_same(new))
+            }
+            CatalogChange::DropObject(id) => matches!(committed.object(*id), Some(Object::Routine(_))),
+            _ => false,
+        });
+        held.extend(self.scaffolding.guarded.iter().filter(|_| replaces_routine));
+        let tables = held.iter().filter_map(|id| draft.catalog().table(*id).zip(committed.table(*id)));
+        let unchanged = tables.filter(|(own, stored)| own.meaning() == stored.meaning());
+        let changes: Vec<_> =
+            unchanged.map(|(own, _)| CatalogChange::ReplaceTable(Box::new(own.next()))).collect();
+        if !changes.is_empty() {
+            let claims = Claims::of(&changes, draft.catalog());
+            // Between far regions the commit takes the claims.
+            if !self.defers_claims() {
+                self.lock_claims(txn, &claims).await?;
+            }
+            scaffold::wait_for_others(
+                scaffold::replaced_tables(&changes),
+                &self.catalog.latest(),
+                draft.scaffold_job(),
+            )?;
+            draft.apply(changes, &claims).map_err(catalog_error)?;
+        }
+        Ok(held.into_iter().collect())
+    }
+}
