@@ -19,7 +19,7 @@ use crate::snapshot::CatalogSnapshot;
 pub struct Reach {
     tables: BTreeSet<TableId>,
     /// The routines and views on the way.
-    pub(crate) definitions: Vec<ObjectId>,
+    pub definitions: Vec<ObjectId>,
     /// A statement is put together at run time, and may name any table.
     is_dynamic: bool,
     /// One of the routines may write to the tables.

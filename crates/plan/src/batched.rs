@@ -48,6 +48,12 @@ impl ParsedStatement {
     pub fn as_expiry(&self) -> ParsedStatement {
         ParsedStatement { is_expiry: true, ..self.clone() }
     }
+
+    /// The node's own query for expired rows that policies hide. Its result must reach no client.
+    #[must_use]
+    pub fn past_policies(&self) -> ParsedStatement {
+        ParsedStatement { bypasses_policies: true, ..self.clone() }
+    }
 }
 
 /// The write of an UPDATE or a DELETE, and the plan of its rows.

@@ -25,6 +25,9 @@ use crate::statistics::{Distribution, Statistics};
 use crate::wall_clock::WallClock;
 use crate::written::Written;
 
+/// The default of pg_cron's `cron.max_running_jobs`.
+const CRON_RUNS_MAX: usize = 32;
+
 /// Settings of the server that are the defaults of its sessions.
 #[derive(Clone, Debug, Default)]
 pub struct ServerSettings {
@@ -75,6 +78,8 @@ pub struct Services {
     pub(crate) usage: crate::usage::Counts,
     pub(crate) tasks: meridian_exec::TaskHost,
     pub reliances: Arc<crate::reliances::registry::Registry>,
+    /// Has a permit for each further job of pg_cron that may run here now.
+    pub cron_runs: tokio::sync::Semaphore,
     pub clock: Arc<WallClock>,
     next_session: AtomicU64,
     /// Seeds of sessions.
@@ -167,6 +172,7 @@ impl Services {
             tasks: Default::default(),
 
             reliances: Default::default(),
+            cron_runs: tokio::sync::Semaphore::new(CRON_RUNS_MAX),
             next_session: AtomicU64::new(1),
             rng,
             started: clock.now(),

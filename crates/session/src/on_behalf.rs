@@ -99,7 +99,10 @@ impl SessionFactory {
         };
         match origin {
             Origin::Node => drop(self.shared.sessions.lock().remove(&session.id())),
-            Origin::Job { .. } | Origin::Runner(_) => crate::role_limits::of_job(&mut session.client),
+            Origin::Job { .. } | Origin::Runner(_) => {
+                crate::role_limits::of_job(&mut session.client);
+                session.client.view.trail.begin_job();
+            }
             Origin::Client => {}
         }
         session.client.origin = origin;

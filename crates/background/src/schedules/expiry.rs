@@ -1,10 +1,16 @@
 //! Row TTL: a schedule of a partitioned DELETE, as the table's owner.
 
-use meridian_catalog::{CatalogSnapshot, Job, JobWork, TableDesc, TableId, quote_ident, settings_in};
-use meridian_datum::{Result, SqlError};
+use meridian_catalog::{
+    Authority, CatalogSnapshot, Job, JobWork, TableDesc, TableId, TableRef, Ttl, quote_ident, settings_in,
+};
+use meridian_datum::{Result, SqlError, SqlState};
 use meridian_schema::{Declaration, ScheduleSource};
-use meridian_session::{Flow, LoginBehind, OnBehalf, Origin, ResultSink, SearchPath, Session};
+use meridian_session::{
+    Flow, LoginBehind, OnBehalf, Origin, ResultSink, SearchPath, Session, SessionFactory,
+};
 use meridian_types::Timestamp;
+
+use crate::sink::NoSink;
 
 /// These override the database's settings. The expression must mean what it meant when it was checked.
 const SETTINGS: [(&str, &str); 7] = [
@@ -29,9 +35,12 @@ pub(super) fn statement(
     trusted: Timestamp,
 ) -> Option<String> {
     let ScheduleSource::Expiry(table) = source else { return None };
+    Some(declaration_until(catalog, catalog.table(table)?, &bound(trusted))?.statement)
+}
+
+fn bound(trusted: Timestamp) -> String {
     let (seconds, micros) = (trusted.as_nanos() / 1_000_000_000, trusted.as_nanos() / 1_000 % 1_000_000);
-    let bound = format!("pg_catalog.to_timestamp({seconds}.{micros:06}::pg_catalog.float8)");
-    Some(declaration_until(catalog, catalog.table(table)?, &bound)?.statement)
+    format!("pg_catalog.to_timestamp({seconds}.{micros:06}::pg_catalog.float8)")
 }
 
 /// The schedule that deletes the rows which expire up to the expression `bound`.
@@ -73,6 +82,47 @@ pub(super) async fn run(session: &mut Session, statement: &str, sink: &mut dyn R
     let parsed =
         meridian_plan::parse(statement)?.pop().ok_or_else(|| SqlError::internal("a run has no statement"))?;
     session.run_parsed(parsed.as_expiry(), sink).await
+}
+
+/// Fails if a run has left expired rows in a table whose policies apply to its owner.
+pub(super) async fn check_hidden_rows(
+    sessions: &SessionFactory,
+    catalog: &CatalogSnapshot,
+    ran: &Declaration,
+    trusted: Timestamp,
+) -> Result<()> {
+    let ScheduleSource::Expiry(id) = ran.source else { return Ok(()) };
+    let is_policed = |table: &&TableRef| {
+        let is_same_rule = declaration(catalog, table)
+            .is_some_and(|now| (&now.statement, &now.user) == (&ran.statement, &ran.user));
+        is_same_rule
+            && table.notes.security.enabled
+            && table.ttl().is_some_and(|ttl| !ttl.bypasses_policies)
+            && Authority::of(catalog, &ran.user, &ran.database, true).is_policed_in(table)
+    };
+    let Some((table, delete)) =
+        catalog.table(id).filter(is_policed).zip(statement(catalog, ran.source, trusted))
+    else {
+        return Ok(());
+    };
+    let query = format!("{} LIMIT 1", delete.replacen("DELETE", "SELECT 1", 1));
+    let parsed =
+        meridian_plan::parse(&query)?.pop().ok_or_else(|| SqlError::internal("a run has no statement"))?;
+    let mut behalf = OnBehalf { search_path: SearchPath::Catalog, ..on_behalf(catalog, ran, Origin::Node) };
+    // Neither an old snapshot nor another session's result may answer it, and no other session may get its result.
+    let own = [("result_cache", "off"), ("read_staleness", "strong")];
+    behalf.settings.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let (mut session, mut sink) = (sessions.open_on_behalf(behalf).await?, NoSink::default());
+    let asked = session.run_parsed(parsed.past_policies(), &mut sink).await;
+    session.terminate().await;
+    if asked.map(|_| sink.rows)? == 0 {
+        return Ok(());
+    }
+    let message = format!("row-level security keeps expired rows in table \"{}\"", table.name);
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_hint(format!(
+        "Let a policy show them to the owner, or ALTER TABLE ... SET ({} = true).",
+        Ttl::BYPASS
+    )))
 }
 
 /// The TTL from which a job was derived.

@@ -100,6 +100,10 @@ impl Scheduler {
     ) -> Result<(Timestamp, RunOutcome, Option<Declaration>)> {
         let (schedules, job) = (services.schedules(), running.job());
         let is_interrupted = schedules.await_turn(running).await? && !has(Bug::InterruptedRunIsRepeated);
+        let _room = match ScheduleSource::of(&job) {
+            ScheduleSource::Cron(..) => self.factory.services().cron_runs.acquire().await.ok(),
+            ScheduleSource::Expiry(_) | ScheduleSource::Backup => None,
+        };
         let (begun, catalog, source) = (self.now()?, self.catalog().await?, ScheduleSource::of(&job));
         let tables =
             CronTables::all(&self.factory, &catalog).into_iter().find(|tables| tables.declares(source));
@@ -135,7 +139,12 @@ impl Scheduler {
                 let statement = expiry::statement(&catalog, source, trusted).ok_or_else(|| {
                     SqlError::internal("a schedule is declared by neither a table nor a row")
                 })?;
-                unless_outage(run_statement(session, running, &statement).await)?
+                let ran = async {
+                    run_statement(session, running, &statement).await?;
+                    expiry::check_hidden_rows(&self.factory, &*self.catalog().await?, declaration, trusted)
+                        .await
+                };
+                unless_outage(ran.await)?
             }
             (None, _) => {
                 let session =

@@ -43,6 +43,10 @@ pub(crate) struct Walker {
     size: BatchSize,
     /// Failed attempts since the last commit.
     setbacks: u32,
+    /// The next batch has an expired row that cannot be deleted, and passes over it.
+    skips: bool,
+    /// The error of the first such row, and their number.
+    kept: Option<(SqlError, u64)>,
 }
 
 /// The keys that the next batch takes from the checkpoint.
@@ -108,7 +112,16 @@ impl Walker {
         let session =
             factory.open_on_behalf(OnBehalf::of_job(&job.session, Origin::Runner(running.clone()))).await?;
         let (cancel, batches) = (session.cancel_handle(), Batches::new(session, walk, parsed, &catalog)?);
-        Ok(Walker { batches, cancel, id: job.id, rule, size: BatchSize::new(), setbacks: 0 })
+        Ok(Walker {
+            batches,
+            cancel,
+            id: job.id,
+            rule,
+            size: BatchSize::new(),
+            setbacks: 0,
+            skips: false,
+            kept: None,
+        })
     }
 
     async fn walk(&mut self, walks: &Walks<'_>, running: &Running) -> Result<Directive> {
@@ -125,7 +138,14 @@ impl Walker {
             let attempt = supervisor.request(Box::pin(self.try_batch(&checkpoint, stretch)).as_mut()).await;
             self.batches.roll_back().await;
             let next = match attempt? {
-                Attempt::Committed { is_last: true, .. } | Attempt::Repealed => return Ok(Directive::Go),
+                Attempt::Repealed => return Ok(Directive::Go),
+                Attempt::Committed { is_last: true, .. } => {
+                    let Some((first, count)) = self.kept.take() else { return Ok(Directive::Go) };
+                    return Err(with_more_detail(
+                        first,
+                        format!("The run has passed over {count} expired rows."),
+                    ));
+                }
                 Attempt::Committed { checkpoint, worked, .. } => {
                     self.size.succeed(worked, begun.elapsed());
                     checkpoint
@@ -137,7 +157,7 @@ impl Walker {
                 }
             };
             walks.progress(running, next.rows_seen.saturating_sub(checkpoint.rows_seen)).await;
-            (checkpoint, last_commit, self.setbacks) = (next, Instant::now(), 0);
+            (checkpoint, last_commit, self.setbacks, self.skips) = (next, Instant::now(), 0, false);
         }
         Ok(running.directive())
     }
@@ -165,10 +185,19 @@ impl Walker {
             && stalled >= Duration::from_millis(self.batches.walk.lock_timeout);
         let is_passing = is_outage(&error) || (is_locked && !is_overdue);
         if self.size.rows() == 1 && !is_passing {
-            let Some(key) = key else { return Err(error) };
-            let at = format!("{key} has stopped the job.");
-            let detail = error.detail.as_ref().map_or_else(|| at.clone(), |own| format!("{own} {at}"));
-            return Err(error.with_detail(detail));
+            // Errors of resources, of operators and of the system say nothing about the row.
+            let is_of_row = !["53", "57", "58", "XX"].contains(&&error.state.code()[..2]);
+            self.skips = self.rule.is_some() && is_of_row && !self.skips;
+            let verdict = if self.skips { "cannot be deleted" } else { "has stopped the job" };
+            let error = match key {
+                Some(key) => with_more_detail(error, format!("{key} {verdict}.")),
+                None => error,
+            };
+            if !self.skips {
+                return Err(error);
+            }
+            self.kept.get_or_insert((error, 0)).1 += 1;
+            return Ok(());
         }
         self.setbacks += 1;
         if self.size.rows() == 1 && (!is_retry(&error) || self.setbacks > 2 * OPTIMISTIC_ATTEMPTS) {
@@ -247,7 +276,7 @@ impl Walker {
         let (spans, mut checkpoint) = self.advance(&*txn, stored, stretch).await?;
         let is_last = spans.is_empty() && expected.ahead.is_empty();
         let begun = Instant::now();
-        if !is_last {
+        if !is_last && !self.skips {
             let is_single = self.size.rows() == 1;
             let wait = if is_single { LockWait::Wait } else { LockWait::NoWait };
             let window = Window { tables: self.batches.tables.clone(), spans, wait };
@@ -297,6 +326,11 @@ impl Walker {
         txn.write(writes.collect()).await.map_err(sql_error)?;
         Ok((spans, next))
     }
+}
+
+fn with_more_detail(error: SqlError, more: String) -> SqlError {
+    let detail = error.detail.as_ref().map(|own| format!("{own} {more}"));
+    error.with_detail(detail.unwrap_or(more))
 }
 
 /// The parts of a span between some of its keys, which ascend.

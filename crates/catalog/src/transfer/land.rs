@@ -17,7 +17,7 @@ use crate::ids::{DatabaseId, FIRST_USER_OID, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::Object;
 use crate::objects::is_derived;
-use crate::role::{RoleDesc, RoleId, Roles};
+use crate::role::{Attributes, RoleDesc, RoleId, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, Descriptor};
 
@@ -79,11 +79,11 @@ impl Landed {
 }
 
 impl Landing {
-    /// Chooses what is wanted, and gives it names that are free. What has no owner here becomes `owner`'s.
+    /// Chooses what is wanted, and gives it names that are free.
     ///
     /// # Errors
     /// A name is taken, or something is needed that is neither wanted nor there.
-    pub fn new(carried: &Carried, wanted: &Wanted, now: &CatalogSnapshot, owner: &str) -> Result<Landing> {
+    pub fn new(carried: &Carried, wanted: &Wanted, now: &CatalogSnapshot) -> Result<Landing> {
         let mut chooser = Chooser::new(carried, now);
         match wanted {
             Wanted::Cluster => {
@@ -111,7 +111,7 @@ impl Landing {
         let descriptors = carried.descriptors.iter().filter(is_chosen).cloned().collect();
         let (roles, new_roles, additions) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut landing = Landing { descriptors, choice, roles, new_roles, additions, open: Vec::new() };
-        landing.leave_out();
+        landing.leave_out(carried);
         if let Wanted::Database { name, .. } = wanted {
             let databases = landing.descriptors.iter_mut().filter_map(|d| match d {
                 Descriptor::Database(d) => Some(d),
@@ -125,12 +125,11 @@ impl Landing {
         }
         landing.note_publications(carried, now);
         landing.find_roles(carried, now, *wanted == Wanted::Cluster);
-        landing.find_owners(carried, now, owner);
         landing.find_open();
         Ok(landing)
     }
 
-    fn leave_out(&mut self) {
+    fn leave_out(&mut self, carried: &Carried) {
         let Choice { made, left_out, unproven, .. } = &self.choice;
         for descriptor in &mut self.descriptors {
             match descriptor {
@@ -138,7 +137,7 @@ impl Landing {
                     let of_table = left_out.iter().filter(|(id, _)| *id == t.id).map(|(_, part)| *part);
                     for part in of_table.collect::<Vec<_>>() {
                         match part {
-                            Part::Whole => t.partition = None,
+                            Part::Whole => carried.snapshot.detach(t),
                             part => t.remove(part),
                         }
                     }
@@ -290,6 +289,8 @@ impl Landing {
                     self.roles.insert(role.id, role.id);
                 }
                 self.new_roles.push((**role).clone());
+            } else if self.descriptors.iter_mut().any(|d| *owner_of(d) == role.name) {
+                self.add_custodian(role, carried, now);
             } else {
                 missing.push(&**role);
             }
@@ -311,29 +312,28 @@ impl Landing {
         self.choice.notices.extend(notices);
     }
 
-    fn find_owners(&mut self, carried: &Carried, now: &CatalogSnapshot, owner: &str) {
-        let is_gone = |name: &str| {
-            // Where there are no passwords, owners need no roles.
-            carried.snapshot.roles().named(name).is_some()
-                && now.roles().named(name).is_none()
-                && self.new_roles.iter().all(|role| role.name != name)
+    /// Gives the objects of a missing owner to a new role that can do nothing else. Views, SECURITY DEFINER functions and
+    /// row TTL run with their owner's rights, so they must not pass to the superuser who restores.
+    fn add_custodian(&mut self, owner: &RoleDesc, carried: &Carried, now: &CatalogSnapshot) {
+        let numbered = |n: u32| {
+            let end = if n == 0 { "_restored".to_owned() } else { format!("_restored{n}") };
+            format!("{}{end}", &owner.name[..owner.name.floor_char_boundary(NAME_BYTES_MAX - end.len())])
         };
-        let mut gone = BTreeSet::new();
-        for descriptor in &mut self.descriptors {
-            let of = match descriptor {
-                Descriptor::Database(d) => &mut d.owner,
-                Descriptor::Schema(s) => &mut s.owner,
-                Descriptor::Table(t) => &mut t.owner,
-                Descriptor::Object(o) => &mut o.head_mut().owner,
-            };
-            if is_gone(of) {
-                gone.insert(std::mem::replace(of, owner.to_owned()));
-            }
-        }
-        let notices = gone.into_iter();
-        let notices =
-            notices.map(|role| format!("role \"{role}\" does not exist: what it owned is \"{owner}\"'s"));
-        self.choice.notices.extend(notices);
+        let is_free = |name: &String| {
+            [now, &carried.snapshot].iter().all(|catalog| catalog.roles().named(name).is_none())
+                && self.new_roles.iter().all(|role| role.name != *name)
+        };
+        let name = (0..u32::MAX).map(numbered).find(is_free).expect("there are more numbers than roles");
+        self.descriptors
+            .iter_mut()
+            .map(owner_of)
+            .filter(|of| **of == owner.name)
+            .for_each(|of| of.clone_from(&name));
+        self.choice.notices.push(format!(
+            "role \"{}\" does not exist: its objects and grants go to the new role \"{name}\", which cannot log in",
+            owner.name
+        ));
+        self.new_roles.push(RoleDesc::new(owner.id, &name, Attributes::PLAIN));
     }
 
     /// Notes all numbers that are not known yet.
@@ -425,5 +425,14 @@ fn notes_of(descriptor: &mut Descriptor) -> &mut Notes {
         Descriptor::Schema(s) => &mut s.notes,
         Descriptor::Table(t) => &mut t.notes,
         Descriptor::Object(o) => &mut o.head_mut().notes,
+    }
+}
+
+fn owner_of(descriptor: &mut Descriptor) -> &mut String {
+    match descriptor {
+        Descriptor::Database(d) => &mut d.owner,
+        Descriptor::Schema(s) => &mut s.owner,
+        Descriptor::Table(t) => &mut t.owner,
+        Descriptor::Object(o) => &mut o.head_mut().owner,
     }
 }

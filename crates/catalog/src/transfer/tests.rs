@@ -15,7 +15,7 @@ fn carried(of: &CatalogSnapshot) -> Carried {
 }
 
 fn landed(carried: &Carried, wanted: &Wanted, now: &CatalogSnapshot) -> Landed {
-    let landing = Landing::new(carried, wanted, now, "root").unwrap();
+    let landing = Landing::new(carried, wanted, now).unwrap();
     let numbers: Vec<u32> = (90_000..).take(landing.numbers()).collect();
     landing.land(now, &numbers)
 }
@@ -63,7 +63,7 @@ fn a_database_beside_itself_shares_no_number_with_it() {
 fn a_database_that_is_not_empty_is_left_alone() {
     let now = snapshot();
     let wanted = Wanted::Database { database: DEFAULT_DATABASE, name: "defaultdb".into() };
-    let refused = Landing::new(&carried(&now), &wanted, &now, "root").unwrap_err();
+    let refused = Landing::new(&carried(&now), &wanted, &now).unwrap_err();
     assert_eq!(refused.message, "database \"defaultdb\" already exists, and is not empty");
     // That of a new cluster is taken over.
     let empty = Wanted::Database { database: DEFAULT_DATABASE, name: "postgres".into() };
@@ -81,7 +81,7 @@ fn a_table_gets_another_name_with_its_indexes() {
         database: DEFAULT_DATABASE,
         rename: name.map(|name| (None, name.to_owned())),
     };
-    let refused = |wanted| Landing::new(&carried, &wanted, &now, "root").unwrap_err().message.clone();
+    let refused = |wanted| Landing::new(&carried, &wanted, &now).unwrap_err().message.clone();
     assert_eq!(refused(wanted(&[CUSTOMERS], None)), "relation \"customers\" already exists");
     assert!(refused(wanted(&[ORDERS], Some("o"))).contains("interleaved table without its parent"));
     let landed = landed(&carried, &wanted(&[CUSTOMERS], Some("clients")), &now);

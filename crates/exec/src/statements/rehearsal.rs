@@ -4,9 +4,10 @@
 //! So its error counts only if no parameter can have caused it, or if the statement plans on the committed catalog of
 //! its own database.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{Authority, CatalogSnapshot, IndexId, IndexState, TableDesc};
+use meridian_catalog::{Authority, CatalogSnapshot, IndexId, IndexState, Object, TableDesc};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::{Accesses, EnabledMethods, PlanContext, PlanMethod, PlannedStatement, plan_statement};
 
@@ -35,6 +36,8 @@ const OF_THE_SCHEMA: [SqlState; 11] = [
 
 enum Verdict {
     Works,
+    /// It can be planned, but the bodies of its triggers and functions are not.
+    RunsCode,
     /// The error of the statement, or a warning about its index.
     Broken(SqlError),
     /// The statement is too long, or cannot be planned without its literals.
@@ -61,7 +64,7 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
         .retain(|r| r.last_seen >= stmt.eval.statement_timestamp - LAST_DAY && r.executions() > r.failures());
     records.sort_by(|a, b| (b.executions(), &a.statement).cmp(&(a.executions(), &b.statement)));
     let committed = stmt.session.committed_catalog().unwrap_or_else(|| stmt.catalog.clone());
-    let (mut rows, mut unknown) = (Vec::new(), Vec::new());
+    let (mut rows, mut unknown, mut with_code) = (Vec::new(), Vec::new(), Vec::new());
     for record in &records {
         let source = record.source.as_ref().filter(|source| source.database_id == database.id.0);
         let Some((source, sample)) = source.zip(record.sample.as_ref()) else { continue };
@@ -72,6 +75,7 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
         stmt.checkpoint().await?;
         match verdict {
             Verdict::Works => {}
+            Verdict::RunsCode => with_code.push(record.statement.as_str()),
             Verdict::Unknown => unknown.push(record.statement.as_str()),
             Verdict::Broken(error) => rows.push(vec![
                 Datum::from(&*record.statement),
@@ -82,13 +86,48 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
             ]),
         }
     }
-    if !unknown.is_empty() {
-        let message =
-            format!("{} of the statements could not be planned without their literals", unknown.len());
-        let first: Vec<&str> = unknown.into_iter().take(10).collect();
-        stmt.session.warn(SqlError::new(SqlState::WARNING, message).with_detail(first.join("\n")));
+    let kept = unplanned_names((&stmt.catalog, stmt.session.database()));
+    let known = unplanned_names((&committed, name));
+    for (texts, what) in [
+        (unknown, "of the statements could not be planned without their literals"),
+        (with_code, "of the statements run triggers or functions, whose bodies were not judged"),
+        (
+            known.difference(&kept).map(String::as_str).collect(),
+            "sequences or routines are gone, whose users were not all judged",
+        ),
+    ] {
+        if !texts.is_empty() {
+            let warning = SqlError::new(SqlState::WARNING, format!("{} {what}", texts.len()));
+            stmt.session.warn(warning.with_detail(texts[..texts.len().min(10)].join("\n")));
+        }
     }
     Ok(rows)
+}
+
+/// The objects that statements name in literals or in CALL, neither of which a sample has.
+fn unplanned_names((catalog, database): Target<'_>) -> BTreeSet<String> {
+    let database = catalog.database(database).map(|database| database.id);
+    let name = |object: &Object| {
+        let schema =
+            catalog.schema_by_id(object.head().schema).filter(|schema| Some(schema.database) == database)?;
+        let name = format!("{}.{}", schema.name, object.head().name);
+        match object {
+            Object::Sequence(_) => Some(name),
+            Object::Routine(routine) => Some(format!("{name}({})", ROUTINE_ARGS)),
+            _ => None,
+        }
+    };
+    catalog.objects().filter_map(name).collect()
+}
+
+fn runs_code(planned: &PlannedStatement, catalog: &CatalogSnapshot) -> bool {
+    let reached =
+        if planned.is_read_only { Default::default() } else { catalog.reach_of_work(&planned.uses, "") };
+    planned
+        .uses
+        .iter()
+        .chain(&reached.definitions)
+        .any(|id| matches!(catalog.object(*id), Some(Object::Routine(_))))
 }
 
 /// A catalog, and the name of a database in it.
@@ -106,7 +145,11 @@ impl Rehearsal<'_> {
             return Verdict::Unknown;
         }
         match self.plan(new) {
-            Ok(planned) => self.lost_index(&planned, new.0).map_or(Verdict::Works, Verdict::Broken),
+            Ok(planned) => match self.lost_index(&planned, new.0) {
+                Some(loss) => Verdict::Broken(loss),
+                None if runs_code(&planned, new.0) => Verdict::RunsCode,
+                None => Verdict::Works,
+            },
             Err(error)
                 if !self.sample.had_literals
                     || OF_THE_SCHEMA.contains(&error.state)
@@ -140,7 +183,7 @@ impl Rehearsal<'_> {
         let types: Vec<DataType> = types.collect();
         let context = RunContext { profile: Arc::new(profile), clock: self.clock.clone() };
         let planned = context.plan(catalog, database, |ctx| {
-            plan_statement(&PlanContext { param_types: &types, ..ctx }, &parsed)
+            plan_statement(&PlanContext { param_types: &types, ..ctx }, parsed.unprepared())
         })?;
         planned.needs.check(&Authority::of(catalog, role, database, *is_unlisted), 1, catalog, database)?;
         if let Some((table, column)) = Accesses::of(&planned).missing_value() {

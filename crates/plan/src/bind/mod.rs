@@ -168,6 +168,8 @@ pub(crate) struct Binder<'a> {
     names_xmin: bool,
     /// See [`ParsedStatement::as_expiry`].
     is_expiry: bool,
+    /// See [`ParsedStatement::past_policies`].
+    bypasses_policies: bool,
     pub(crate) resolver: Resolver<'a>,
     pub(crate) effects: Effects,
     params: Params,
@@ -216,6 +218,7 @@ impl<'a> Binder<'a> {
             clauses: &NO_CLAUSES,
             names_xmin: false,
             is_expiry: false,
+            bypasses_policies: false,
             resolver: Resolver::new(ctx),
             effects: Effects::default(),
             params: Params::new(ctx.param_types),
@@ -239,6 +242,7 @@ impl<'a> Binder<'a> {
             clauses: &statement.clauses,
             names_xmin: update_mark::names_xmin(statement),
             is_expiry: statement.is_expiry,
+            bypasses_policies: statement.bypasses_policies,
             only_defines: statement.only_defines,
             ..Binder::new(ctx, &statement.source)
         }

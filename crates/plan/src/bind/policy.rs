@@ -61,7 +61,11 @@ impl Binder<'_> {
 
     /// The role whose policies count: the owner's within a view.
     fn policed(&self, table: &TableRef) -> Result<Option<Authority>> {
-        if !table.notes.security.enabled {
+        // Another table can be reached only through a policy of the expiring one.
+        let is_target = self.is_expiry && !self.nesting.is_in_policy();
+        let is_exempt =
+            self.bypasses_policies || (is_target && table.ttl().is_some_and(|ttl| ttl.bypasses_policies));
+        if !table.notes.security.enabled || is_exempt {
             return Ok(None);
         }
         let role = self.acting_as.as_deref().unwrap_or(self.ctx.user);

@@ -150,6 +150,8 @@ pub struct ParsedStatement {
     pub(crate) is_batched: bool,
     /// See [`Self::as_expiry`].
     pub(crate) is_expiry: bool,
+    /// See [`Self::past_policies`].
+    pub(crate) bypasses_policies: bool,
     /// The statement belongs to a routine that is being created, and its plan will not run.
     pub(crate) only_defines: bool,
     /// Derived from `syntax`. Every execution reads it, and the copy saves a cache miss.
@@ -408,6 +410,7 @@ fn parse_statement(
         keeps_keys: false,
         is_batched: false,
         is_expiry: false,
+        bypasses_policies: false,
         only_defines: false,
     };
     let Some(options) = explain else { return Ok(parsed(syntax)) };

@@ -9,6 +9,14 @@ use super::{Command, ParsedStatement, PartitionAction, Rebuilt, RoutineSyntax, S
 use crate::session::{Discard, SessionStatement};
 
 impl ParsedStatement {
+    /// The statement within a PREPARE, or else this one.
+    pub fn unprepared(&self) -> &ParsedStatement {
+        match &*self.syntax {
+            Syntax::Command(Command::Prepare { statement, .. }) => statement,
+            _ => self,
+        }
+    }
+
     /// The command's name if it cannot run inside a transaction block.
     pub fn stands_alone(&self) -> Option<&'static str> {
         match &*self.syntax {

@@ -37,12 +37,12 @@ impl Dependents<'_> {
             return Ok(Vec::new());
         }
         // A fault of the table itself must not be reported for each dependent.
-        Landing::new(self.carried, &wanted(plan), self.now, &plan.owner)?;
+        Landing::new(self.carried, &wanted(plan), self.now)?;
         let mut left_out = BTreeSet::new();
         for id in objects {
             plan.objects.push(id.0);
             let obstacle = self.obstacle(id, &left_out).or_else(|| {
-                let landing = Landing::new(self.carried, &wanted(plan), self.now, &plan.owner);
+                let landing = Landing::new(self.carried, &wanted(plan), self.now);
                 landing.err().map(|error| error.message.to_string())
             });
             match obstacle {

@@ -162,7 +162,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let carried = carried(last)?;
     let now = services.committed().await?;
     let wanted = wanted(&plan);
-    let landing = Landing::new(&carried, &wanted, &now, &plan.owner)?;
+    let landing = Landing::new(&carried, &wanted, &now)?;
     let mut numbers = Vec::with_capacity(landing.numbers());
     for _ in 0..landing.numbers() {
         numbers.push(services.allocate().await?);
@@ -238,7 +238,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let latest = services.committed().await?;
     if matches!(wanted, Wanted::Tables { .. }) {
         // Loading may have taken hours, in which a domain that the tables use has got a constraint.
-        Landing::new(&carried, &wanted, &latest, &heir)?;
+        Landing::new(&carried, &wanted, &latest)?;
     }
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     // A role that another session changes at this very moment is not overwritten: the job begins again.

@@ -315,7 +315,7 @@ impl DdlServices {
         (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
         (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
         // What is wrong with names is said before there is a job.
-        let landing = Landing::new(&carried, &load::wanted(&plan), now, &self.owner)?;
+        let landing = Landing::new(&carried, &load::wanted(&plan), now)?;
         landing.notices().iter().for_each(|notice| self.note(notice.clone()));
         omissions::notices(manifest, &plan).into_iter().for_each(|notice| self.note(notice));
         let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
@@ -334,18 +334,25 @@ impl DdlServices {
         names: &'a Names<'_>,
     ) -> BoxFuture<'a, Result<(Vec<Datum>, LostParts)>> {
         Box::pin(async move {
-            let things = Things::Tables(vec![table.to_vec()]);
             // The removal of a dropped table is a job, whose record is from just before the table was gone.
-            let is_drop = |job: &&Job| {
-                let is_last = matches!(job.work, JobWork::Clean { forget: true, .. });
-                is_last && table.last() == Some(&job.table_name)
-            };
             let jobs = self.jobs().await?;
-            let mut drops: Vec<&Job> = jobs.iter().filter(is_drop).collect();
-            drops.sort_by_key(|job| std::cmp::Reverse(job.created));
+            let mut drops: Vec<&Job> =
+                jobs.iter().filter(|job| matches!(job.work, JobWork::Clean { forget: true, .. })).collect();
+            let has_name = |job: &Job| table.last() == Some(&job.table_name);
+            drops.sort_by_key(|job| std::cmp::Reverse((has_name(job), job.created)));
             for job in drops {
                 let Some(id) = job.table else { continue };
-                let then = self.catalog.at(job.created).await.map_err(catalog_error)?;
+                let then = match self.catalog.at(job.created).await.map_err(catalog_error) {
+                    Err(error) if !has_name(job) && error.state == SqlState::SNAPSHOT_TOO_OLD => break,
+                    then => then?,
+                };
+                // A block may have renamed the table before it dropped it. Either name finds it.
+                let mut stored = table.to_vec();
+                if let (Some(last), Some(desc), true) = (stored.last_mut(), then.table(id), has_name(job)) {
+                    last.clone_from(&desc.name);
+                }
+                let name = name.or((stored != table).then_some(table));
+                let things = Things::Tables(vec![stored]);
                 // It may have lain in another schema.
                 let found =
                     names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));

@@ -66,6 +66,19 @@ impl Walks<'_> {
         })
     }
 
+    /// An open job that runs the current statement on the same table, with the same parameters.
+    pub fn equal<'a>(&'a self, table: TableId, plan: &'a WalkPlan) -> BoxFuture<'a, Result<Option<JobId>>> {
+        Box::pin(async move {
+            let is_equal = |job: &&Job| {
+                job.work == JobWork::PartitionedDml { is_expiry: false }
+                    && !job.state.is_over()
+                    && (job.table, job.statement.as_str()) == (Some(table), &*self.services.statement_text)
+                    && WalkPlan::of(job).is_ok_and(|other| other.parameters == plan.parameters)
+            };
+            Ok(self.services.jobs().await?.iter().find(is_equal).map(|job| job.id))
+        })
+    }
+
     /// Waits for the end of a job that `task` runs here. Returns the number of changed rows.
     ///
     /// # Errors

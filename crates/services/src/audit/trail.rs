@@ -106,6 +106,8 @@ pub struct AuditTrail {
     info: Arc<Mutex<SessionInfo>>,
     /// The classes that were audited at the start of the last statement. While it is 0, no hook takes a lock.
     audited: AtomicU8,
+    /// The session runs a job, which any member of its role may have set up after SET ROLE.
+    is_of_job: AtomicBool,
     /// The classes of the login role, and the count of changes of roles at which they were read.
     of_role: (AtomicU8, AtomicU64),
     is_in_transaction: AtomicBool,
@@ -131,6 +133,7 @@ impl AuditTrail {
             settings,
             info,
             audited: AtomicU8::new(0),
+            is_of_job: AtomicBool::new(false),
             of_role: (AtomicU8::new(0), AtomicU64::new(u64::MAX)),
             is_in_transaction: AtomicBool::new(false),
             has_lines: AtomicBool::new(false),
@@ -170,6 +173,12 @@ impl AuditTrail {
         self.shared.server.audit.written(ticket).await;
     }
 
+    /// Audits the session like each role that could have made it run.
+    pub fn begin_job(&self) {
+        self.is_of_job.store(true, Ordering::Relaxed);
+        self.of_role.1.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// Works out the audited classes for a statement that begins. `role_changes` grows with each change of any role.
     pub fn refresh(&self, role_changes: u64) -> u8 {
         let (of_role, read_at) = &self.of_role;
@@ -178,7 +187,14 @@ impl AuditTrail {
             let catalog = self.shared.known_catalog();
             // A role that was dropped or renamed keeps its classes.
             if let Some(role) = catalog.roles().named(&self.user) {
-                let classes = classes_of_role(role);
+                let mut classes = classes_of_role(role);
+                if self.is_of_job.load(Ordering::Relaxed) {
+                    for other in catalog.roles().iter().filter(|other| classes_of_role(other) != 0) {
+                        let may_act_as = other.attributes.superuser
+                            || catalog.roles().closure(other.id, false).contains(&role.id);
+                        classes |= if may_act_as { classes_of_role(other) } else { 0 };
+                    }
+                }
                 if of_role.swap(classes, Ordering::Relaxed) != classes {
                     self.settings.lock().note_role_limits(&[(OF_ROLE, Some(value_of_role(role).to_owned()))]);
                 }

@@ -335,6 +335,7 @@ pub static SETTINGS: &[Setting] = &[
     user("parallel_leader_participation", "on", B),
     user("parallel_setup_cost", "1000", COST),
     user("parallel_tuple_cost", "0.1", COST),
+    user("partitioned_dml_duplicates", "warn", Kind::Enum(&["warn", "refuse"])),
     fixed("password_encryption", "scram-sha-256", Kind::Enum(&["scram-sha-256", "md5"])),
     user("pg_trgm.similarity_threshold", "0.3", SHARE),
     user("pg_trgm.strict_word_similarity_threshold", "0.5", SHARE),

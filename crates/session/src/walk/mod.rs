@@ -53,6 +53,7 @@ pub(crate) fn run<'a>(
         let job = submit(session, plan, &params).await?;
         let (id, factory) = (job.id, session.client.factory.clone());
         let task = tokio::spawn(runner.walk(factory, job));
+        session.client.send_warnings(sink);
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let services = DdlServices { notices: Some(notices), ..session.ddl_services() };
         let walks = services.walks();
@@ -121,6 +122,17 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
     for name in OF_BATCHES {
         let (name, value) = session.client.settings.lock().show(name)?;
         services.job_session.settings.insert(name, value.to_string());
+    }
+    if let Some(other) = services.walks().equal(write.table.id, &walk).await? {
+        let refuses = &*session.client.settings.lock().show("partitioned_dml_duplicates")?.1 == "refuse";
+        let state = if refuses { SqlState::OBJECT_IN_USE } else { SqlState::WARNING };
+        let duplicate = SqlError::new(state, format!("job {other} is running the same statement")).with_hint(
+            "A job goes on when its client is lost, and each job changes every row. See meridian.jobs.",
+        );
+        if refuses {
+            return Err(duplicate);
+        }
+        session.client.view.notices.warn(duplicate);
     }
     // From here on no retry may repeat the statement, so it is no part of any transaction.
     session.commit().await?;

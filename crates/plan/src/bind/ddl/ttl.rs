@@ -11,11 +11,15 @@ use crate::bind::stored::bind_text;
 use crate::ddl::{AlterAction, Dropped, NewColumn};
 use crate::expr::Expr;
 
-/// `RESET (ttl)` resets both parameters, as in CockroachDB.
-const BOTH: &str = "ttl";
+/// `RESET (ttl)` resets all parameters, as in CockroachDB.
+const ALL: &str = "ttl";
 
 pub(super) fn is_ttl_parameter(name: &str) -> bool {
-    name == Ttl::EXPRESSION || name == Ttl::TIMES
+    name == Ttl::EXPRESSION || is_option(name)
+}
+
+fn is_option(name: &str) -> bool {
+    name == Ttl::TIMES || name == Ttl::BYPASS
 }
 
 /// Binds the expression without a search path and without the table's name, so that it depends on the columns alone.
@@ -74,13 +78,23 @@ pub(super) fn check_ttl(
     parameters: &[(String, String)],
 ) -> Result<()> {
     let Some(ttl) = Ttl::among(parameters) else {
-        if parameters.iter().any(|(name, _)| name == Ttl::TIMES) {
-            return Err(SqlError::invalid_parameter(format!("{} needs {}", Ttl::TIMES, Ttl::EXPRESSION)));
+        if let Some((name, _)) = parameters.iter().find(|(name, _)| is_option(name)) {
+            return Err(SqlError::invalid_parameter(format!("{name} needs {}", Ttl::EXPRESSION)));
         }
         return Ok(());
     };
     if d.is_temporary {
         return Err(SqlError::unsupported("row TTL of a temporary table"));
+    }
+    if let Some((name, value)) = parameters.iter().find(|(name, _)| name == Ttl::BYPASS) {
+        if !snapshot.has(meridian_types::Gate::Migrations5) {
+            return Err(SqlError::unsupported(format!("{name} below cluster version 5")));
+        }
+        if Ttl::switch(value).is_none() {
+            return Err(SqlError::invalid_parameter(format!(
+                "invalid value for boolean option \"{name}\": {value}"
+            )));
+        }
     }
     Times::parse(ttl.times)?;
     check_expression(snapshot, &d.columns, ttl.expression)
@@ -102,11 +116,11 @@ impl DdlBinder<'_> {
             AlterAction::SetStorageParameters(changes) => Some(changes),
             _ => None,
         });
-        for (name, value) in changes.flatten().filter(|(name, _)| is_ttl_parameter(name) || name == BOTH) {
-            let ends = value.is_none() && name != Ttl::TIMES;
+        for (name, value) in changes.flatten().filter(|(name, _)| is_ttl_parameter(name) || name == ALL) {
+            let ends = value.is_none() && !is_option(name);
             parameters.retain(|(other, _)| other != name && !(ends && is_ttl_parameter(other)));
             parameters.extend(value.iter().map(|value| (name.clone(), value.clone())));
-            (is_stated, is_touched) = (is_stated || name != Ttl::TIMES, true);
+            (is_stated, is_touched) = (is_stated || !is_option(name), true);
         }
         for action in actions.iter().filter(|_| !is_stated && table.ttl().is_some()) {
             match action {
@@ -130,7 +144,8 @@ impl DdlBinder<'_> {
             return Err(SqlError::unsupported("row TTL of a materialized view"));
         }
         let is_gone = |name: &&str| parameters.iter().all(|(other, _)| other != name);
-        let gone = [Ttl::EXPRESSION, Ttl::TIMES].into_iter().filter(|name| is_stated && is_gone(name));
+        let gone =
+            [Ttl::EXPRESSION, Ttl::TIMES, Ttl::BYPASS].into_iter().filter(|name| is_stated && is_gone(name));
         follows.extend(gone.map(|name| (name.to_owned(), None)));
         if !follows.is_empty() {
             actions.push(AlterAction::SetStorageParameters(follows));
