@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+pub use meridian_keys::FIRST_USER_OID;
+
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -75,6 +77,3 @@ impl IndexId {
     /// The primary index of every table.
     pub const PRIMARY: IndexId = IndexId(1);
 }
-
-/// The first oid of user objects, as in PostgreSQL (`FirstNormalObjectId`).
-pub const FIRST_USER_OID: u32 = 16384;

@@ -169,6 +169,31 @@ impl CatalogSnapshot {
         tables.peek().is_some() && tables.all(is_global)
     }
 
+    /// Takes a partition out of its table. It keeps the locality and the placement that it has had from above, so that its
+    /// rows stay where they are.
+    pub fn detach(&self, table: &mut TableDesc) {
+        if self.locality_holder(table).notes.locality.is_some() && table.notes.locality.is_none() {
+            table.notes.locality = Some(self.locality_of(table));
+        }
+        let placed = self.placement_of(table, crate::Part::Whole);
+        table.partition = None;
+        if placed != self.placement_of(table, crate::Part::Whole) {
+            table.notes.placements.insert(crate::Part::Whole, placed);
+        }
+    }
+
+    /// `true` for a table whose locality and layout disagree, so that all of its rows lie in the primary region. Release
+    /// 0.4 has left such tables after ATTACH and DETACH.
+    pub fn is_misplaced(&self, table: &TableDesc) -> bool {
+        let is_by_row = self.locality_holder(table).notes.locality == Some(Locality::ByRow);
+        self.regions_of(table).is_some()
+            && if is_by_row {
+                table.row_region.is_none() && table.partition.is_some()
+            } else {
+                table.row_region.is_some()
+            }
+    }
+
     /// The locality of a table in a database with regions.
     pub fn locality_of(&self, table: &TableDesc) -> Locality {
         match &self.locality_holder(table).notes.locality {
@@ -277,6 +302,13 @@ impl LocalityRecord {
             2 => Ok(Locality::Regional(self.region)),
             value => Err(CodecError::Unknown { field: "locality", value: u64::from(value) }),
         }
+    }
+}
+
+impl crate::DatabaseDesc {
+    /// `true` if its data may be away while the system shard is not.
+    pub fn has_home(&self) -> bool {
+        self.notes.regions.is_some() || !self.notes.placements.is_empty()
     }
 }
 

@@ -31,6 +31,7 @@
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
 //! | `08 18 job` / `08 19 job key` | [`SystemKey::Checkpoint`], [`SystemKey::Moved`] | spans / a byte | partitioned DML / writers |
+//! | `08 1a database` | [`SystemKey::LargeObjects`] | a byte | creators of large objects, and upkeep |
 //! | `08 30 hash` | [`SystemKey::Turn`]: a lock for a contended read | none | nobody |
 //! | `08 6b view` | [`SystemKey::History`] | a view's bounds | promotions |
 //! | `08 6c start` / `08 6d start` | [`SystemKey::Filled`], [`SystemKey::Abandoned`] | the span | jobs of a primary |
@@ -96,3 +97,6 @@ pub use system::{
     AdvisoryId, AdvisoryKey, Counter, SystemKey, is_system_key, meta_lookup_span, meta_span,
     region_leases_key, system_span,
 };
+
+/// The first oid of user objects, as in PostgreSQL (`FirstNormalObjectId`).
+pub const FIRST_USER_OID: u32 = 16384;

@@ -37,6 +37,7 @@ const APPLIED: u8 = 0x16;
 const CONFLICT: u8 = 0x17;
 const CHECKPOINT: u8 = 0x18;
 const MOVED: u8 = 0x19;
+const LARGE_OBJECTS: u8 = 0x1a;
 const TURN: u8 = 0x30;
 const HISTORY: u8 = 0x6b;
 const FILLED: u8 = 0x6c;
@@ -213,6 +214,8 @@ pub enum SystemKey {
     Copies(DescriptorId),
     /// The lease of the copy that commits a database's tentative writes.
     Committer(DescriptorId),
+    /// Whether a database has ever had a large object.
+    LargeObjects(DescriptorId),
     /// The keys that a job of partitioned DML has yet to visit: written together with the rows.
     Checkpoint(JobId),
     /// The key of a row that a writer has moved across that checkpoint.
@@ -274,7 +277,9 @@ impl SystemKey {
             | SystemKey::Site
             | SystemKey::Frontier
             | SystemKey::IngestLease => {}
-            SystemKey::Copies(database) | SystemKey::Committer(database) => key.push_id(database.get()),
+            SystemKey::Copies(database)
+            | SystemKey::Committer(database)
+            | SystemKey::LargeObjects(database) => key.push_id(database.get()),
             SystemKey::Applied { database, origin } => {
                 key.push_id(database.get());
                 key.push_id(*origin);
@@ -395,6 +400,7 @@ impl SystemKey {
                 part: read_u32(&mut r)?,
             },
             COPIES => SystemKey::Copies(DescriptorId::new(r.read_id()?)),
+            LARGE_OBJECTS => SystemKey::LargeObjects(DescriptorId::new(r.read_id()?)),
             COMMITTER => SystemKey::Committer(DescriptorId::new(r.read_id()?)),
             HISTORY => SystemKey::History(r.read_id()?),
             FILLED => SystemKey::Filled(Key::copy_from(r.take(r.rest().len())?)),
@@ -628,6 +634,7 @@ impl SystemKey {
             SystemKey::Applied { .. } => APPLIED,
             SystemKey::Conflict { .. } => CONFLICT,
             SystemKey::Copies(_) => COPIES,
+            SystemKey::LargeObjects(_) => LARGE_OBJECTS,
             SystemKey::Committer(_) => COMMITTER,
             SystemKey::Checkpoint(_) => CHECKPOINT,
             SystemKey::Moved { .. } => MOVED,

@@ -228,17 +228,51 @@ impl ClusterAdmin {
         if std::mem::replace(epoch, current) != current {
             *block = Default::default();
         }
-        if let Some(id) = block.next() {
+        if let Some(id) = block.next()
+            && self.is_usable(counter, id).await
+        {
             return Ok(id);
         }
         *block = match self.stock.take_spare(counter, current) {
-            Some(spare) => spare,
-            None => self.fetch_ids(counter).await?,
+            Some(spare) if self.is_usable(counter, spare.start).await => spare,
+            _ => self.fetch_ids(counter).await?,
         };
         if counter == Counter::Descriptor {
             *self.own_ids.lock() = block.clone();
         }
         block.next().ok_or_else(|| KvError::Internal { detail: "a block of ids is empty".into() })
+    }
+
+    /// `false` for the id of a descriptor whose keys lie in a shard without a live majority. A table with that id could
+    /// take no row, wherever its home is.
+    async fn is_usable(&self, counter: Counter, id: u64) -> bool {
+        let core = &self.gateway.core;
+        let is_live = |node: &NodeId| *node == core.node || core.client.is_live(*node);
+        if counter != Counter::Descriptor
+            || !self.gateway.geography().spans_regions()
+            || core.client.known_nodes().iter().all(is_live)
+        {
+            return true;
+        }
+        let key = meridian_keys::table_span(meridian_keys::TableId::new(
+            id + u64::from(meridian_keys::FIRST_USER_OID),
+        ))
+        .start;
+        let Ok(Some(shard)) = core.mapped(&key, &mut Tries::new()).await else { return true };
+        let voters = || shard.descriptor().replicas.iter().filter(|(_, kind)| kind.votes());
+        2 * voters().filter(|(node, _)| is_live(node)).count() > voters().count()
+    }
+
+    /// The first number of a descriptor that no node has taken.
+    ///
+    /// # Errors
+    /// The system shard cannot be read.
+    pub async fn first_free_id(&self) -> Result<u64, KvError> {
+        let txn = self
+            .gateway
+            .begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        let stored = txn.get(SystemKey::Counter(Counter::Descriptor).encode(), Locking::PLAIN).await?;
+        decode_counter(stored.as_ref(), Counter::Descriptor)
     }
 
     /// Takes a block of ids from a stored counter.

@@ -23,11 +23,15 @@ impl Core {
             self.keep_fresh(&route.shard);
             let is_far = |node| self.is_distant(node) || self.hedging.is_far(node, Instant::now());
             let is_near = |node| !is_far(node) && !self.client.is_lossy(node);
-            let (near, far): (Vec<NodeId>, Vec<NodeId>) = route
+            let (near, mut far): (Vec<NodeId>, Vec<NodeId>) = route
                 .shard
                 .nodes_with_data()
                 .filter(|node| *node == self.node || self.client.is_live(*node))
                 .partition(|node| *node == self.node || is_near(*node));
+            // A slow neighbour still comes before a replica abroad.
+            if far.iter().any(|node| !self.is_distant(*node)) {
+                far.retain(|node| !self.is_distant(*node));
+            }
             let part = span.intersect(&route.span);
             let beyond = part.end.clone().filter(|_| part.end != span.end);
             all.push(Holders { span: part, nodes: if near.is_empty() { far } else { near } });

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::CatalogCache;
+use meridian_catalog::{CatalogCache, FIRST_USER_OID};
 use meridian_keys::{TableId, table_span};
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, Urgency, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
@@ -29,7 +29,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::merges::{self, Limits, Measured, Small};
+use crate::merges;
+use crate::merges::{Limits, Measured, Small};
 use crate::policy::{Found, Policies};
 
 /// How often leaders look at the sizes of their shards.
@@ -364,11 +365,15 @@ impl Placing {
         groups.into_iter().for_each(|group| placer.known.forget_shard(group));
         placer.generations.retain(|group, _| newest.contains_key(group));
         let catalog = self.catalog.latest();
-        let (policies, needs) = (Policies::new(&catalog), self.copies.needs(&catalog).await?);
+        let (mut policies, needs) = (Policies::new(&catalog), self.copies.needs(&catalog).await?);
         let mut borders = Vec::new();
         let mut measured = Vec::new();
         let is_recovering = self.cluster.is_recovering().await?;
         let has_homes = !policies.is_empty() && self.gateway.geography().spans_regions();
+        let unused = match has_homes {
+            true => policies.add_unused(self.cluster.first_free_id().await? + u64::from(FIRST_USER_OID)),
+            false => None,
+        };
         let reserved = if has_homes { self.cluster.reserved().await? } else { BTreeSet::new() };
         let reserved: Vec<Span> = reserved.into_iter().map(|id| table_span(TableId::new(id))).collect();
         for ShardDescriptor { group, span, generation, replicas: members } in newest.into_values() {
@@ -382,7 +387,14 @@ impl Placing {
             let is_placing = self.storage.is_placing(&span);
             // Rows that the catalog does not name, or that have several policies, may have a home all the same.
             let is_unnamed = has_homes && (is_reserved || policies.inside(&span).next().is_none());
+            // The ids below the unused ones may be those of dropped storage, whose rows must not move with them.
+            let straddled =
+                unused.as_ref().filter(|unused| span.start < unused.start && span.overlaps(unused));
             let policy = match policies.look(&span) {
+                Found::One(policy) if straddled.is_some() && !policy.admits(&members, &placer.nodes) => {
+                    borders.extend(straddled.map(|unused| vec![unused.start.clone()]));
+                    Arc::new(Policy::keeping(&members, &placer.nodes))
+                }
                 Found::One(policy) if !is_unnamed => policy,
                 found => {
                     borders.extend((found == Found::Border).then(|| policies.borders(&span)));

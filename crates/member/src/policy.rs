@@ -199,12 +199,23 @@ fn large_objects(database: &DatabaseDesc) -> Option<(Span, Policy)> {
 /// The buckets of a database's counters. They are dealt out to its regions, and survive what its tables survive.
 fn counters(catalog: &CatalogSnapshot, database: &DatabaseDesc) -> Vec<(Span, Policy)> {
     let Some(regions) = catalog.regions_with_counters(database.id) else { return Vec::new() };
+    let tables = catalog
+        .tables()
+        .filter(|t| catalog.schema_by_id(t.schema).is_some_and(|s| s.database == database.id));
+    let placements =
+        tables.map(|table| &table.notes).chain([&database.notes]).flat_map(|notes| notes.placements.values());
+    let votes = beyond_default(placements.filter_map(|placement| Some(placement.votes?.0.into())));
     let dealt = regions.all.iter().map(|region| (region, regions.buckets_of(region)));
     let at_home = |(region, buckets): (&String, std::ops::Range<u32>)| {
         let span = meridian_keys::counters::span(database.id.0, buckets);
-        (span, policy(regions, &Locality::Regional(Some(region.clone()))))
+        (span, Policy { votes, ..policy(regions, &Locality::Regional(Some(region.clone()))) })
     };
     dealt.filter(|(_, buckets)| !buckets.is_empty()).map(at_home).collect()
+}
+
+/// As many voters as the largest of these numbers of votes, if that is more than a shard has anyway.
+fn beyond_default(votes: impl Iterator<Item = usize>) -> Option<Votes> {
+    votes.max().filter(|most| *most > meridian_kv::VOTERS).map(|voters| Votes { voters, witnesses: 0 })
 }
 
 /// The policy of the system shard, which survives whatever another shard is to survive.
@@ -222,8 +233,8 @@ fn of_system<'a>(
     if spread.len() < REGIONS_TO_SURVIVE {
         spread.clear();
     }
-    let most = others.filter_map(|policy| policy.votes).map(|votes| votes.voters + votes.witnesses).max();
-    let votes = most.filter(|most| *most > meridian_kv::VOTERS).map(|voters| Votes { voters, witnesses: 0 });
+    let votes =
+        beyond_default(others.filter_map(|policy| policy.votes).map(|votes| votes.voters + votes.witnesses));
     Policy { readers, spread, votes, ..Policy::default() }
 }
 
@@ -260,6 +271,18 @@ impl Policies {
         tables.push((system_span(), Arc::new(of_system(known.iter().map(|policy| &**policy), regions))));
         tables.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         Policies { tables }
+    }
+
+    /// Gives the storages from `first` on, whose ids no node has taken, the system shard's policy. New tables begin there,
+    /// so they would otherwise need the region of the last table. Returns their span if they get a policy.
+    pub(crate) fn add_unused(&mut self, first: u64) -> Option<Span> {
+        let (_, system) = self.inside(&system_span()).next().filter(|(_, policy)| policy.has_home())?;
+        let policy = Arc::new(Policy { readers: BTreeSet::new(), ..Policy::clone(system) });
+        let span = Span::new(table_span(TableId::new(first)).start, None);
+        self.inside(&span).next().is_none().then(|| {
+            self.tables.push((span.clone(), policy));
+            span
+        })
     }
 
     /// Whether any table has a policy.

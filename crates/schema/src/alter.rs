@@ -460,7 +460,7 @@ impl Alteration {
                 self.parents.extend(statement.catalog.parents_of(&self.table).cloned());
             }
             AlterAction::Detach { parent } => {
-                self.table.partition = None;
+                statement.catalog.detach(&mut self.table);
                 self.table.notes.switched.clear();
                 self.parents.push(parent.clone());
             }

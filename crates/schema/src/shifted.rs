@@ -93,6 +93,7 @@ fn clamped(key: &SystemKey, record: Bytes, now: Timestamp, by: Duration) -> Resu
         | SystemKey::Conflict { .. }
         | SystemKey::Copies(_)
         | SystemKey::Checkpoint(_)
+| SystemKey::LargeObjects(_)
         | SystemKey::Moved { .. }
         // The store clamps its own.
         | SystemKey::Meta { .. }

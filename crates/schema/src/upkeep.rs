@@ -1,11 +1,15 @@
 //! Queues the jobs that look after the claims and flags of regional tables.
 
+use std::collections::BTreeSet;
+
 use futures::future::BoxFuture;
-use meridian_catalog::{Job, JobWork};
+use meridian_catalog::{CatalogSnapshot, DatabaseId, Job, JobWork};
 use meridian_datum::Result;
+use meridian_exec::large_object::survey_vacancy;
 use meridian_exec::{sql_error, transact_sql};
 use meridian_kv_api::Attempts;
-use meridian_types::{Duration, Timestamp};
+use meridian_types::{Duration, Gate, Timestamp};
+use tokio::task::JoinSet;
 
 use crate::{DdlServices, catalog_error};
 
@@ -25,6 +29,9 @@ pub struct RegionalUpkeep {
     /// When the node first saw a regional table, or last looked for a sweep. `None` while there is no such table.
     swept: Option<Timestamp>,
     flagged: Option<Timestamp>,
+    /// The databases for which it is on record whether they have had a large object.
+    surveyed: BTreeSet<DatabaseId>,
+    survey: JoinSet<Vec<DatabaseId>>,
 }
 
 impl RegionalUpkeep {
@@ -41,6 +48,23 @@ impl RegionalUpkeep {
         })
     }
 
+    /// The survey has a task of its own, because a region that is away must not hold up the node's jobs.
+    fn survey_databases(&mut self, services: &DdlServices, catalog: &CatalogSnapshot) {
+        self.surveyed.extend(self.survey.try_join_next().and_then(Result::ok).unwrap_or_default());
+        let homed = catalog.databases().filter(|database| database.has_home()).map(|database| database.id);
+        let due: Vec<DatabaseId> = homed.filter(|id| !self.surveyed.contains(id)).collect();
+        if !due.is_empty() && self.survey.is_empty() && catalog.has(Gate::Operations5) {
+            let kv = services.kv.clone();
+            self.survey.spawn(async move {
+                let mut done = Vec::new();
+                for database in due {
+                    done.extend(survey_vacancy(&*kv, database).await.is_ok().then_some(database));
+                }
+                done
+            });
+        }
+    }
+
     async fn look(&mut self, services: &DdlServices, sweep_every: Duration) -> Result<()> {
         let (catalog, now) = (services.catalog.latest(), services.timestamp()?);
         if std::mem::replace(&mut self.version, catalog.version()) != catalog.version() {
@@ -48,6 +72,7 @@ impl RegionalUpkeep {
             self.swept = has_tables.then(|| self.swept.unwrap_or(now));
             self.lacks_flags = has_tables && !catalog.unflagged_tables().is_empty();
         }
+        self.survey_databases(services, &catalog);
         if !self.lacks_flags {
             self.flagged = None;
         } else if has_passed(*self.flagged.get_or_insert(now), FLAG_AGAIN, now) {

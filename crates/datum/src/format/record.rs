@@ -55,6 +55,20 @@ fn malformed(text: &str, detail: &'static str) -> SqlError {
 
 /// Reads a row of these fields from text.
 pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> Result<Datum> {
+    let values = parse_fields(ctx, text, fields).or_else(|error| {
+        // A dump shows the hidden region column in its table, and not in the values of the table's row type.
+        let Some(at) = fields.iter().position(|field| field.name == "meridian_region") else {
+            return Err(error);
+        };
+        let mut values =
+            parse_fields(ctx, text, &[&fields[..at], &fields[at + 1..]].concat()).map_err(|_| error)?;
+        values.insert(at, Datum::Null);
+        Ok(values)
+    })?;
+    Ok(Datum::Record(values.into()))
+}
+
+fn parse_fields(ctx: &EvalContext, text: &str, fields: &[Field]) -> Result<Vec<Datum>> {
     let mut rest = text.trim_ascii_start();
     rest = rest.strip_prefix('(').ok_or_else(|| malformed(text, "Missing left parenthesis."))?;
     let mut values = Vec::with_capacity(fields.len());
@@ -78,7 +92,7 @@ pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> R
     if !rest.trim_ascii_start().is_empty() {
         return Err(malformed(text, "Junk after right parenthesis."));
     }
-    Ok(Datum::Record(values.into()))
+    Ok(values)
 }
 
 /// The next part and what follows it; `None` where the text ends within.

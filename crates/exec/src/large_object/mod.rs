@@ -6,11 +6,13 @@ mod functions;
 mod head;
 mod rights;
 mod tables;
+mod vacancy;
 
 pub(crate) use functions::{Descriptors, call};
 pub use head::Head;
 pub use rights::{alter, check_unused, drop_owned, reassign};
 pub(crate) use tables::{may_have, rows};
+pub use vacancy::{end_vacancy, survey_vacancy};
 
 use bytes::Bytes;
 use meridian_catalog::{Privileges, Securable};
@@ -154,6 +156,12 @@ impl<'a> Objects<'a> {
         // A backup that an older node writes would leave them out.
         if !self.stmt.catalog.has(Gate::Catalog3) {
             return Err(SqlError::unsupported("a large object before the cluster has version 3"));
+        }
+        let catalog = self.stmt.session.committed_catalog().unwrap_or_else(|| self.stmt.catalog.clone());
+        if let Some(database) =
+            catalog.database(self.stmt.session.database()).filter(|_| catalog.has(Gate::Operations5))
+        {
+            self.stmt.wait(end_vacancy(&*self.stmt.kv, database.id)).await?;
         }
         loop {
             let oid = if wanted == 0 {

@@ -130,6 +130,11 @@ pub async fn check_unused(
 ) -> Result<()> {
     let databases: Vec<_> = catalog.databases().cloned().collect();
     for database in databases {
+        if database.has_home()
+            && cancel.guard(super::vacancy::is_vacant(txn, database.id)).await?.map_err(crate::sql_error)?
+        {
+            continue;
+        }
         let mut heads =
             Entries::new(txn, cancel, Space::of(database.id.0).section(Section::Heads), Locking::PLAIN);
         if let Some(oid) = next_of(&mut heads, &[catalog.roles().id_of(role)]).await? {

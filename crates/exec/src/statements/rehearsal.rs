@@ -113,7 +113,10 @@ fn unplanned_names((catalog, database): Target<'_>) -> BTreeSet<String> {
         let name = format!("{}.{}", schema.name, object.head().name);
         match object {
             Object::Sequence(_) => Some(name),
-            Object::Routine(routine) => Some(format!("{name}({})", ROUTINE_ARGS)),
+            Object::Routine(routine) => {
+                let types: Vec<String> = routine.inputs().map(|parameter| parameter.ty.to_string()).collect();
+                Some(format!("{name}({})", types.join(", ")))
+            }
             _ => None,
         }
     };

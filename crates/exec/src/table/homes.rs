@@ -4,22 +4,30 @@
 //!   the gateway's region --hit--> done
 //!          | miss
 //!   all others at once --the first hit--> done, without the other answers
+//!          | a region is away or slow
+//!   the value's claim, and the one entry that it names
 //! ```
-//! A hit is final, because a unique value has one entry (W-2). A miss has read or locked the key in every region.
+//! A hit is final, because a unique value has one entry (W-2). A miss has read or locked the key in every region, or else
+//! its claim.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use meridian_catalog::{DatabaseDesc, Regions, SchemaId, TableDesc};
+use meridian_catalog::{DatabaseDesc, IndexId, IndexState, Regions, SchemaId, TableDesc};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_keys::regional;
+use meridian_keys::{IndexKey, regional};
 use meridian_kv_api::{LockWait, Locking, ReadLock, Reads};
 use meridian_types::Key;
 
-use super::corrupted;
+use super::{IndexWriter, corrupted};
 use crate::context::Statement;
 use crate::fragment::RowsAlong;
+
+/// A search asks the claims too once a region takes so much longer than two round trips.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A key that was found, with its value.
 pub type Hit = Option<(Key, Bytes)>;
@@ -150,23 +158,48 @@ impl<'s> Homes<'s> {
             .await?
             .into_iter()
             .for_each(|(at, hit)| hits[at] = Some(hit));
-        let mut answers = FuturesUnordered::new();
-        let mut missing: Vec<usize> = Vec::new();
-        for mut probes in abroad.into_values() {
-            probes.0.retain(|(at, _)| hits[*at].is_none());
-            missing.extend(probes.0.iter().map(|(at, _)| *at));
-            answers.push(search.ask(probes));
+        abroad.values_mut().for_each(|probes| probes.0.retain(|(at, _)| hits[*at].is_none()));
+        abroad.retain(|_, probes| !probes.0.is_empty());
+        let missing: BTreeSet<usize> =
+            abroad.values().flat_map(|probes| &probes.0).map(|(at, _)| *at).collect();
+        if missing.is_empty() {
+            return Ok(hits);
         }
+        let geography = search.stmt.kv.geography();
+        let is_away =
+            geography.spans_regions() && abroad.keys().any(|region| geography.nodes_in(region).is_empty());
+        let patience = if is_away { Duration::ZERO } else { 2 * geography.farthest_round_trip() + PATIENCE };
+        let mut claimed = Box::pin(async {
+            tokio::time::sleep(patience).await;
+            search.ask_claims(places, &missing).await
+        })
+        .fuse();
+        let mut answers: FuturesUnordered<_> =
+            abroad.into_values().map(|probes| search.ask(probes)).collect();
         let mut failure = None;
-        while missing.iter().any(|at| hits[*at].is_none()) {
-            match answers.next().await {
-                Some(Ok(found)) => found.into_iter().for_each(|(at, hit)| hits[at] = Some(hit)),
-                Some(Err(error)) if error.is_conflict || error.state == SqlState::QUERY_CANCELED => {
+        while missing.iter().any(|at| hits[*at].is_none()) && !(answers.is_empty() && failure.is_none()) {
+            let (answer, is_complete) = futures::select_biased! {
+                answer = answers.select_next_some() => (answer, false),
+                answer = claimed => match answer.transpose() {
+                    Some(answer) => (answer, true),
+                    None => continue,
+                },
+                complete => return failure.map_or(Ok(hits), Err),
+            };
+            match answer {
+                Ok(found) => {
+                    found.into_iter().for_each(|(at, hit)| hits[at] = Some(hit));
+                    if is_complete {
+                        break;
+                    }
+                }
+                Err(error) if error.is_conflict || error.state == SqlState::QUERY_CANCELED => {
                     return Err(error);
                 }
-                // A region that fails does not matter if another one has the rows.
-                Some(Err(error)) => failure = Some(error),
-                None => return failure.map_or(Ok(hits), Err),
+                // The regions can do without the claims.
+                Err(_) if is_complete => {}
+                // A region that fails does not matter if another one has the rows, or no claim names it.
+                Err(error) => failure = Some(error),
             }
         }
         Ok(hits)
@@ -194,6 +227,39 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Finds all `wanted` values that exist, without asking a region that no claim names. Claims come before entries, as
+    /// for writers. Returns `None` if the index has no claims.
+    async fn ask_claims(
+        self,
+        places: &[Vec<Key>],
+        wanted: &BTreeSet<usize>,
+    ) -> Result<Option<Vec<(usize, (Key, Bytes))>>> {
+        let (catalog, mut claims, mut entries) = (&self.stmt.catalog, Probes::default(), Probes::default());
+        let mut writers = BTreeMap::new();
+        for &at in wanted {
+            let key = IndexKey::parse(places[at][0].as_bytes()).map_err(corrupted)?;
+            let writer =
+                writers.entry((key.table.get(), key.index.get())).or_insert_with_key(|(storage, index)| {
+                    let table = catalog.tables().find(|table| u64::from(table.storage.0) == *storage)?;
+                    let index =
+                        table.index(IndexId(*index)).filter(|index| index.state == IndexState::Public)?;
+                    IndexWriter::new(catalog, table, index).ok().filter(IndexWriter::has_claims)
+                });
+            // A claim that is skipped would pass for a missing one.
+            let Some(writer) = writer.as_ref().filter(|_| self.locking.wait != LockWait::SkipLocked) else {
+                return Ok(None);
+            };
+            claims.push(at, &writer.claim_key(&writer.identity(&places[at][0])?)?);
+        }
+        let search = Search { along: None, ..self };
+        for (at, (_, claim)) in search.ask(claims).await? {
+            let (_, bare) = regional::split(&places[at][0]).map_err(corrupted)?;
+            let named = in_region(&bare, &regional::Claim::decode(&claim).map_err(corrupted)?.region)?;
+            places[at].iter().filter(|key| **key == named).for_each(|key| entries.push(at, key));
+        }
+        search.ask(entries).await.map(Some)
+    }
+
     async fn ask(self, probes: Probes) -> Result<Vec<(usize, (Key, Bytes))>> {
         let Search { stmt, through, locking, along } = self;
         let keys: Vec<Key> = probes.0.iter().map(|(_, key)| key.clone()).collect();

@@ -54,6 +54,7 @@ impl SystemKey {
             | SystemKey::CatalogVersion
             | SystemKey::Job(_)
             | SystemKey::Checkpoint(_)
+            | SystemKey::LargeObjects(_)
             | SystemKey::Moved { .. }
             | SystemKey::Setting(_)
             | SystemKey::Counter(Counter::Descriptor | Counter::Job)

@@ -11,7 +11,7 @@ fn golden_bytes_and_round_trip() {
     let id = DescriptorId::new(300);
     let table = TableId::new(7);
     let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-    let cases: [(SystemKey, &[u8]); 46] = [
+    let cases: [(SystemKey, &[u8]); 47] = [
         (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
         (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
         (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -59,6 +59,7 @@ fn golden_bytes_and_round_trip() {
         ),
         (SystemKey::Checkpoint(JobId::new(9)), b"\x08\x18\x09"),
         (SystemKey::Moved { job: JobId::new(9), key: Key::copy_from(b"\x80k") }, b"\x08\x19\x09\x80k"),
+        (SystemKey::LargeObjects(id), b"\x08\x1a\xf9\x01\x2c"),
         (SystemKey::Prepared(5), b"\x08\x69\x05"),
         (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
         (SystemKey::History(2), b"\x08\x6b\x02"),

@@ -147,6 +147,12 @@ const TROUBLES: &[Trouble] = &[
         text: "a prepared transaction has held its locks for over 10 min",
         source: "pg_prepared_xacts",
     },
+    Trouble {
+        name: "table_misplaced",
+        count: |all| all.misplaced_tables.len(),
+        text: "a table by row is misplaced, with all rows in the primary region",
+        source: "the log",
+    },
 ];
 
 fn backups(all: &Overview, has_it: fn(&ScheduleStatus) -> bool) -> usize {

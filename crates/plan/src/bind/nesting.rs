@@ -68,6 +68,10 @@ impl Nesting {
         push_once(&mut self.policies, table.id.into(), "policy", &table.name)
     }
 
+    pub(super) fn is_in_policy(&self) -> bool {
+        !self.policies.is_empty()
+    }
+
     pub(super) fn leave_policy(&mut self) {
         self.policies.pop();
     }

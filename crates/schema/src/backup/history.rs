@@ -9,12 +9,12 @@ use std::sync::Arc;
 use meridian_backup::{
     BackupPlan, Counter, Epoch, File, Folder, History, Layers, Manifest, RowsWriter, Scope,
 };
-use meridian_catalog::{CatalogSnapshot, CatalogStore, DatabaseId, StoredCounter, TableId};
+use meridian_catalog::{CatalogSnapshot, CatalogStore, CounterSite, StoredCounter, TableId};
 use meridian_datum::{Result, SqlState};
 use meridian_exec::sql_error;
 use meridian_exec::table::IndexReader;
-use meridian_keys::regional::BUCKETS;
-use meridian_types::{Span, Timestamp};
+use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
+use meridian_types::{Span, SpanSet, Timestamp};
 
 use super::file_error;
 use super::source::Rows;
@@ -61,12 +61,7 @@ impl Life {
 }
 
 /// The counters of the backup's sequences.
-#[derive(Default)]
-struct Counted {
-    ids: BTreeSet<u32>,
-    /// The databases whose regions may have parts of them.
-    regional: BTreeSet<u32>,
-}
+type Counted = BTreeSet<u32>;
 
 /// Numbered files of one kind.
 struct Files<'a> {
@@ -120,14 +115,26 @@ impl Historian<'_> {
         };
         let (mut first_rows, mut versions) = (files("first"), files("versions"));
 
-        let mut counters = vec![Span::new(counter_key(0), Some(counter_key(u32::MAX)))];
-        counters.extend(counted.regional.iter().map(|id| meridian_keys::counters::span(*id, 0..BUCKETS)));
         let between = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
-        for span in counters {
+        // Only the buckets that a root has named can have parts. The others may lie in a region that is away.
+        let mut buckets = SpanSet::default();
+        let snapshot =
+            kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(between.0), single_operation: false });
+        let roots: Vec<_> = counted.iter().map(|id| counter_key(*id)).collect();
+        for some in roots.chunks(super::write::COUNTERS) {
+            let found = snapshot.multi_get(some.to_vec(), Locking::PLAIN).await.map_err(sql_error)?;
+            found.iter().flatten().try_for_each(|root| note_buckets(root, &mut buckets))?;
+        }
+        let (mut next, mut later) = (Some(Span::new(counter_key(0), Some(counter_key(u32::MAX)))), None);
+        while let Some(span) = next
+            .take()
+            .or_else(|| later.get_or_insert_with(|| buckets.iter().collect::<Vec<_>>().into_iter()).next())
+        {
             let mut changed = Versions::new(kv, span, between, PIECE_BYTES);
             while let Some(changes) = changed.next().await? {
                 for change in &changes {
-                    if sequence_of(&change.key).is_some_and(|id| counted.ids.contains(&id)) {
+                    if sequence_of(&change.key).is_some_and(|id| counted.contains(&id)) {
+                        change.value.iter().try_for_each(|stored| note_buckets(stored, &mut buckets))?;
                         let (key, value) = (change.key.as_bytes(), change.value.as_deref());
                         versions.open.push_version(History::COUNTERS, key, change.at, value);
                     }
@@ -240,12 +247,7 @@ impl Historian<'_> {
                     life.readers.insert(table.id, IndexReader::new(&catalog, table, &table.primary, &[])?);
                 }
             }
-            counted.ids.extend(sequences(&catalog, &plan));
-            for database in &plan.databases {
-                if catalog.regions_with_counters(DatabaseId(*database)).is_some() {
-                    counted.regional.insert(*database);
-                }
-            }
+            counted.extend(sequences(&catalog, &plan).iter().map(|sequence| sequence.counter_id().0));
             let file = format!("{}catalog-{:06}", self.plan.prefix(), epochs.len() + 1);
             self.folder
                 .put(&format!("{}/{file}", self.path), manifest.to_bytes())
@@ -311,4 +313,13 @@ pub(super) async fn described(
     }
     manifest.counters = counters.into_values().collect();
     Ok(manifest)
+}
+
+/// Adds the buckets of the site that a counter's record names.
+fn note_buckets(record: &[u8], spans: &mut SpanSet) -> Result<()> {
+    let site = StoredCounter::decode(record).map_err(sql_error)?.site;
+    if let CounterSite::Bucket { database, .. } | CounterSite::Buckets { database, .. } = site {
+        spans.insert(meridian_keys::counters::span(database.0, site.buckets()));
+    }
+    Ok(())
 }

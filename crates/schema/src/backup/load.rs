@@ -178,6 +178,10 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         let (from, into) = (Space::of(*old).storage(), Space::of(*new));
         if last.tables.iter().any(|table| table.storage == from && table.rows != Some(0)) {
             large_objects::check_empty(services, into).await?;
+            if now.has(meridian_types::Gate::Operations5) {
+                let ended = meridian_exec::large_object::end_vacancy(&*services.kv, DatabaseId(*new));
+                ended.await.map_err(meridian_exec::sql_error)?;
+            }
             match now.database_by_id(DatabaseId(*new)) {
                 Some(_) => shared_storages.push(into.storage()),
                 None => storages.push(into.storage()),

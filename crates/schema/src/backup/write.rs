@@ -7,7 +7,7 @@
 //! All attempts share the name `manifest`. An attempt *seals* the plan before it uploads that file, and the files of a
 //! sealed backup are never removed. So every manifest that arrives describes the same rows, in files that exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use meridian_backup::{
@@ -15,7 +15,8 @@ use meridian_backup::{
     Table, check_written, finished_files, open, remove_unfinished,
 };
 use meridian_catalog::{
-    CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, ObjectId, StoredCounter, TableId, TableRef,
+    CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, ObjectId, SequenceDesc, StoredCounter, TableId,
+    TableRef,
 };
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
@@ -37,7 +38,7 @@ use crate::{DdlServices, catalog_error};
 /// A file is written once it has so many bytes. It is made in memory.
 pub(super) const FILE_BYTES: usize = 32 << 20;
 /// Counters of sequences that are read at a time.
-const COUNTERS: usize = 1_000;
+pub(super) const COUNTERS: usize = 1_000;
 
 /// Writes the file that says what the backup's folder is. The first time that makes the folder.
 pub(super) async fn mark(
@@ -465,14 +466,29 @@ pub(super) async fn past(services: &DdlServices, at: Timestamp) -> Result<Manife
     Ok(Manifest { omissions: Some(omissions::find(services, &plan).await?), ..manifest })
 }
 
-/// The numbers of the counters of the databases' sequences.
-pub(super) fn sequences(catalog: &CatalogSnapshot, plan: &BackupPlan) -> Vec<u32> {
-    let sequences = catalog.objects().filter_map(|object| match object {
-        Object::Sequence(sequence) => Some(sequence),
+/// The sequences of the databases. A backup of some tables has only those that a restore of them can bring, because the
+/// others may lie in a region that is away.
+pub(super) fn sequences<'c>(catalog: &'c CatalogSnapshot, plan: &BackupPlan) -> Vec<&'c SequenceDesc> {
+    let (mut open, mut reached): (Vec<ObjectId>, _) =
+        (plan.tables.iter().copied().map(ObjectId).collect(), BTreeSet::new());
+    while let Some(id) = open.pop() {
+        let table = catalog.table(TableId(id.0)).filter(|_| plan.tables.contains(&id.0));
+        let references =
+            table.map(|table| table.references()).or_else(|| catalog.object(id).map(Object::references));
+        open.extend(
+            references.iter().flatten().map(|reference| reference.to.0).filter(|id| reached.insert(*id)),
+        );
+    }
+    let is_wanted = |sequence: &SequenceDesc| {
+        let is_owned = sequence.owned_by.is_some_and(|(table, ..)| plan.tables.contains(&table.0));
+        catalog.schema_by_id(sequence.head.schema).is_some_and(|s| plan.databases.contains(&s.database.0))
+            && (plan.tables.is_empty() || is_owned || reached.contains(&sequence.head.id))
+    };
+    let wanted = |object: &'c Object| match object {
+        Object::Sequence(sequence) if is_wanted(sequence) => Some(&**sequence),
         _ => None,
-    });
-    let is_in = |schema| catalog.schema_by_id(schema).is_some_and(|s| plan.databases.contains(&s.database.0));
-    sequences.filter(|s| is_in(s.head.schema)).map(|s| s.counter_id().0).collect()
+    };
+    catalog.objects().filter_map(wanted).collect()
 }
 
 /// Where the sequences of the databases stood. The parts of a counter are joined into one.
@@ -482,7 +498,7 @@ async fn counters(
     plan: &BackupPlan,
     until: Timestamp,
 ) -> Result<Vec<Counter>> {
-    let ids = sequences(catalog, plan);
+    let ids: Vec<u32> = sequences(catalog, plan).iter().map(|sequence| sequence.counter_id().0).collect();
     let options = ReadOnlyOptions { bound: ReadBound::At(until), single_operation: false };
     let txn = services.kv.begin_read_only(options);
     let mut counters = Vec::new();

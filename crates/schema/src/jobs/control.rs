@@ -127,7 +127,7 @@ impl DdlServices {
     /// its client. Cancelling the statement cancels the job.
     pub(crate) async fn follow(&self, id: JobId, task: JoinHandle<Result<()>>) -> Result<()> {
         let mut task = Some(task);
-        let mut failure = None;
+        let (mut failure, mut has_ended_here) = (None, false);
         let mut interrupted = None;
         let mut last_notice = tokio::time::Instant::now();
         loop {
@@ -138,7 +138,7 @@ impl DdlServices {
                 }
             };
             if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, ended).await {
-                task = None;
+                (task, has_ended_here) = (None, matches!(ended, Ok(Ok(()))));
                 failure = ended.ok().and_then(Result::err);
             }
             if interrupted.is_none()
@@ -170,6 +170,10 @@ impl DdlServices {
             }
             match job.state {
                 JobState::Succeeded => {
+                    // The record is visible before its runner has told all nodes, and another node's runner may have died.
+                    if !has_ended_here || job.claim > 1 {
+                        self.publish_newest_catalog().await.map_err(crate::activate::not_retryable)?;
+                    }
                     // The record can be read before a synchronous standby has it.
                     let answerable = self.kv.await_answerable(self.timestamp()?).await;
                     return answerable.map_err(|_| sql_error(KvError::Ambiguous));
@@ -190,9 +194,25 @@ impl DdlServices {
             }
             if is_time {
                 last_notice = tokio::time::Instant::now();
-                self.note(describe(&job));
+                self.note(describe(&job) + &self.absent_regions());
             }
         }
+    }
+
+    /// Names the regions of the session's database in which no node answers, since a job may be waiting for them.
+    fn absent_regions(&self) -> String {
+        let (catalog, geography) = (self.catalog.latest(), self.kv.geography());
+        let regions = catalog.database(&self.job_session.database).and_then(|own| own.notes.regions.as_ref());
+        let is_away = |region: &&String| geography.spans_regions() && geography.nodes_in(region).is_empty();
+        let away = regions.iter().flat_map(|regions| &regions.all).filter(is_away);
+        away.map(|region| format!("; no node of region \"{region}\" answers")).collect::<Vec<_>>().concat()
+    }
+
+    /// Waits until the newest stored catalog version is in force on every node.
+    async fn publish_newest_catalog(&self) -> Result<()> {
+        let txn =
+            self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        self.in_force(CatalogStore::version(&*txn).await.map_err(catalog_error)?).await
     }
 
     /// Waits until the newest stored catalog version is in force on this node. A job's record is visible from its

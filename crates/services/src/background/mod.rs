@@ -41,6 +41,8 @@ pub struct Overview {
     pub prepared: Backlog,
     /// The number of locations and scopes whose last backup lacks a master key that was out of reach.
     pub backups_lacking_keys: usize,
+    /// The tables that should lie by row and lie in the primary region, by their full names.
+    pub misplaced_tables: Vec<String>,
     /// The slots, subscriptions, schedules and backups that have met another history (docs/decisions/0108).
     forks: [usize; 4],
 }
@@ -118,6 +120,22 @@ impl Background {
         }
     }
 
+    /// Logs the names when they change, since a node's status carries only their number.
+    fn misplaced_tables(&self) -> Vec<String> {
+        let catalog = self.shared.catalog.latest();
+        let names: Vec<String> = (catalog.tables().filter(|table| catalog.is_misplaced(table)))
+            .filter_map(|table| {
+                let schema = catalog.schema_by_id(table.schema)?;
+                let database = catalog.database_by_id(schema.database)?;
+                Some(format!("{}.{}.{}", database.name, schema.name, table.name))
+            })
+            .collect();
+        if !names.is_empty() && self.overview().is_none_or(|last| last.misplaced_tables != names) {
+            tracing::warn!(tables = ?names, "tables are misplaced; repeat SET LOCALITY REGIONAL BY ROW");
+        }
+        names
+    }
+
     /// Reads all records once.
     pub async fn look(&self) -> Result<()> {
         let (shared, services) = (&self.shared, self.shared.job_services()?);
@@ -153,6 +171,7 @@ impl Background {
             subscriptions: last.failures.lock().statuses(&subscriptions, now.latest()),
             prepared: last.prepared.lock().as_ref().map(|(backlog, _)| *backlog).unwrap_or_default(),
             backups_lacking_keys: services.backups_lacking_keys(&jobs),
+            misplaced_tables: self.misplaced_tables(),
             forks,
         };
         *last.overview.lock() = Some((Arc::new(overview), began));

@@ -106,12 +106,22 @@ impl DdlBinder<'_> {
         fields: &[Field],
         actions: &[TableAction],
     ) -> Result<Vec<Ddl>> {
-        let snapshot = self.ctx.snapshot;
         let is_dropped = |f: &Field| {
             actions
                 .iter()
                 .any(|a| matches!(a, TableAction::DropColumn { column, .. } if name_of(column) == f.name))
         };
+        self.without_fields(id, fields, &is_dropped)
+    }
+
+    /// [`Self::without_dropped_fields`] for any type with fields.
+    pub(super) fn without_fields(
+        &mut self,
+        id: ObjectId,
+        fields: &[Field],
+        is_dropped: &dyn Fn(&Field) -> bool,
+    ) -> Result<Vec<Ddl>> {
+        let snapshot = self.ctx.snapshot;
         if !fields.iter().any(is_dropped) {
             return Ok(Vec::new());
         }

@@ -4,7 +4,7 @@ use meridian_catalog::{Locality, ROW_REGION, TableDesc, TableRef};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::DdlBinder;
-use super::row_region::check_hidden_region;
+use super::row_region::{check_hidden_region, named_region};
 use super::stored::plain_ident;
 use crate::bind::definition::definition_of;
 use crate::ddl::{AlterAction, Ddl, NewRowRegion};
@@ -26,7 +26,7 @@ impl DdlBinder<'_> {
     ) -> Result<Ddl> {
         let snapshot = self.ctx.snapshot;
         if *locality == Locality::ByRow && has_layout(table, column) {
-            return Ok(Ddl::Nothing);
+            return self.mend_layout(table);
         }
         if *locality == Locality::ByRow && column.is_none() {
             snapshot.partitioned_parent(table).map_or(Ok(()), |whole| check_hidden_region(whole))?;
@@ -49,11 +49,46 @@ impl DdlBinder<'_> {
                 Locality::ByRow => self.region_column(own, column)?,
                 Locality::Global | Locality::Regional(_) => (self.drop_hidden_region(own)?, None, None),
             };
+            if actions.iter().any(|action| matches!(action, AlterAction::HideRegion { .. })) {
+                changes.extend(self.without_region_field(own)?);
+            }
             let locality = (own.id == table.id).then(|| locality.clone());
             actions.push(AlterAction::SetLayout { locality, region, copied });
             changes.push(Ddl::AlterTable { table: own.clone(), actions });
         }
         Ok(if changes.len() == 1 { changes.remove(0) } else { Ddl::Several(changes) })
+    }
+
+    /// Converts the misplaced partitions of a table that has its layout, and gives a detached one its locality back.
+    fn mend_layout(&mut self, table: &TableRef) -> Result<Ddl> {
+        let (snapshot, mut changes) = (self.ctx.snapshot, Vec::new());
+        if snapshot.is_misplaced(table) {
+            changes.push(Ddl::Locality { table: table.id.into(), locality: Locality::ByRow });
+        }
+        for own in snapshot.partition_tree(table.id).into_iter().filter(|own| snapshot.is_misplaced(own)) {
+            let actions = self.layout_under(table, own)?;
+            changes.extend((!actions.is_empty()).then(|| Ddl::AlterTable { table: own.clone(), actions }));
+        }
+        Ok(if changes.len() > 1 { Ddl::Several(changes) } else { changes.pop().unwrap_or(Ddl::Nothing) })
+    }
+
+    /// The actions by which a table without a region column comes to lie like `parent`, if that is REGIONAL BY ROW.
+    pub(super) fn layout_under(&mut self, parent: &TableDesc, table: &TableRef) -> Result<Vec<AlterAction>> {
+        if parent.row_region.is_none() || table.row_region.is_some() {
+            return Ok(Vec::new());
+        }
+        let (mut actions, region, copied) = self.region_column(table, named_region(parent))?;
+        actions.push(AlterAction::SetLayout { locality: Some(Locality::ByRow), region, copied });
+        Ok(actions)
+    }
+
+    /// Takes the region out of the stored values of a table's row type, before its plain column is hidden.
+    fn without_region_field(&mut self, table: &TableDesc) -> Result<Vec<Ddl>> {
+        let row = self.ctx.snapshot.user_type(table.id.0);
+        let fields = row.as_ref().map_or(&[][..], |row| row.fields());
+        let mut rewrites = self.without_fields(table.id.into(), fields, &|field| field.name == ROW_REGION)?;
+        rewrites.retain(|rewrite| !matches!(rewrite, Ddl::AlterTable { actions, .. } if actions.is_empty()));
+        Ok(rewrites)
     }
 
     /// The actions that give a table its region column, that column, and the one whose values it takes.
@@ -80,8 +115,6 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message)
                         .with_hint(format!("Rename it, or say REGIONAL BY ROW AS {ROW_REGION}.")));
                 }
-                // Values of the table's row type lose the field, as they do with DROP COLUMN.
-                self.refuse_stored(table.id.into(), &[])?;
                 actions.push(AlterAction::HideRegion { column: ordinal });
             }
             return Ok((actions, Some(NewRowRegion { column: ordinal, inputs: Vec::new() }), None));

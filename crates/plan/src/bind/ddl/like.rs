@@ -44,6 +44,11 @@ impl DdlBinder<'_> {
             _ => self.resolver.stored_table(&clause.table.parts, clause.table.position)?,
         };
         let table = self.with_binder(|b| b.with_shared_identity(table));
+        if table.row_region.is_some() {
+            self.effects
+                .notices
+                .push(format!("LIKE does not copy REGIONAL BY ROW from table \"{}\"", table.name));
+        }
 
         if !self.resolver.authority().is(&table.owner) {
             self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;

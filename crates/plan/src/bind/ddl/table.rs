@@ -131,7 +131,13 @@ impl DdlBinder<'_> {
         };
         // A partition lies like its table, unless it has a locality of its own.
         let above = parent.as_ref().map(|(above, _)| above);
-        let (locality, column) = match (&options.locality, above.filter(|above| above.row_region.is_some())) {
+        // So does a child of a table by row, or its rows would all lie in the primary region.
+        let snapshot = self.ctx.snapshot;
+        let takes_regions = !d.is_temporary && interleave.is_none() && options.available.is_none();
+        let inherited =
+            d.lineage.parents.iter().filter_map(|id| snapshot.table(*id)).filter(|_| takes_regions);
+        let by_row = above.into_iter().chain(inherited).find(|above| above.row_region.is_some());
+        let (locality, column) = match (&options.locality, by_row) {
             (Some(clause), _) => {
                 (Some(self.new_locality(clause, schema, interleave.is_some())?), clause.column.as_deref())
             }

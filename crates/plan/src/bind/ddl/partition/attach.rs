@@ -157,6 +157,7 @@ impl DdlBinder<'_> {
                 let condition = self.with_binder(|b| b.table_condition(below, ast))?;
                 own.push(looked_at(condition, &text));
             }
+            own.extend(self.layout_under(parent, below)?);
             if !own.is_empty() {
                 changes.push(Ddl::AlterTable { table: below.clone(), actions: own });
             }
@@ -165,6 +166,7 @@ impl DdlBinder<'_> {
             let condition = self.with_binder(|b| b.table_condition(table, ast))?;
             actions.push(looked_at(condition, &text));
         }
+        actions.extend(self.layout_under(parent, table)?);
         actions.push(AlterAction::Attach { parent: parent.clone(), bound: kept });
         changes.extend(self.rest_of_default(parent, &bound)?);
         changes.push(Ddl::AlterTable { table: table.clone(), actions });
