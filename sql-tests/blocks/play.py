@@ -148,7 +148,11 @@ class Play:
             return "M-3" if is_new and not is_after_commit else None
         if statement.state == SERIALIZATION:
             may_not_fit = any(statements.ODD in each.text for each in transaction.statements)
-            return "M-2" if level == "READ COMMITTED" and not (self.kill or may_not_fit or self.may_lock()) else None
+            # A reader must not write values from before a conversion, or under a name that has passed on.
+            may_mislead = any(word in each.text for each in self.block.statements for word in ("USING old", "RENAME"))
+            is_misled = may_mislead and any(each.text.startswith("SELECT *") for each in transaction.statements)
+            is_excused = self.kill or may_not_fit or is_misled or self.may_lock()
+            return "M-2" if level == "READ COMMITTED" and not is_excused else None
         return None if statement.state in (SUCCESS, DEADLOCK) else "M-2"
 
     def may_lock(self) -> bool:

@@ -213,6 +213,19 @@ async fn a_refusal_has_one_line_whichever_stage_raises_it() {
 }
 
 #[tokio::test]
+async fn a_job_is_audited_like_the_roles_that_could_have_scheduled_it() {
+    let mut audited = Audited::of("role").await;
+    audited.prepare("create extension pg_cron; create user app role ann").await;
+    audited.prepare("grant usage on schema cron to app; grant insert on t to app").await;
+    audited.prepare("alter role ann set audit_log = 'write'").await;
+    let schedule = "set role app; select cron.schedule('* * * * *', 'insert into t values (1)')";
+    super::walks::run(&mut audited.ann().await, schedule).await;
+    super::schedules::next_minute(&audited.world).await;
+    let lines = audited.output.take(&audited.root, &["user", "class"]).await;
+    assert!(lines.contains(&"app|write".to_owned()), "{lines:?}");
+}
+
+#[tokio::test]
 async fn no_wrapping_takes_a_read_out_of_the_log() {
     let mut audited = Audited::of("read").await;
     let function =

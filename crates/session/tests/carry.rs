@@ -3,11 +3,13 @@
 
 mod pairs;
 mod reliance;
+mod writers;
 
 use std::time::Duration;
 
 use futures::FutureExt;
 use meridian_services::planted::{Bug, PLANTED};
+use meridian_types::Gate;
 
 use super::{World, run_block};
 use meridian_session::Session;
@@ -38,7 +40,15 @@ async fn open(world: &World, backend_pid: i32) -> Session {
 
 /// A table `t` of three rows, the tool's session, and the application's in an open transaction.
 async fn begun(level: &str, statements: &str) -> (World, Session, Session) {
-    let world = World::new().await;
+    begun_in(World::new().await, level, statements).await
+}
+
+/// [`begun`] in a cluster of version 4, where no change waits for a writer before it takes effect.
+async fn begun_at_4(level: &str, statements: &str) -> (World, Session, Session) {
+    begun_in(World::at(Gate::Migrations4).await, level, statements).await
+}
+
+async fn begun_in(world: World, level: &str, statements: &str) -> (World, Session, Session) {
     let (mut tool, mut app) = (open(&world, 1).await, open(&world, 2).await);
     run(&mut tool, "create table t (id int primary key, a int)").await;
     run(&mut tool, "insert into t values (1, 1), (2, 2), (3, 3); create table log (a int)").await;
@@ -80,7 +90,10 @@ async fn a_row_that_breaks_a_new_constraint_is_not_committed() {
                 "insert into log values (1); commit; alter table log add foreign key (a) references t on delete cascade",
             ),
         ] {
-            let (_world, mut tool, mut app) = begun(level, write).await;
+            let (_world, mut tool, mut app) = match change.contains("type") {
+                true => begun_at_4(level, write).await,
+                false => begun(level, write).await,
+            };
             for change in change.split("; commit; ") {
                 run(&mut tool, change).await;
             }
@@ -121,7 +134,7 @@ async fn a_deferred_key_is_checked_after_a_rewrite() {
 
 #[tokio::test]
 async fn a_long_result_outlives_the_drop_of_a_column() {
-    let (_world, mut tool, mut app) = begun(LEVELS[0], "update t set a = 10 where id = 1").await;
+    let (_world, mut tool, mut app) = begun_at_4(LEVELS[0], "update t set a = 10 where id = 1").await;
     // Nothing can be taken back from this sink, as if the first rows had left.
     let mut sink = super::TextSink { flushed: usize::MAX, ..Default::default() };
     let query = app.simple_query("select id, pg_sleep(0.2) from t order by id", &mut sink);
@@ -160,7 +173,7 @@ async fn a_row_that_has_changed_in_the_new_storage_is_not_overwritten() {
 
 /// A statement waits for a row's lock while a column is added, and the holder then gives that column a value.
 async fn overtake_a_statement() {
-    let (world, mut tool, mut app) = begun(LEVELS[0], "select 1").await;
+    let (world, mut tool, mut app) = begun_at_4(LEVELS[0], "select 1").await;
     let mut holder = world.session().await;
     run(&mut holder, "begin isolation level read committed; update t set a = 5 where id = 1").await;
     // The holder is older, so the statement waits for it.
@@ -225,7 +238,8 @@ async fn rows_are_carried_over_changes_of_their_types() {
 
 #[tokio::test]
 async fn large_values_of_a_dropped_column_are_not_committed() {
-    let (world, mut tool, mut app) = begun(LEVELS[0], "commit; alter table t add b text, add c text").await;
+    let (world, mut tool, mut app) =
+        begun_at_4(LEVELS[0], "commit; alter table t add b text, add c text").await;
     let large = "(select string_agg(md5(g::text), '') from generate_series(1, 9000) g)";
     run(&mut app, "begin isolation level read committed").await;
     run(&mut app, &format!("insert into t values (4, 4, {large}, {large})")).await;
@@ -244,7 +258,7 @@ async fn some_changes_end_a_transaction() {
         "create publication p for table t",
         "create table heir () inherits (t)",
     ] {
-        let (_world, mut tool, mut app) = begun(LEVELS[0], "insert into t values (4, 4)").await;
+        let (_world, mut tool, mut app) = begun_at_4(LEVELS[0], "insert into t values (4, 4)").await;
         run(&mut tool, change).await;
         assert!(run_block(&mut app, "commit").await.contains("40001"), "{change}");
     }
@@ -252,7 +266,7 @@ async fn some_changes_end_a_transaction() {
 
 /// A block replaces a column of a table without a key, whose uncommitted rows have no locks.
 async fn replace_a_column_beside_an_insert() {
-    let (_world, mut tool, mut app) = begun(LEVELS[0], "insert into log values (7)").await;
+    let (_world, mut tool, mut app) = begun_at_4(LEVELS[0], "insert into log values (7)").await;
     run(&mut tool, "begin; alter table log add wide bigint; update log set wide = a").await;
     run(&mut tool, "alter table log drop a; alter table log rename wide to a; commit").await;
     assert!(run_block(&mut app, "commit").await.contains("40001"), "the row would have lost its value");
@@ -294,7 +308,7 @@ const WAITERS: &str = "select count(*) from meridian.schema_changes, pg_stat_act
 #[tokio::test]
 async fn a_new_trigger_or_default_waits_for_the_rows_that_miss_it() {
     for (level, change) in LEVELS.into_iter().flat_map(|level| NEW_ACTIONS.map(|change| (level, change))) {
-        let (world, mut tool, mut app) = begun(level, "insert into t (id) values (4)").await;
+        let (world, mut tool, mut app) = begun_at_4(level, "insert into t (id) values (4)").await;
         let mut other = world.session().await;
         run(&mut tool, FILL).await;
         let migrate = async {
@@ -313,8 +327,11 @@ async fn a_new_trigger_or_default_waits_for_the_rows_that_miss_it() {
 
 #[tokio::test]
 async fn a_change_that_may_not_wait_retries_the_rows_that_miss_it() {
-    for change in NEW_ACTIONS {
-        let (_world, mut tool, mut app) = begun(LEVELS[0], "insert into t (id) values (4)").await;
+    for (change, gate) in
+        NEW_ACTIONS.into_iter().flat_map(|c| [(c, Gate::Migrations4), (c, Gate::Migrations5)])
+    {
+        let (_world, mut tool, mut app) =
+            begun_in(World::at(gate).await, LEVELS[0], "insert into t (id) values (4)").await;
         run(&mut tool, &format!("{FILL}; set lock_timeout = '1ms'")).await;
         run(&mut tool, change).await;
         assert!(run_block(&mut app, "commit").await.contains("40001"), "{change}");

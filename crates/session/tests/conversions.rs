@@ -227,3 +227,50 @@ async fn the_inserts_of_a_dump_keep_the_regions() {
     let all = "select *, meridian_region from public.p order by id";
     assert_eq!(rows(&mut s, all).await, "1 | 10 | eu; 2 | 20 | us; 3 | 30 | local");
 }
+
+#[tokio::test]
+async fn rows_keep_their_regions_through_attach_detach_and_inherits() {
+    let (_world, mut s) = three_regions().await;
+    for sql in [
+        "create table p (id int primary key, v int) partition by list (id); create index on p ((v + 1))",
+        "create table one partition of p for values in (1)",
+        "alter table p set locality regional by row",
+        "create table two (like p including all)",
+        "alter table p attach partition two for values in (2)",
+        "create table three (like p) locality regional by table in us; insert into three values (3)",
+        "alter table p attach partition three for values in (3)",
+        "insert into p (id, meridian_region) values (1, 'eu'), (2, 'eu')",
+    ] {
+        run(&mut s, sql).await;
+    }
+    assert_eq!(rows(&mut s, REGIONS).await, "1 | eu; 2 | eu; 3 | us");
+    run(&mut s, "select meridian.check_table('p')").await;
+    run(&mut s, "alter table p detach partition one").await;
+    run(
+        &mut s,
+        "create table heir () inherits (one); insert into heir (id, meridian_region) values (4, 'us')",
+    )
+    .await;
+    run(&mut s, "update one set v = 1").await;
+    assert_eq!(rows(&mut s, "select v, meridian_region from heir").await, "1 | us");
+    assert_eq!(rows(&mut s, "select distinct locality from meridian.localities").await, "REGIONAL BY ROW");
+
+    run(&mut s, "create table q (id int) partition by list (id) locality regional by table in eu").await;
+    run(&mut s, "create table part partition of q default").await;
+    run(&mut s, "alter table q detach partition part").await;
+    let locality = "select locality from meridian.localities where table_name = 'part'";
+    assert_eq!(rows(&mut s, locality).await, "REGIONAL BY TABLE IN eu");
+}
+
+#[tokio::test]
+async fn values_of_a_regional_row_type_pass_through_a_dump() {
+    let (_world, mut s) = three_regions().await;
+    run(&mut s, "create table p (id int, meridian_region text, name text); create table history (was p)")
+        .await;
+    run(&mut s, "insert into p values (1, 'eu', 'a'); insert into history values ('(1,a)'), (null)").await;
+    run(&mut s, "alter table p set locality regional by row").await;
+    assert_eq!(
+        rows(&mut s, "select was, meridian_region from history join p on was = p").await,
+        "(1,a) | eu"
+    );
+}

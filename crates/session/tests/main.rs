@@ -42,6 +42,7 @@ mod modes;
 mod nearest;
 mod newer_statements;
 mod newer_values;
+mod owners;
 mod parent_flags;
 mod partitions;
 mod past;

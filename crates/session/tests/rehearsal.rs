@@ -275,3 +275,41 @@ async fn undrop_names_what_cannot_come_back() {
     }
     assert!(run_block(&mut s, "insert into c values (8, 8)").await.contains("23503"));
 }
+
+#[tokio::test]
+async fn a_rehearsal_warns_of_what_it_has_not_judged() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    for sql in [
+        "create table t (a int); create sequence s; create procedure p(int) language sql as 'select 1'",
+        "prepare q as select a from t where a = $1",
+        "execute q(1)",
+    ] {
+        run(&mut root, sql).await;
+    }
+    let broken = format!("{BROKEN}()");
+    assert_eq!(run(&mut root, &broken).await.lines().skip(1).collect::<Vec<_>>(), ["SELECT 0"]);
+    run(&mut root, "insert into t values (1)").await;
+    let trigger = "create function f() returns trigger language plpgsql as 'begin return new; end';
+        create trigger f before insert on t for each row execute function f()";
+    for (change, told) in [
+        ("alter table t drop a", "prepare q"),
+        ("drop sequence s", "1 sequences or routines are gone"),
+        ("drop procedure p", "1 sequences or routines are gone"),
+        (trigger, "1 of the statements run triggers"),
+    ] {
+        let out = run(&mut root, &format!("begin; {change}; {broken}; rollback")).await;
+        assert!(out.contains(told), "{change}: {out}");
+    }
+}
+
+#[tokio::test]
+async fn a_table_that_a_block_has_renamed_and_dropped_has_both_names() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create table t as select 7 as a").await;
+    run(&mut root, "alter table t rename to old; create table t (); drop table old").await;
+    run(&mut root, "undrop table old").await;
+    run(&mut root, "undrop table t into back").await;
+    assert_eq!(rows(&mut root, "select * from old, back").await, ["7 | 7"]);
+}

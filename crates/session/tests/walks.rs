@@ -330,3 +330,16 @@ async fn a_table_that_joins_during_a_job_has_only_its_moved_rows_changed() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_statement_that_a_job_is_running_is_named_or_refused() {
+    let world = World::new().await;
+    let (mut session, update) = (world.session().await, "update t set n = n + 1");
+    run(&mut session, "create table t (id int primary key, n int); insert into t values (1, 0)").await;
+    let told = format!("job {} is running the same statement", submit(&world, update).await);
+    run(&mut session, "set autocommit_dml_mode = 'partitioned_non_atomic'").await;
+    assert!(run(&mut session, update).await.contains(&told));
+    run(&mut session, "set partitioned_dml_duplicates = refuse").await;
+    assert!(run_block(&mut session, update).await.starts_with(&format!("ERROR 55006: {told}")));
+    run(&mut session, "update t set n = n + 2").await;
+}

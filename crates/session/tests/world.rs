@@ -138,21 +138,26 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) async fn new() -> World {
-        World::bootstrap(true).await
+        World::bootstrap(Some(meridian_types::Spoken::BUILD.newest)).await
+    }
+
+    /// A cluster whose catalog has the version of this gate.
+    pub(crate) async fn at(gate: meridian_types::Gate) -> World {
+        World::bootstrap(Some(gate.version())).await
     }
 
     /// A cluster at version 2.
     pub(crate) async fn before_upgrade() -> World {
-        World::bootstrap(false).await
+        World::bootstrap(None).await
     }
 
-    async fn bootstrap(is_upgraded: bool) -> World {
+    async fn bootstrap(version: Option<meridian_types::Version>) -> World {
         let kv = MemoryKv::new();
         let txn = kv.begin(ReadWriteOptions::default());
         CatalogStore::bootstrap(&*txn).await.unwrap();
-        if is_upgraded {
+        if let Some(version) = version {
             use meridian_catalog::CatalogChange::{BeginChangeLog, Upgrade};
-            let changes = [BeginChangeLog, Upgrade(meridian_types::Spoken::BUILD.newest)];
+            let changes = [BeginChangeLog, Upgrade(version)];
             CatalogStore::apply(&*txn, changes).await.unwrap();
         }
         // Tables of tests have few rows, and their changes are to take the steps of jobs all the same.

@@ -1,5 +1,5 @@
-//! Transactions at READ COMMITTED outlive drops and rewrites (docs/decisions/0118). Transparent retries are off, so a
-//! transaction that is not carried fails.
+//! Transactions at READ COMMITTED outlive drops and rewrites: they are carried (docs/decisions/0118), or the change
+//! waits for them (0173). Transparent retries are off, so any other transaction fails.
 
 mod cursors;
 mod reliance;
@@ -15,6 +15,9 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, a int, spare int);
     INSERT INTO t SELECT g, g, g FROM generate_series(1, 5) g";
 const REWRITE: &str = "ALTER TABLE t ALTER a TYPE numeric";
 const DROP: &str = "ALTER TABLE t DROP spare";
+/// A drop that waits for no writer. The index is that of [`INDEX`].
+const DROP_INDEX: &str = "DROP INDEX by_spare";
+const INDEX: &str = "CREATE INDEX by_spare ON t (spare)";
 const WAITING_CHANGES: &str = "SELECT count(*) FROM meridian.schema_changes WHERE waits_for IS NOT NULL";
 /// Waits while the tool holds the advisory lock.
 const GATE: &str = "pg_advisory_xact_lock_shared(1)";
@@ -64,6 +67,8 @@ impl Cases {
         let app = connect(&cluster.url(1)).await.unwrap();
         let other = connect(&cluster.url(2)).await.unwrap();
         run(&tool, "SET CLUSTER SETTING schema_changes.small_table_rows = 0").await;
+        // A change that waits by mistake must fail the test.
+        run(&tool, "SET statement_timeout = '60s'").await;
         run(&app, "SET transparent_retries = off").await;
         Cases { cluster, tool, app, other, count: 0, case: String::new(), faults: Vec::new() }
     }
@@ -104,6 +109,22 @@ impl Cases {
         self.other("SELECT meridian.check_table('t')", "t").await;
     }
 
+    /// Makes the changes. The application sends `end` once one of them waits for it, or else after the last.
+    async fn end_beside(&mut self, changes: &[impl AsRef<str>], end: &str, wanted: &str) {
+        let found = {
+            let mut changed = std::pin::pin!(async {
+                for change in changes {
+                    run(&self.tool, change.as_ref()).await;
+                }
+            });
+            tokio::select! {
+                () = &mut changed => ask(&self.app, end).await,
+                () = self.until(WAITING_CHANGES) => tokio::join!(ask(&self.app, end), changed).0,
+            }
+        };
+        self.note(end, &found, wanted);
+    }
+
     /// Makes the change while the statement waits at the [`GATE`].
     async fn overtake<T>(&self, statement: impl Future<Output = T>, change: &str) -> T {
         run(&self.tool, "SELECT pg_advisory_lock(1)").await;
@@ -137,7 +158,7 @@ impl Cases {
 
     /// The change must wait for the application's transaction, and other changes must not.
     async fn holds_off(&mut self, change: &str) {
-        run(&self.tool, "ALTER TABLE t ADD more int").await;
+        run(&self.tool, "ALTER TABLE t ADD CHECK (id > 0) NOT VALID").await;
         let impatient = connect(&self.cluster.url(0)).await.unwrap();
         run(&impatient, &format!("SET search_path = s{}; SET lock_timeout = '50ms'", self.count)).await;
         let found = ask(&impatient, change).await;
@@ -177,24 +198,22 @@ async fn an_idle_transaction_outlives_a_series_of_migrations() {
     ] {
         for (begin, end) in [("", ""), ("BEGIN;", "; COMMIT")] {
             cases.begin("CREATE UNIQUE INDEX ON t (a)", work).await;
-            for change in &changes {
-                run(&cases.tool, &format!("{begin} {change} {end}")).await;
-            }
-            cases.app("SELECT count(*) FROM t", "5").await;
-            cases.other("SELECT FROM t WHERE id IN (1, 101) FOR UPDATE NOWAIT", "55P03").await;
+            let changes: Vec<String> =
+                changes.iter().map(|change| format!("{begin} {change} {end}")).collect();
+            cases.end_beside(&changes, "SELECT count(*) FROM t; COMMIT", "5").await;
             cases.commit("SELECT string_agg(id || ':' || a, ' ' ORDER BY id) FROM t", rows).await;
         }
     }
 
-    // The transaction's lock has not protected its row in the storage between the rewrites, and the second hides that.
-    cases.begin("", work).await;
-    for statement in
-        [tenfold, add, "UPDATE t SET a = a + 1 WHERE id = 5", "ALTER TABLE t ALTER a TYPE int USING a / 10"]
-    {
-        run(&cases.tool, statement).await;
+    // Widenings wait for nobody, so the transaction's lock has not protected its row in the storage between them.
+    for (between, ending, a) in [("", "", "7"), ("UPDATE t SET a = a + 1 WHERE id = 5", "40001", "6")] {
+        cases.begin("", work).await;
+        for statement in [REWRITE, between, "ALTER TABLE t ALTER spare TYPE numeric"] {
+            run(&cases.tool, statement).await;
+        }
+        cases.app("COMMIT", ending).await;
+        cases.other("SELECT a FROM t WHERE id = 5", a).await;
     }
-    cases.app("COMMIT", "40001").await;
-    cases.other("SELECT a FROM t WHERE id = 5", "5").await;
     cases.end();
 }
 
@@ -261,13 +280,10 @@ async fn deferred_work_follows_a_rewrite() {
         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
             AS 'BEGIN INSERT INTO log VALUES (OLD::text || NEW::text); RETURN NULL; END';
         CREATE CONSTRAINT TRIGGER note AFTER UPDATE ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note()";
-    for (change, line) in [
-        ("ALTER TABLE t ALTER a TYPE numeric(4, 1)", "(1,1.0,1)(1,9.0,1)"),
-        ("ALTER TABLE t DROP spare, ADD b text DEFAULT 'b', ALTER a TYPE bigint", "(1,1,b)(1,9,b)"),
-    ] {
+    for change in [REWRITE, "ALTER TABLE t DROP spare, ADD b text DEFAULT 'b', ALTER a TYPE numeric(4, 1)"] {
         cases.begin(trigger, "UPDATE t SET a = 9 WHERE id = 1").await;
-        run(&cases.tool, change).await;
-        cases.commit("SELECT string_agg(line, ' ') FROM log", line).await;
+        cases.end_beside(&[change], "COMMIT", "").await;
+        cases.commit("SELECT string_agg(line, ' ') FROM log", "(1,1,1)(1,9,1)").await;
     }
 
     let child =
@@ -284,12 +300,10 @@ async fn deferred_work_follows_a_rewrite() {
         (child, "DELETE FROM t WHERE id = 1", rekey, "DELETE FROM c", "23503"),
     ] {
         cases.begin(objects, breaks).await;
-        run(&cases.tool, change).await;
-        cases.app(mends, "").await;
+        cases.end_beside(&[change], &format!("{mends}; COMMIT"), "").await;
         cases.commit("SELECT count(a) - count(DISTINCT a) FROM t", "0").await;
         cases.begin(objects, breaks).await;
-        run(&cases.tool, change).await;
-        cases.app("COMMIT", violation).await;
+        cases.end_beside(&[change], "COMMIT", violation).await;
     }
 
     // The rows break the constraint while the table has a successor, and are mended before or after its activation.
@@ -342,7 +356,7 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
     let wide = format!(
         "SELECT repeat('x', 100), (CASE WHEN g = 1 THEN {GATE} END)::text FROM generate_series(1, 3000) g"
     );
-    for change in [DROP, REWRITE] {
+    for change in [DROP_INDEX, REWRITE] {
         for (objects, statement, sum) in [
             (&*procedure, "CALL p()".to_owned(), "68"),
             ("", format!("DO '{body}'"), "68"),
@@ -351,13 +365,13 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
         ] {
             let prepare =
                 format!("PREPARE w (int) AS UPDATE t SET a = a + $1 WHERE id = 1 AND {GATE}::text = ''");
-            cases.begin(objects, &format!("DEALLOCATE ALL; {prepare}; {write}")).await;
+            cases.begin(&format!("{INDEX}; {objects}"), &format!("DEALLOCATE ALL; {prepare}; {write}")).await;
             let found = cases.overtake(cases.app.batch_execute(&statement), change).await;
             cases.note(&statement, &format!("{found:?}"), "Ok(())");
             cases.commit("SELECT sum(a) FROM t", sum).await;
         }
 
-        cases.begin("", write).await;
+        cases.begin(INDEX, write).await;
         let copy = async {
             let query = format!("COPY (SELECT id, {GATE}::text FROM t) TO STDOUT");
             cases.app.copy_out(&query).await.unwrap().try_collect::<Vec<_>>().await.unwrap().len()
@@ -365,7 +379,7 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
         assert_eq!(cases.overtake(copy, change).await, 5);
         cases.commit("SELECT sum(a) FROM t", "60").await;
 
-        cases.begin("CREATE UNIQUE INDEX ON t (a)", write).await;
+        cases.begin(&format!("{INDEX}; CREATE UNIQUE INDEX ON t (a)"), write).await;
         let mut sink = Box::pin(cases.app.copy_in("COPY t (id, a) FROM STDIN").await.unwrap());
         sink.send(&b"6\t6\n"[..]).await.unwrap();
         run(&cases.tool, change).await;
@@ -378,7 +392,7 @@ async fn running_statements_outlive_a_drop_and_a_rewrite() {
         let declare = "SELECT FROM t WHERE id = 1 FOR UPDATE; DECLARE k CURSOR FOR SELECT id FROM t ORDER BY id; FETCH k";
         let many = "INSERT INTO t SELECT g, 0 FROM generate_series(6, 2500) g";
         for (objects, opens, last) in [(open, "SELECT open()", "2"), (many, declare, "3")] {
-            cases.begin(objects, &format!("{write}; {opens}")).await;
+            cases.begin(&format!("{INDEX}; {objects}"), &format!("{write}; {opens}")).await;
             run(&cases.tool, change).await;
             cases.app("FETCH 2 k", last).await;
             cases.commit("SELECT sum(a) FROM t", "60").await;
@@ -438,7 +452,7 @@ async fn values_follow_changes_of_their_types() {
         ("ALTER TYPE pair DROP ATTRIBUTE x, ADD ATTRIBUTE z int", "(6,,,1,\"(y,)\")"),
     ] {
         cases.begin(types, "INSERT INTO t (id, p) VALUES (6, '(7,y)')").await;
-        run(&cases.tool, change).await;
+        cases.end_beside(&[change], "COMMIT", "").await;
         cases.commit("SELECT t::text FROM t WHERE id = 6", row).await;
     }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use meridian_services::planted::Bug;
+use meridian_types::Gate;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -73,6 +74,7 @@ const CHANGES: [(&str, bool); 15] = [
 
 #[derive(Clone, Copy, Debug)]
 struct Case {
+    gate: Gate,
     table: &'static str,
     level: &'static str,
     statements: &'static [&'static str],
@@ -80,7 +82,7 @@ struct Case {
     moves_rows: bool,
     /// The change begins after so many statements.
     point: usize,
-    /// The pause between later statements while the change runs. With `None` the change ends first.
+    /// The pause between later statements while the change runs. With `None` the change ends first, unless it waits.
     pause: Option<Duration>,
 }
 
@@ -95,9 +97,15 @@ impl Case {
             || (self.change.starts_with("drop index") && self.level == LEVELS[2])
     }
 
+    /// `true` if the change waits for the transaction (M-5).
+    fn waits(&self) -> bool {
+        self.gate == Gate::Migrations5
+            && ["add d", "add g", "spare"].iter().any(|words| self.change.contains(words))
+    }
+
     async fn world(&self) -> (World, Session, Session) {
         // PREPARE TRANSACTION needs a node that knows the cluster's version.
-        let world = crate::merging::node(World::new().await.kv, false).await;
+        let world = crate::merging::node(World::at(self.gate).await.kv, false).await;
         let (mut tool, mut app) = (open(&world, 1).await, open(&world, 2).await);
         run(&mut tool, self.table).await;
         run(&mut tool, ROWS).await;
@@ -130,8 +138,8 @@ impl Case {
         for statement in &self.statements[..self.point] {
             run(&mut app, statement).await;
         }
-        if self.pause.is_some() {
-            tokio::join!(run(&mut tool, self.change), self.run_rest(&mut app, self.point, self.pause));
+        if let Some(pause) = self.pause.or(self.waits().then_some(Duration::from_millis(30))) {
+            tokio::join!(run(&mut tool, self.change), self.run_rest(&mut app, self.point, Some(pause)));
         } else {
             run(&mut tool, self.change).await;
             self.run_rest(&mut app, self.point, None).await;
@@ -158,6 +166,12 @@ async fn check_pairs(first: usize) {
                 // A prepared transaction makes the change wait.
                 let last = statements.iter().filter(|statement| !statement.starts_with("prepare")).count();
                 let case = Case {
+                    // PREPARE waits for a block's claims. If the block waits in turn, it passes over the transaction.
+                    gate: if last < statements.len() || rng.random_bool(0.3) {
+                        Gate::Migrations4
+                    } else {
+                        Gate::Migrations5
+                    },
                     table: [PLAIN, PLAIN, PARTITIONED, PUBLISHED][rng.random_range(0..4)],
                     level: LEVELS[[0, 0, 1, 2][rng.random_range(0..4)]],
                     statements,
@@ -192,8 +206,16 @@ async fn transactions_outlive_the_last_third_of_the_changes() {
 #[tokio::test]
 async fn rows_that_get_no_new_entries_are_found() {
     let (statements, change) = (TRANSACTIONS[0], CHANGES[0].0);
-    let case =
-        Case { table: PLAIN, level: LEVELS[0], statements, change, moves_rows: false, point: 1, pause: None };
+    let case = Case {
+        gate: Gate::Migrations5,
+        table: PLAIN,
+        level: LEVELS[0],
+        statements,
+        change,
+        moves_rows: false,
+        point: 1,
+        pause: None,
+    };
     case.check().await;
     assert!(finds(Bug::RowsAreNotCarried, case.check()).await);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::SinkExt;
 use meridian_sql_tests::{ClusterKind, connect, eventually};
 
-use super::{Cases, DROP, GATE, REWRITE, WAITING_CHANGES, ask, run};
+use super::{Cases, DROP, DROP_INDEX, GATE, INDEX, REWRITE, WAITING_CHANGES, ask, run};
 
 const ADD: &str = "ALTER TABLE t ADD more int";
 const DEFAULT: &str = "ALTER TABLE t ALTER spare SET DEFAULT 7";
@@ -89,8 +89,8 @@ async fn a_change_waits_for_a_statement_that_cannot_run_again() {
 async fn a_change_waits_no_longer_than_it_must() {
     let mut cases = Cases::start("reliance-ends").await;
     // The statement has ended.
-    cases.begin("", "UPDATE t SET a = 0 RETURNING repeat('x', 100000)").await;
-    run(&cases.tool, DROP).await;
+    cases.begin(INDEX, "UPDATE t SET a = 0 RETURNING repeat('x', 100000)").await;
+    run(&cases.tool, DROP_INDEX).await;
     cases.commit("SELECT sum(a) FROM t", "0").await;
 
     // The driver has fetched the only row, and leaves the portal open.
@@ -107,9 +107,10 @@ async fn a_change_waits_no_longer_than_it_must() {
     }
 
     // A cursor has its snapshot before its first FETCH.
-    cases.begin("", &format!("{WRITE}; DECLARE k CURSOR FOR SELECT sum(spare) FROM t")).await;
+    cases.begin("", "DECLARE k CURSOR FOR SELECT sum(spare) FROM t").await;
     run(&cases.tool, &format!("INSERT INTO t VALUES (6, 6, 6); {DROP}")).await;
     cases.app("FETCH k", "15").await;
+    cases.app(WRITE, "").await;
     cases.commit("SELECT sum(a) FROM t", "66").await;
 
     // The routine names another table, or computes a name that turns out to be another.
@@ -166,7 +167,7 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
             cases.begin(&format!("UPDATE t SET a = 6 - id; {opens}"), &format!("{open}; FETCH k")).await;
             let delete = async {
                 cases.until(WAITING_CHANGES).await;
-                ask(&cases.app, "DELETE FROM t WHERE CURRENT OF k RETURNING spare; CLOSE k").await
+                ask(&cases.app, "DELETE FROM t WHERE CURRENT OF k RETURNING spare; CLOSE k; COMMIT").await
             };
             let found = tokio::join!(delete, run(&cases.tool, change)).0;
             cases.note(change, &found, "1");
@@ -176,8 +177,8 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
 
     // PREPARE waits for the open block, and is then carried over it or over its undo.
     for ending in ["COMMIT", "ROLLBACK"] {
-        cases.begin("", WRITE).await;
-        run(&cases.tool, &format!("BEGIN; {DROP}; CREATE INDEX ON t (a)")).await;
+        cases.begin(INDEX, WRITE).await;
+        run(&cases.tool, &format!("BEGIN; {DROP_INDEX}; CREATE INDEX ON t (a)")).await;
         let end = async {
             cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
             run(&cases.tool, ending).await;
@@ -190,10 +191,10 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
 
     // PREPARE must not hold the claim of the table to which the block comes next.
     cases.begin("CREATE TABLE u (id int)", &format!("{WRITE}; INSERT INTO u VALUES (1)")).await;
-    run(&cases.tool, "BEGIN; ALTER TABLE u ADD more int").await;
+    run(&cases.tool, "BEGIN; ALTER TABLE u ADD CHECK (id > 0) NOT VALID").await;
     let end = async {
         cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
-        run(&cases.tool, &format!("{DROP}; COMMIT")).await;
+        run(&cases.tool, "ALTER TABLE t ADD CHECK (id > 0) NOT VALID; COMMIT").await;
     };
     assert_eq!(tokio::join!(ask(&cases.app, "PREPARE TRANSACTION 'p'"), end).0, "");
     cases.app("COMMIT PREPARED 'p'", "").await;
@@ -404,7 +405,8 @@ async fn no_work_fails_beside_a_stream_of_changes() {
         "ALTER TABLE t ADD spare int",
         REWRITE,
         "CREATE INDEX i ON t (a)",
-        "BEGIN; DROP INDEX i; ALTER TABLE t ALTER a TYPE int; COMMIT",
+        "BEGIN; DROP INDEX i; ALTER TABLE t ADD CHECK (a >= 0); COMMIT",
+        "ALTER TABLE t ALTER a TYPE int",
         DEFAULT,
     ];
     work_beside(ClusterKind::Demo, "reliance-stream", &round.repeat(4)).await;
