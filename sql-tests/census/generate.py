@@ -60,7 +60,7 @@ EXPRESSIONS = {
     "typnamespace": f"CASE typnamespace WHEN 11 THEN 11 ELSE {INFORMATION_SCHEMA} END",
 }
 OTHER_VALUES = (
-    "'_aclitem', 'pg_node_tree', 'anyarray', 'xid', 'pg_ndistinct', 'pg_dependencies', 'pg_mcv_list', '_pg_statistic'"
+    "'_aclitem', 'pg_node_tree', 'anyarray', 'pg_ndistinct', 'pg_dependencies', 'pg_mcv_list', '_pg_statistic'"
 )
 LEFT_OUT = {"prosqlbody", "proacl", "proconfig", "protrftypes", "typacl", "typdefaultbin", "lanacl"}
 

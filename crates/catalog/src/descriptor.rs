@@ -38,6 +38,11 @@ pub struct DatabaseDesc {
 }
 
 impl DatabaseDesc {
+    /// `ALLOW_CONNECTIONS`: `false` keeps out all new sessions, those of superusers too.
+    pub fn allows_connections(&self) -> bool {
+        !self.notes.hints.contains_key(&(Part::Whole, Hint::Closed))
+    }
+
     /// `CONNECTION LIMIT`: how many sessions a node may have in it; any number without one.
     pub fn connection_limit(&self) -> Option<usize> {
         self.notes.hints.get(&(Part::Whole, Hint::Connections))?.parse().ok()

@@ -31,6 +31,8 @@ pub enum Hint {
     Parameters = 9,
     /// The stored name of a column's or a domain's collation.
     Collation = 10,
+    /// A database's `ALLOW_CONNECTIONS false`.
+    Closed = 11,
     /// The locale of a database's default collation.
     Locale = 115,
     /// A database's `IS_TEMPLATE`, where its name does not tell.
@@ -48,7 +50,7 @@ pub enum Hint {
 }
 
 impl Hint {
-    const ALL: [Hint; 17] = [
+    const ALL: [Hint; 18] = [
         Hint::Available,
         Hint::Merge,
         Hint::Inherited,
@@ -61,6 +63,7 @@ impl Hint {
         Hint::Clustered,
         Hint::Unlogged,
         Hint::Connections,
+        Hint::Closed,
         Hint::Settings,
         Hint::Parameters,
         Hint::Collation,

@@ -125,6 +125,7 @@ pub use object::{
     StoredCounter, TypeDesc, TypeKind, ViewColumn, ViewDesc, signature,
 };
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
+pub use object::{Mapping, SearchDefinition, SearchDesc, SearchOption};
 pub use object::{Piece, pieces, unique_names};
 pub use objects::relation_name;
 pub use parent_flags::FlaggedData;

@@ -289,6 +289,7 @@ impl CatalogSnapshot {
                     | Space::Operators
                     | Space::Casts
                     | Space::Statistics
+                    | Space::TextSearch(_)
                     | Space::Collations => {}
                 }
                 self.directory.insert(o.id().0, directory::of_object(&o));
@@ -337,7 +338,7 @@ impl CatalogSnapshot {
                 Space::Publications => {
                     self.publications.remove(&object.id());
                 }
-                Space::Statistics | Space::Collations => {}
+                Space::Statistics | Space::TextSearch(_) | Space::Collations => {}
                 Space::Operators | Space::Casts => {
                     self.operators_and_casts.remove(&object.id());
                 }

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use meridian_datum::DataType;
+use meridian_datum::plain::text_search::SearchKind;
 
 use crate::ids::ObjectId;
 
@@ -50,6 +51,8 @@ fn literals(text: &str) -> Vec<(Range<usize>, u32, DataType)> {
                 "regoper" => DataType::RegOper,
                 "regoperator" => DataType::RegOperator,
                 "regnamespace" => DataType::RegNamespace,
+                "regconfig" => SearchKind::Configuration.data_type(),
+                "regdictionary" => SearchKind::Dictionary.data_type(),
                 _ => return None,
             };
         Some((range.start + 1..range.end - 1, oid, ty))

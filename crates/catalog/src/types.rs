@@ -255,17 +255,21 @@ fn with_places(value: &Datum, ty: &DataType) -> String {
     }
 }
 
-/// The text with the labels of the moment in each literal that [`with_places`] has written.
+/// The text with the labels and the fields of the moment in each literal of a row or an array.
 fn with_nested_labels(mut text: String, snapshot: &CatalogSnapshot) -> String {
     for range in crate::stored_oids::quoted(&text).into_iter().rev() {
         let shown = || {
             let literal = text[range.clone()].strip_prefix('\'')?.strip_suffix('\'')?;
             let (mark, rest) = text[range.end..].strip_prefix("::\"\0type ")?.split_once('"')?;
-            literal.find('\0').filter(|at| *at > 0)?;
             let ty = snapshot.user_type(mark.parse().ok()?)?.base();
             let ty = if rest.starts_with("[]") { DataType::array(ty) } else { ty };
             let eval = EvalContext::default();
-            let value = meridian_datum::parse_text(&eval, &literal.replace("''", "'"), &ty).ok()?;
+            let literal = literal.replace("''", "'");
+            let has_labels = literal.find('\0').is_some_and(|at| at > 0);
+            if !has_labels && meridian_datum::parse_text(&eval, &literal, &ty).is_ok() {
+                return None;
+            }
+            let value = meridian_datum::format::parse_stored(&literal, &ty).ok()?;
             Some(format!("'{}'", to_text(&eval, &value, &ty).replace('\'', "''")))
         };
         if let Some(shown) = shown() {

@@ -49,6 +49,12 @@ pub trait ObjectNames: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// There is none.
     fn oid(&self, name: &str, ty: &crate::DataType) -> crate::Result<u32>;
+
+    /// The oid and the definition of the configuration that `default_text_search_config` names.
+    ///
+    /// # Errors
+    /// There is none.
+    fn default_search_config(&self) -> crate::Result<(u32, Vec<crate::plain::text_search::Step>)>;
 }
 
 /// An input of a statement besides its text, its parameters, the catalog and stored rows.

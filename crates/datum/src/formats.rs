@@ -84,6 +84,10 @@ pub struct Formats {
     pub abbreviations: Abbreviations,
     /// `default_text_search_config`
     pub text_search: &'static Config,
+    /// That setting names a user's configuration instead, which only the catalog knows.
+    pub has_users_text_search: bool,
+    /// The text of a row may lack its last fields. No session has this: see [`crate::format::parse_stored`].
+    pub completes_rows: bool,
     /// `pg_trgm.similarity_threshold` and its kin.
     pub similarity: Thresholds,
     /// `ivfflat.probes`: how many lists of vectors a search reads first.
@@ -115,6 +119,8 @@ impl Default for Formats {
             near_lists_max: None,
             near_rows_max: None,
             page: None,
+            has_users_text_search: false,
+            completes_rows: false,
             text_search: Config::named("english").expect("there is English"),
         }
     }

@@ -39,6 +39,7 @@ mod types;
 pub mod xml;
 
 pub(crate) use meridian_text::characters;
+pub use meridian_text::{Config as SearchLanguage, Kind as TokenKind};
 
 pub use agg::{AggState, AggregateFn, is_aggregate, is_ordered_set, lookup_aggregate, lookup_ordered_set};
 pub use array::{ArrayValue, Dimension};

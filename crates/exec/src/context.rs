@@ -227,7 +227,10 @@ impl Statement {
 
     /// Takes the clock and the random numbers from the enclosing statement.
     pub fn drawing_from(mut self, outer: &Statement) -> Self {
+        // Its own catalog may have objects that were created since the enclosing statement began.
+        let names = self.env.eval.names.take();
         self.env.eval = self.session.profile().govern(outer.eval.within());
+        self.env.eval.names = names;
         self
     }
 

@@ -98,6 +98,7 @@ pub use explain::{Analyzed, plan_statement};
 pub use foreign_keys::{Deferred, DeferredMark};
 pub use fragment::{TaskHost, TaskServices, role_of_work, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error, transact_sql};
+pub use lent::CatalogNames;
 pub use locking::{lock_span, lock_table};
 pub use majority::needs_majority;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};

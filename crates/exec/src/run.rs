@@ -264,15 +264,20 @@ async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot, wanted: usize
 async fn write_then_answer(statement: &Statement, slot: &Slot) -> Result<()> {
     let op = ops::build(statement.ctx(), plan_of(&statement.planned.plan))?;
     let mut rows = RowStore::new(statement).fill(statement.ctx(), op).await?;
-    run_unread_writes(statement).await?;
-    statement.write_apart().await?;
-    statement.settle().await?;
+    finish_writes(statement).await?;
     let mut next = 0;
     while let Some(batch) = rows.take(statement, next).await? {
         hand_out(slot, batch).await;
         next += 1;
     }
     Ok(())
+}
+
+/// Makes the writes that were held back while the statement read, and runs their triggers and checks.
+pub(crate) async fn finish_writes(statement: &Statement) -> Result<()> {
+    run_unread_writes(statement).await?;
+    statement.write_apart().await?;
+    statement.settle().await
 }
 
 /// A write in the WITH list takes effect whether or not the query reads its rows.

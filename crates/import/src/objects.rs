@@ -9,13 +9,12 @@ use crate::sides::Sides;
 use crate::sql::{LABEL, USER_SCHEMA, ident, outside_extensions, user_relations};
 
 /// System tables, each with a condition on its row `o`, whose objects Meridian does not support.
-const UNSUPPORTED: [(&str, &str); 15] = [
+const UNSUPPORTED: [(&str, &str); 14] = [
     ("pg_rewrite", "o.rulename <> '_RETURN'"),
     ("pg_class", "o.relkind = 'f'"),
     ("pg_foreign_server", "true"),
     ("pg_foreign_data_wrapper", "true"),
-    ("pg_ts_config", "true"),
-    ("pg_ts_dict", "true"),
+    ("pg_ts_dict", "o.dicttemplate IN (SELECT oid FROM pg_ts_template WHERE tmplname !~ '^(simple|snowball|unaccent)$')"),
     ("pg_ts_parser", "true"),
     ("pg_ts_template", "true"),
     ("pg_opclass", "true"),

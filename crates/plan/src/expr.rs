@@ -263,6 +263,9 @@ pub struct SubqueryComparison {
 }
 
 impl Expr {
+    /// From this id on, all expressions of a list share an [`Expr::Shared`], as the assignments of an UPDATE do.
+    pub const SHARED_BY_LIST: usize = 1 << 31;
+
     /// The type of the value.
     pub fn ty(&self) -> DataType {
         match self {

@@ -298,7 +298,9 @@ fn query_statement(
         let message = format!("target lists can have at most {OUTPUT_COLUMNS_MAX} entries");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
-    binder.name_objects(&mut bound)?;
+    if !parsed.is_in_routine {
+        binder.name_objects(&mut bound)?;
+    }
     if !ctx.variables.0.is_empty() {
         binder.describe_records(&mut bound)?;
     }
@@ -396,6 +398,8 @@ fn finish(
     for rel in ctes {
         planned.ctes.push(lowerer.cte(rel)?);
     }
+    planned.writes_apart |=
+        matches!(planned.plan, StatementPlan::Ddl(_)) && planned.ctes.iter().any(has_write);
     if let Some(query) = copied(&planned.plan) {
         planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
     }

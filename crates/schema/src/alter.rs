@@ -384,6 +384,7 @@ impl Alteration {
                 self.dropped_indexes.extend(indexes);
             }
             AlterAction::AddPrimaryKey { index } => {
+                self.table.set_index_parameters(IndexId::PRIMARY, &index.parameters);
                 for (slot, _) in &index.columns {
                     if self.column_mut(*slot)?.nullable {
                         self.column_mut(*slot)?.set_nullable(false);
@@ -401,6 +402,10 @@ impl Alteration {
                 }
             }
             AlterAction::DropPrimaryKey { row_id, default, index } => {
+                self.table.notes.hints.remove(&(
+                    meridian_catalog::Part::Index(IndexId::PRIMARY),
+                    meridian_catalog::Hint::Parameters,
+                ));
                 self.add_column(row_id, Some(default), None);
                 let ids = self.ids();
                 self.table.primary =

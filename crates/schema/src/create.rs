@@ -179,6 +179,7 @@ pub(crate) async fn table(
     for (column, id) in new.columns.iter().zip(&ids) {
         table.set_collation(*id, column.collation.clone());
     }
+    table.set_index_parameters(IndexId::PRIMARY, &new.primary.parameters);
     for (index, id) in new.indexes.iter().zip(2..) {
         table.set_index_parameters(IndexId(id), &index.parameters);
     }

@@ -76,6 +76,11 @@ impl SessionFactory {
             let message = format!("database \"{}\" does not exist", params.database);
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
         };
+        if !database.allows_connections() {
+            let message = format!("database \"{}\" is not currently accepting connections", database.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("ALTER DATABASE ... ALLOW_CONNECTIONS true opens it."));
+        }
         let mut login = self.admit(&params, catalog).await?;
         // Settings of the role come after those of the database, and win.
         login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));

@@ -222,7 +222,9 @@ impl Client {
             }
             Ddl::CreateObject(Object::Routine(new)) | Ddl::ReplaceObject(Object::Routine(new)) => {
                 let is_kept = |setting| matches!(catalog.object(new.head.id), Some(Object::Routine(old)) if old.settings.contains(setting));
-                let mut added = new.settings.iter().filter(|s| !is_kept(*s));
+                // A dump creates functions before text search configurations.
+                let is_later = |name: &str| name == meridian_datum::plain::text_search::DEFAULT_CONFIG;
+                let mut added = new.settings.iter().filter(|s| !is_kept(*s) && !is_later(&s.0));
                 self.as_setter(catalog, |setter| {
                     added.try_for_each(|(name, value)| setter.check(name, Some(value)))
                 })

@@ -104,3 +104,24 @@ async fn definitions_from_before_the_upgrade_keep_the_cases_of_unicode() {
         assert!(told.contains(expected), "{sql}: {told}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn text_search_objects_and_closed_databases_wait_for_version_5() {
+    let world = World::before_upgrade().await;
+    let mut session = world.session().await;
+    world.factory.services().begin_change_log().await.unwrap();
+    let later = [
+        "CREATE TEXT SEARCH CONFIGURATION own (COPY = english)",
+        "CREATE TEXT SEARCH DICTIONARY own (TEMPLATE = simple)",
+        "CREATE DATABASE closed ALLOW_CONNECTIONS false",
+    ];
+    for (gate, answer) in
+        [(meridian_types::Gate::Sql4, "ERROR 0A000"), (meridian_types::Gate::Sql5, "CREATE")]
+    {
+        world.factory.services().open_gate(gate).await.unwrap();
+        for sql in later {
+            let out = run_block(&mut session, sql).await;
+            assert!(out.starts_with(answer), "{sql}: {out}");
+        }
+    }
+}

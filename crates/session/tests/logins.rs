@@ -89,6 +89,25 @@ async fn what_a_role_may_not_do_of_itself_ends_at_the_door() {
 }
 
 #[tokio::test]
+async fn a_closed_database_admits_no_session() {
+    let (world, mut root) = world().await;
+    let close = "alter database defaultdb allow_connections false";
+    assert!(last(&mut root, &[close]).await.starts_with("ERROR 22023"));
+    last(&mut root, &["create database other"]).await;
+    let params = meridian_session::SessionParams {
+        user: "root".into(),
+        database: "other".into(),
+        ..Default::default()
+    };
+    let mut other = world.factory.open(params).await.unwrap();
+    last(&mut other, &[close]).await;
+    assert!(open(&world, "root").await.err().unwrap().starts_with("ERROR 55000"));
+    assert_eq!(last(&mut root, &["select 1 as n"]).await, "[n]\n1\nSELECT 1\n");
+    last(&mut other, &["update pg_database set datallowconn = true where datname = 'defaultdb'"]).await;
+    assert!(open(&world, "ann").await.is_ok());
+}
+
+#[tokio::test]
 async fn sessions_begin_with_their_roles_settings() {
     let (world, mut root) = world().await;
     last(&mut root, &["alter role ann set work_mem = '7MB'"]).await;

@@ -92,6 +92,18 @@ async fn binary_parameters_and_result_formats() {
 }
 
 #[tokio::test]
+async fn parameters_name_objects_within_arrays() {
+    let world = World::new().await;
+    let mut s = table(&world).await;
+    s.parse("", "select ($1::regclass[])[2]::text", &[]).await.unwrap();
+    s.bind("", "", BindParams { parameters: &[Some(b"{pg_class,public.t}")], ..NO_PARAMS }).await.unwrap();
+    let mut sink = TextSink::default();
+    s.execute("", 0, &mut sink).await.unwrap();
+    s.sync(&mut sink).await.unwrap();
+    assert_eq!(sink.out, "t\nSELECT 1\n");
+}
+
+#[tokio::test]
 async fn a_portal_is_suspended_and_resumed() {
     let world = World::new().await;
     let mut s = table(&world).await;

@@ -69,6 +69,11 @@ const STATEMENTS: &[&str] = &[
     "create function {s}.z{a}() returns event_trigger language plpgsql as 'begin end'",
     "create event trigger z{a} on sql_drop when tag in ('DROP VIEW') execute function z{b}()",
     "create extension citext",
+    "create text search dictionary {s}.stem{a} (template = snowball, language = german)",
+    "create text search configuration {s}.search{a} (copy = english)",
+    "alter text search configuration search{a} alter mapping for uint with stem{b}",
+    "alter table t{a} add lang regconfig default 'search{b}'",
+    "create index on t{a} using gin (to_tsvector('search{b}', n::text))",
     "grant select, update (n) on t{a} to clerk",
     "revoke execute on function f{a} from public",
     "alter default privileges in schema {s} grant insert on tables to clerk",
@@ -118,6 +123,7 @@ const LOOK: &[&str] = &[
     "select relname from pg_class where oid >= 16384 and relkind = 'r' and has_table_privilege('clerk', oid, 'maintain')",
     "select evtname, evtevent, evtfoid::regproc, evtenabled, evttags from pg_event_trigger",
     "select extname from pg_extension",
+    "select mapcfg::regconfig, maptokentype, mapdict::regdictionary from pg_ts_config_map where mapcfg >= 16384",
     "select oid::regcollation, colliculocale from pg_collation where not collisdeterministic",
     "select defaclnamespace::regnamespace, defaclobjtype, defaclacl from pg_default_acl",
     "select setrole::regrole, setconfig from pg_db_role_setting
@@ -136,10 +142,11 @@ fn kind(object: &Object) -> usize {
         Object::Operator(_) => 5,
         Object::Cast(_) => 6,
         Object::Collation(_) => 7,
+        Object::TextSearch(_) => 8,
         Object::Statistics(_) => KINDS - 1,
     }
 }
-const KINDS: usize = 10;
+const KINDS: usize = 11;
 
 async fn session_in(world: &World, database: &str) -> Session {
     let mut session = in_database(world, database).await;

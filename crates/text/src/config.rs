@@ -57,6 +57,18 @@ pub enum Lexized {
     Stop,
 }
 
+/// Maps tokens to lexemes: a built-in configuration, or a user's.
+pub trait Lexizer: std::fmt::Debug {
+    /// `None` if no dictionary recognises the token. It then takes no position.
+    fn lexeme(&self, kind: Kind, token: &str) -> Option<Lexized>;
+}
+
+impl Lexizer for Config {
+    fn lexeme(&self, kind: Kind, token: &str) -> Option<Lexized> {
+        Some(self.dictionary_of(kind)?.lexize(token))
+    }
+}
+
 macro_rules! languages {
     ($($number:literal $name:literal $release:ident::$algorithm:ident $ascii:literal;)*) => {
         /// All configurations, by name.
@@ -148,7 +160,7 @@ impl Config {
     }
 
     fn stop_words(&self) -> &'static [&'static str] {
-        let own = ALL.iter().position(|config| config.name == self.name).expect("there are no others");
+        let own = ALL.iter().position(|config| config.number == self.number).expect("there are no others");
         &STOPS[own]
     }
 
@@ -159,12 +171,17 @@ impl Config {
 
     /// What the dictionary of this configuration makes of a word.
     pub fn lexize(&self, word: &str) -> Lexized {
+        self.lexize_without(self, word)
+    }
+
+    /// Like [`Self::lexize`], with the stop words of the language `stops`.
+    pub fn lexize_without(&self, stops: &Config, word: &str) -> Lexized {
         meridian_budget::tick(64);
         let word = to_lower(word);
-        let Some(stemmer) = &self.stemmer else { return Lexized::Lexeme(word) };
-        if word.is_empty() || self.stop_words().binary_search(&word.as_str()).is_ok() {
+        if word.is_empty() || stops.stop_words().binary_search(&word.as_str()).is_ok() {
             return Lexized::Stop;
         }
+        let Some(stemmer) = &self.stemmer else { return Lexized::Lexeme(word) };
         if word.len() > STEMMED_BYTES_MAX {
             return Lexized::Lexeme(word);
         }

@@ -1,7 +1,7 @@
 //! `ts_headline`: the part of a text that shows best why it was found, with the words of the query marked.
 
 use crate::characters::is_space;
-use crate::config::{Config, Lexized};
+use crate::config::{Lexized, Lexizer};
 use crate::document::{Position, Weight};
 use crate::error::{Error, ErrorKind, Result, parameter, syntax};
 use crate::evaluate::{Found, Ternary};
@@ -190,7 +190,7 @@ struct Fragment {
     is_over: bool,
 }
 
-fn entries<'t>(config: &'static Config, text: &'t str, query: &Query) -> Vec<Entry<'t>> {
+fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<'t>> {
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
     for token in tokens(text) {
@@ -203,12 +203,12 @@ fn entries<'t>(config: &'static Config, text: &'t str, query: &Query) -> Vec<Ent
             is_repeated: false,
             is_shown: false,
         };
-        let Some(dictionary) = config.dictionary_of(token.kind) else {
+        let Some(lexized) = config.lexeme(token.kind, token.text) else {
             entries.push(entry);
             continue;
         };
         place += 1;
-        let Lexized::Lexeme(lexeme) = dictionary.lexize(token.text) else {
+        let Lexized::Lexeme(lexeme) = lexized else {
             entries.push(entry);
             continue;
         };
@@ -455,7 +455,7 @@ impl Text<'_, '_> {
 }
 
 /// The headline of a text for a query.
-pub fn headline(config: &'static Config, text: &str, query: &Query, options: &HeadlineOptions) -> String {
+pub fn headline(config: &dyn Lexizer, text: &str, query: &Query, options: &HeadlineOptions) -> String {
     let cover_max = (options.max_words * 10).max(100) * options.max_fragments.max(1);
     let mut text = Text { entries: entries(config, text, query), options, cover_max };
     if text.entries.is_empty() {

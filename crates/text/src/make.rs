@@ -1,6 +1,6 @@
 //! Documents and queries of ordinary text.
 
-use crate::config::{Config, Lexized};
+use crate::config::{Lexized, Lexizer};
 use crate::document::{Document, Position, WORD_BYTES_MAX, Weight};
 use crate::error::Result;
 use crate::parser::tokens;
@@ -12,16 +12,16 @@ const POSITIONS_MAX: usize = 255;
 
 /// Collects the lexemes of one text or several.
 #[derive(Debug)]
-pub struct Collector {
-    config: &'static Config,
+pub struct Collector<'c> {
+    config: &'c dyn Lexizer,
     words: Vec<(String, Vec<Position>)>,
     /// Words so far, stop words included.
     count: usize,
 }
 
-impl Collector {
+impl<'c> Collector<'c> {
     /// A collector for texts of a language.
-    pub fn new(config: &'static Config) -> Collector {
+    pub fn new(config: &'c dyn Lexizer) -> Self {
         Collector { config, words: Vec::new(), count: 0 }
     }
 
@@ -54,14 +54,14 @@ impl Collector {
 }
 
 /// Calls `take` for each word of a text, with `None` for stop words.
-fn each_lexeme(config: &'static Config, text: &str, mut take: impl FnMut(Option<String>)) {
+fn each_lexeme(config: &dyn Lexizer, text: &str, mut take: impl FnMut(Option<String>)) {
     for token in tokens(text) {
         // PostgreSQL ignores words that no document can have.
         if token.text.len() > WORD_BYTES_MAX {
             continue;
         }
-        let Some(dictionary) = config.dictionary_of(token.kind) else { continue };
-        take(match dictionary.lexize(token.text) {
+        let Some(lexized) = config.lexeme(token.kind, token.text) else { continue };
+        take(match lexized {
             Lexized::Lexeme(lexeme) => Some(lexeme),
             Lexized::Stop => None,
         });
@@ -79,7 +79,7 @@ pub enum Joined {
 
 fn push_lexemes(
     parts: &mut Vec<Part>,
-    config: &'static Config,
+    config: &dyn Lexizer,
     query: &str,
     (word, weights, is_prefix): (&str, u8, bool),
     joined: Joined,
@@ -116,7 +116,7 @@ fn finished(parts: Vec<Part>) -> Result<Query> {
 ///
 /// # Errors
 /// The text may be malformed.
-pub fn query(config: &'static Config, text: &str) -> Result<Query> {
+pub fn query(config: &dyn Lexizer, text: &str) -> Result<Query> {
     finished(read_parts(text, &mut |parts, word, weights, is_prefix| {
         push_lexemes(parts, config, text, (word, weights, is_prefix), Joined::Phrase)
     })?)
@@ -126,7 +126,7 @@ pub fn query(config: &'static Config, text: &str) -> Result<Query> {
 ///
 /// # Errors
 /// A lexeme may be too long.
-pub fn plain_query(config: &'static Config, text: &str, joined: Joined) -> Result<Query> {
+pub fn plain_query(config: &dyn Lexizer, text: &str, joined: Joined) -> Result<Query> {
     let mut parts = Vec::new();
     push_lexemes(&mut parts, config, text, (text, 0, false), joined)?;
     finished(parts)
@@ -136,7 +136,7 @@ pub fn plain_query(config: &'static Config, text: &str, joined: Joined) -> Resul
 ///
 /// # Errors
 /// A lexeme may be too long.
-pub fn web_query(config: &'static Config, text: &str) -> Result<Query> {
+pub fn web_query(config: &dyn Lexizer, text: &str) -> Result<Query> {
     finished(read_web_parts(text, &mut |parts, word, weights, is_prefix| {
         push_lexemes(parts, config, text, (word, weights, is_prefix), Joined::Phrase)
     })?)

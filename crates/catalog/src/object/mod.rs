@@ -17,12 +17,14 @@ mod routine;
 mod sequence;
 mod statistics;
 mod text;
+mod text_search;
 mod user_type;
 mod view;
 
 use std::sync::Arc;
 
 use meridian_datum::DataType;
+use meridian_datum::plain::text_search::SearchKind;
 use prost::Message;
 
 pub use aggregate::{AggregateDesc, Fold};
@@ -44,6 +46,7 @@ pub use sequence::SequenceDesc;
 pub use statistics::{STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, StatisticsDesc};
 pub use text::{Mark, Side};
 pub use text::{Piece, pieces};
+pub use text_search::{Mapping, SearchDefinition, SearchDesc, SearchOption};
 pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeDesc, TypeKind};
 pub use view::{CheckOption, Materialized, Sql, ViewColumn, ViewDesc};
 pub(crate) use view::{MaterializedRecord, SqlRecord};
@@ -85,6 +88,8 @@ pub enum Object {
     Collation(Arc<CollationDesc>),
     /// Extended statistics on correlated columns (CREATE STATISTICS).
     Statistics(Arc<StatisticsDesc>),
+    /// A configuration or a dictionary of full-text search.
+    TextSearch(Arc<SearchDesc>),
 }
 
 /// A namespace. Objects of one schema may share a name if they are in different namespaces.
@@ -105,6 +110,7 @@ pub enum Space {
     /// Casts of a database.
     Casts,
     Statistics,
+    TextSearch(SearchKind),
 }
 
 impl Object {
@@ -121,6 +127,7 @@ impl Object {
             Object::Operator(o) => &o.head,
             Object::Cast(c) => &c.head,
             Object::Statistics(s) => &s.head,
+            Object::TextSearch(s) => &s.head,
         }
     }
 
@@ -137,6 +144,7 @@ impl Object {
             Object::Operator(o) => &mut Arc::make_mut(o).head,
             Object::Cast(c) => &mut Arc::make_mut(c).head,
             Object::Statistics(s) => &mut Arc::make_mut(s).head,
+            Object::TextSearch(s) => &mut Arc::make_mut(s).head,
         }
     }
 
@@ -156,6 +164,7 @@ impl Object {
             Object::Operator(_) => Space::Operators,
             Object::Cast(_) => Space::Casts,
             Object::Statistics(_) => Space::Statistics,
+            Object::TextSearch(s) => Space::TextSearch(s.kind()),
         }
     }
 
@@ -173,6 +182,7 @@ impl Object {
             Object::Operator(_) => "operator",
             Object::Cast(_) => "cast",
             Object::Statistics(_) => "statistics object",
+            Object::TextSearch(s) => s.kind().word(),
         }
     }
 
@@ -186,7 +196,9 @@ impl Object {
             // Operators and casts have no privileges of their own: those of their functions count.
             Object::Routine(_) | Object::Operator(_) | Object::Cast(_) => Securable::Function,
             // These have an owner, but no privileges to grant.
-            Object::Publication(_) | Object::Statistics(_) | Object::Collation(_) => Securable::Publication,
+            Object::Publication(_) | Object::Statistics(_) | Object::TextSearch(_) | Object::Collation(_) => {
+                Securable::Publication
+            }
         }
     }
 
@@ -223,6 +235,7 @@ impl Object {
             Object::Operator(o) => o.references(),
             Object::Cast(c) => c.references(),
             Object::Statistics(s) => s.references(),
+            Object::TextSearch(s) => s.references(),
         }
     }
 
@@ -259,6 +272,7 @@ impl Object {
             | Object::Routine(_)
             | Object::Operator(_)
             | Object::Statistics(_)
+            | Object::TextSearch(_)
             | Object::Collation(_) => None,
         }
     }
@@ -278,9 +292,11 @@ impl Object {
                 let c = Arc::make_mut(c);
                 vec![&mut c.from, &mut c.to]
             }
-            Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) | Object::Collation(_) => {
-                Vec::new()
-            }
+            Object::Sequence(_)
+            | Object::Publication(_)
+            | Object::Statistics(_)
+            | Object::TextSearch(_)
+            | Object::Collation(_) => Vec::new(),
         }
     }
 
@@ -296,6 +312,7 @@ impl Object {
             | Object::Sequence(_)
             | Object::Publication(_)
             | Object::Statistics(_)
+            | Object::TextSearch(_)
             | Object::Collation(_) => Vec::new(),
         };
         types
@@ -351,6 +368,8 @@ pub(crate) struct ObjectRecord {
     statistics: Option<statistics::StatisticsRecord>,
     #[prost(message, optional, tag = "115")]
     collation: Option<Locale>,
+    #[prost(message, optional, tag = "18")]
+    text_search: Option<SearchDefinition>,
 }
 
 impl ObjectRecord {
@@ -366,6 +385,7 @@ impl ObjectRecord {
         };
         match object {
             Object::Collation(c) => record.collation = Some(c.locale.clone()),
+            Object::TextSearch(s) => record.text_search = Some(s.definition.clone()),
             Object::View(v) => record.view = Some(view::ViewRecord::of(v)),
             Object::Sequence(s) => record.sequence = Some(sequence::SequenceRecord::of(s)),
             Object::Type(t) => record.user_type = Some(user_type::TypeRecord::of(t)),
@@ -390,6 +410,9 @@ impl ObjectRecord {
         let kinds = [
             self.collation
                 .map(|locale| Ok(Object::Collation(Arc::new(CollationDesc { head: head.clone(), locale })))),
+            self.text_search.map(|definition| {
+                Ok(Object::TextSearch(Arc::new(SearchDesc { head: head.clone(), definition })))
+            }),
             self.view.map(|r| r.desc(head.clone()).map(|d| Object::View(Arc::new(d)))),
             self.sequence.map(|r| r.desc(head.clone()).map(|d| Object::Sequence(Arc::new(d)))),
             self.user_type.map(|r| r.desc(head.clone()).map(|d| Object::Type(Arc::new(d)))),

@@ -1,5 +1,6 @@
 //! What can go wrong with stored descriptors.
 
+use meridian_datum::plain::text_search::SearchKind;
 use meridian_datum::{SqlError, SqlState};
 use meridian_kv_api::{KvError, TransactError};
 use meridian_types::Timestamp;
@@ -33,6 +34,8 @@ pub enum ObjectKind {
     Cast,
     /// A statistics object.
     Statistics,
+    /// A text search configuration or dictionary.
+    TextSearch(SearchKind),
 }
 
 impl ObjectKind {
@@ -47,6 +50,7 @@ impl ObjectKind {
             Space::Operators => ObjectKind::Operator,
             Space::Casts => ObjectKind::Cast,
             Space::Statistics => ObjectKind::Statistics,
+            Space::TextSearch(kind) => ObjectKind::TextSearch(kind),
         }
     }
 
@@ -55,6 +59,7 @@ impl ObjectKind {
     pub(super) fn stored_name(self, name: &str) -> String {
         match self {
             ObjectKind::Collation => format!("\0collation {name}"),
+            ObjectKind::TextSearch(kind) => format!("\0{} {name}", kind.word()),
             ObjectKind::Type => format!("\0type {name}"),
             ObjectKind::Routine => format!("\0routine {name}"),
             ObjectKind::EventTrigger => format!("\0event trigger {name}"),
@@ -87,6 +92,7 @@ impl ObjectKind {
             ObjectKind::Operator => "operator",
             ObjectKind::Cast => "cast",
             ObjectKind::Statistics => "statistics object",
+            ObjectKind::TextSearch(kind) => kind.word(),
         }
     }
 
@@ -99,6 +105,7 @@ impl ObjectKind {
             | ObjectKind::Role
             | ObjectKind::EventTrigger
             | ObjectKind::Collation
+            | ObjectKind::TextSearch(_)
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::DUPLICATE_OBJECT,
@@ -115,6 +122,7 @@ impl ObjectKind {
             | ObjectKind::Role
             | ObjectKind::EventTrigger
             | ObjectKind::Collation
+            | ObjectKind::TextSearch(_)
             | ObjectKind::Publication
             | ObjectKind::Cast
             | ObjectKind::Statistics => SqlState::UNDEFINED_OBJECT,

@@ -323,6 +323,7 @@ impl<'a> Chooser<'a> {
         let (head, schema) = (object.head(), place(object.head().schema));
         let there = schema.and_then(|schema| match object {
             Object::Type(_) => self.now.type_in(schema, &head.name).cloned(),
+            Object::TextSearch(own) => self.now.search_object_in(own.kind(), schema, &head.name).cloned(),
             Object::Collation(_) => self.now.collation_in(schema, &head.name).cloned(),
             Object::Routine(routine) => {
                 let types =
@@ -354,6 +355,13 @@ impl<'a> Chooser<'a> {
         {
             let message =
                 format!("collation \"{}\" already exists, and is another one than in the backup", head.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        if let (Object::TextSearch(old), Object::TextSearch(there)) = (object, &there)
+            && self.old.search_behaviour(old) != self.now.search_behaviour(there)
+        {
+            let (kind, name) = (object.kind(), &head.name);
+            let message = format!("{kind} \"{name}\" already exists, and is another one than in the backup");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         if let (Object::Type(old), Object::Type(there)) = (object, &there) {

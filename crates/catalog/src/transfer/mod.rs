@@ -63,6 +63,7 @@ impl CatalogSnapshot {
             | Object::Type(_)
             | Object::Routine(_)
             | Object::Operator(_)
+            | Object::TextSearch(_)
             | Object::Collation(_)
             | Object::Statistics(_) => is_in(object.head().schema),
             Object::Publication(publication) => databases.contains(&publication.database()),

@@ -358,6 +358,15 @@ impl Renumber<'_> {
                 let CollationDesc { head, locale } = Arc::unwrap_or_clone(c);
                 Object::Collation(Arc::new(CollationDesc { head: self.head(head), locale }))
             }
+            Object::TextSearch(s) => {
+                let crate::SearchDesc { head, mut definition } = Arc::unwrap_or_clone(s);
+                for mapping in
+                    definition.mappings.iter_mut().filter(|m| m.dictionary >= crate::ids::FIRST_USER_OID)
+                {
+                    mapping.dictionary = (self.id)(mapping.dictionary);
+                }
+                Object::TextSearch(Arc::new(crate::SearchDesc { head: self.head(head), definition }))
+            }
             Object::Operator(o) => {
                 let OperatorDesc { head, operands, result, function, planning } = Arc::unwrap_or_clone(o);
                 Object::Operator(Arc::new(OperatorDesc {

@@ -31,3 +31,4 @@ pub(crate) use interval_in::parse_interval;
 pub(crate) use json::{check_json, quote_json, write_json};
 pub use number::{write_f32, write_f64, write_i64};
 pub use output::{to_text, write_text};
+pub use record::parse_stored;

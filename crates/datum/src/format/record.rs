@@ -59,7 +59,7 @@ pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> R
     rest = rest.strip_prefix('(').ok_or_else(|| malformed(text, "Missing left parenthesis."))?;
     let mut values = Vec::with_capacity(fields.len());
     for (i, field) in fields.iter().enumerate() {
-        if i > 0 {
+        if i > 0 && !(rest.starts_with(')') && ctx.formats.completes_rows) {
             rest = rest.strip_prefix(',').ok_or_else(|| malformed(text, "Too few columns."))?;
         }
         // Nothing at all is NULL; an empty string has quotes.
@@ -79,6 +79,16 @@ pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> R
         return Err(malformed(text, "Junk after right parenthesis."));
     }
     Ok(Datum::Record(values.into()))
+}
+
+/// Reads a constant of a stored definition. Fields that its rows' types have gained since are NULL.
+///
+/// # Errors
+/// The text is no value of the type.
+pub fn parse_stored(text: &str, ty: &DataType) -> Result<Datum> {
+    let mut ctx = EvalContext::default();
+    ctx.formats.completes_rows = true;
+    parse_text(&ctx, text, ty)
 }
 
 /// The next part and what follows it; `None` where the text ends within.

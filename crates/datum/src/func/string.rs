@@ -171,7 +171,7 @@ fn right(s: &str, n: i64) -> &str {
 
 fn pad(ctx: &EvalContext, a: &[Datum], front: bool) -> Result<Datum> {
     let (s, want, fill) = (text(&a[0]), int(&a[1]).max(0) as usize, a.get(2).map_or(" ", text));
-    if want > MAX_LENGTH / 4 {
+    if want > MAX_LENGTH / 4 && !fill.is_empty() {
         return Err(too_long());
     }
     let have = char_length(s);

@@ -43,11 +43,13 @@ pub use range::{
     RANGE_CONSTRUCTOR, element_of, is_subtype, multirange_of, range_constructor, range_in, ranges_cover,
     ranges_of, ranges_overlap, user_ranges,
 };
+pub use search::defined as text_search;
 pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
 pub use tid::check_binary_tids;
 pub use time_tz::{TIMETZ_DISTANCE, TIMETZ_PLACE};
+pub use xid::xid_value;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -206,6 +208,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     money::FUNCTIONS,
     search::DOCUMENT_FUNCTIONS,
     search::QUERY_FUNCTIONS,
+    text_search::FUNCTIONS,
     time_tz::FUNCTIONS,
     xid::FUNCTIONS,
     crate::xml::FUNCTIONS,

@@ -169,6 +169,11 @@ const IS_VISIBLE: ScalarFn = |_, a| {
     Ok(Datum::Bool(n < parts[1] && !parts[2..].contains(&n)))
 };
 
+/// A value of type `xid`.
+pub fn xid_value(number: u32) -> Datum {
+    narrow(&Datum::Int(number.into()))
+}
+
 pub(super) const CASTS: &[Cast] = &[
     Cast { from: X8, to: X, context: Explicit, eval: |_, v, _| Ok(narrow(v)) },
     // `xmin` and the catalog's columns of transactions are of type `oid`, and clients compare them with an `xid`.

@@ -385,6 +385,7 @@ impl DataType {
     /// `true` for `regclass` and its like, whose text is an object's name.
     pub fn names_objects(&self) -> bool {
         self.is_oid_like() && !matches!(self, DataType::Oid)
+            || crate::plain::text_search::SearchKind::of_type(self).is_some()
     }
 
     /// `true` for an array or a row that holds such names at any depth.

@@ -65,11 +65,6 @@ fn ordinal(table: &TableDesc, name: &str) -> Result<usize> {
     found.ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))
 }
 
-/// `true` for `regclass` and its kin, whose numbers mean nothing to a subscriber.
-fn names_an_object(ty: &DataType) -> bool {
-    ty.is_oid_like() && *ty != DataType::Oid
-}
-
 impl TableLog {
     /// `None` for a table whose changes are not logged.
     pub fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<Arc<TableLog>>> {
@@ -176,7 +171,8 @@ impl TableLog {
             return Ok(known);
         }
         let base = table.columns[ordinal].ty.base();
-        let is_plain = DataType::from_oid(base.oid(), -1).is_some() && !names_an_object(&base);
+        // The numbers in `regclass` and its kin mean nothing to a subscriber.
+        let is_plain = DataType::from_oid(base.oid(), -1).is_some() && !base.names_objects();
         let type_name = relation.types.iter().find(|name| name.oid == column.type_oid);
         stored.push(record::Column {
             name: column.name.to_string(),
@@ -265,9 +261,12 @@ impl LoggedColumn {
         let value = &row[self.ordinal];
         let Some(ty) = self.rendered_as.as_ref().filter(|_| !value.is_null()) else { return value.clone() };
         let text = match value {
-            Datum::Int(oid) if names_an_object(ty) => {
-                reg_text(*oid as u32, ty, &stmt.catalog, &*stmt.session)
-            }
+            _ if ty.names_objects() => reg_text(
+                meridian_datum::plain::text_search::oid_in(value).unwrap_or_default(),
+                ty,
+                &stmt.catalog,
+                &*stmt.session,
+            ),
             // The writer's DateStyle and extra_float_digits must not reach subscribers.
             _ => to_text(&EvalContext::default(), value, ty),
         };

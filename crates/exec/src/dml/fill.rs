@@ -26,7 +26,11 @@ pub fn fill_table<'a>(
     Box::pin(async move {
         let table = made_table(&catalog, table)?;
         if table.materialized.is_none() {
-            return fill_from(statement, statement, &catalog, table, query).await;
+            let rows = fill_from(statement, statement, &catalog, table, query).await?;
+            if statement.planned.writes_apart {
+                crate::run::finish_writes(statement).await?;
+            }
+            return Ok(rows);
         }
         let operation = Restricted::begin(statement, &table.owner)?;
         let rows = fill_from(&operation.statement, &operation.statement, &catalog, table, query).await?;

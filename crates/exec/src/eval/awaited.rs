@@ -80,8 +80,9 @@ pub(super) async fn call_all(
                     break;
                 }
                 ctx.stmt.expect_rows((batch.len() - at - 1) as u64);
+                answers.shared.clear();
                 for e in exprs {
-                    answers.shared.clear();
+                    answers.shared.retain(|(id, _)| *id >= Expr::SHARED_BY_LIST);
                     walk(ctx, e, Row::Batch(batch, at), batch.len(), answers).await?;
                 }
                 answers.check(ctx.stmt)?;
@@ -92,8 +93,9 @@ pub(super) async fn call_all(
             }
         }
         Rows::One(row) => {
+            answers.shared.clear();
             for e in exprs {
-                answers.shared.clear();
+                answers.shared.retain(|(id, _)| *id >= Expr::SHARED_BY_LIST);
                 walk(ctx, e, row, 0, answers).await?;
             }
         }

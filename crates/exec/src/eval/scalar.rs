@@ -254,7 +254,9 @@ pub(super) fn in_set(d: &Datum, set: &[Datum], has_null: bool, negated: bool) ->
 /// `ARRAY[...]`: of scalars, or of arrays of equal dimensions, which become one array of one dimension more.
 pub(super) fn array_of(values: Vec<Datum>, ty: &DataType) -> Result<Datum> {
     let element = ty.element().unwrap_or(DataType::Unknown);
-    let nested = values.iter().any(|v| matches!(v, Datum::Array(_)));
+    // An element of a domain over an array is an array itself, and adds no dimension.
+    let is_level = |a: &ArrayValue| !element.base().is_array() || a.element_type().base().is_array();
+    let nested = values.iter().any(|v| matches!(v, Datum::Array(a) if is_level(a)));
     if !nested {
         return Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))));
     }

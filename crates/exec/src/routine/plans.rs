@@ -17,7 +17,6 @@ use meridian_plan::{
 
 use super::Host;
 use super::in_place::Assignment;
-use super::sql::is_name;
 use super::steps::Run;
 use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
@@ -310,6 +309,7 @@ impl<'b> Run<'_, 'b> {
         types: &[DataType],
     ) -> Result<Query> {
         check_not_alone(&statement)?;
+        statement = statement.in_routine();
         if self.keeps_keys {
             statement = statement.with_keys();
         }
@@ -444,9 +444,7 @@ impl<'b> Run<'_, 'b> {
         {
             return Ok(known);
         }
-        // A query gives the name of a `regclass`, and a variable holds its number.
-        let number = if is_name(to) { "::pg_catalog.oid" } else { "" };
-        let text: Arc<str> = format!("SELECT $1::{}{number}", to.stored_name()).into();
+        let text: Arc<str> = format!("SELECT $1::{}", to.stored_name()).into();
         let types = [from.clone(), to.clone()];
         let (mut form, basis) = self.plan_form(&text, Usage::Result, &NO_VARIABLES, &types[..1])?;
         if let Form::Statement(query) = &mut form {

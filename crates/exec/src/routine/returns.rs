@@ -173,9 +173,9 @@ impl Run<'_, '_> {
     }
 }
 
-/// `true` for the text that a query gives in the place of a `regclass` or its like.
+/// `true` between `text` and `regclass` or its like. Functions from before release 0.5 may return one for the other.
 fn is_named_by(from: &DataType, to: &DataType) -> bool {
-    *from == DataType::Text && is_name(&to.base())
+    *from == DataType::Text && is_name(&to.base()) || is_name(from) && *to == DataType::Text
 }
 
 /// Refuses fields whose types are not those of a function's result.

@@ -231,7 +231,7 @@ pub(crate) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
             id => stmt.catalog.roles().get(meridian_catalog::RoleId(id)).map(|role| &role.name),
         };
         vec![
-            Datum::Int(i64::from(record.seq as u32)),
+            meridian_datum::plain::xid_value(record.seq as u32),
             Datum::from(record.gid.as_str()),
             crate::ops::timestamptz(Timestamp::from_nanos(record.since)),
             owner.map_or(Datum::Null, |name| Datum::from(name.as_str())),

@@ -17,7 +17,6 @@ pub fn is_built_in_object(kind: &str, name: &str) -> bool {
             .err()
             .is_none_or(|e| e.state != SqlState::UNDEFINED_OBJECT)
     };
-    let mut configs = meridian_text::configs().iter();
     match kind {
         "ACCESS METHOD" => {
             is_in(&METHODS, "amname") || OF_EXTENSIONS.iter().any(|method| method.name() == name)
@@ -30,8 +29,6 @@ pub fn is_built_in_object(kind: &str, name: &str) -> bool {
                 || AccessMethod::ALL.into_iter().chain(OF_EXTENSIONS).any(is_class)
         }
         "TABLESPACE" => matches!(name, "pg_default" | "pg_global"),
-        "TEXT SEARCH CONFIGURATION" => configs.any(|config| config.name == name),
-        "TEXT SEARCH DICTIONARY" => name == "unaccent" || configs.any(|config| config.dictionary == name),
         "TEXT SEARCH PARSER" => name == "default",
         "TEXT SEARCH TEMPLATE" => matches!(name, "simple" | "snowball"),
         _ => false,

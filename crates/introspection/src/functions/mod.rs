@@ -26,6 +26,7 @@ mod size;
 mod table_aliases;
 #[cfg(test)]
 mod tests;
+mod text_search;
 pub(crate) mod trigger;
 mod unqualified;
 mod view;
@@ -39,7 +40,7 @@ pub use describe::SEQUENCE_PARAMETERS;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};
 pub use privileges::{access_items, access_list_of, has_large_object_privilege};
-pub use reg::{in_version, parse_reg, reg_input, reg_output, reg_text};
+pub use reg::{in_version, parse_reg, reg_input, reg_output, reg_text, split_name};
 pub(crate) use reg::{search_schemas, stored_text};
 pub use registry::CatalogFunction;
 pub(crate) use session::UTF8;
@@ -290,6 +291,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::TypeIsVisible
         | F::FunctionIsVisible
         | F::OperatorIsVisible
+        | F::SearchConfigIsVisible
+        | F::SearchDictionaryIsVisible
         | F::StatisticsIsVisible => visible::evaluate(function, args, scope),
         F::AccessDefault
         | F::RowSecurityActive

@@ -4,6 +4,7 @@ use meridian_catalog::{
     CatalogSnapshot, Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of, extension_of_type,
     objects, quote_ident, row_type,
 };
+use meridian_datum::plain::text_search::SearchKind;
 use meridian_datum::{DataType, Datum, PostgresVersion, Result, SqlError, SqlState};
 
 use super::session::effective_path;
@@ -92,7 +93,7 @@ pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &d
         },
         DataType::RegNamespace => schema_name(snapshot, oid).map(|n| quote_ident(&n)),
         DataType::RegRole => role_name(scope, oid).map(|n| quote_ident(&n)),
-        _ => None,
+        _ => SearchKind::of_type(ty).and_then(|kind| super::text_search::text(kind, oid, scope)),
     };
     found.unwrap_or_else(|| oid.to_string())
 }
@@ -294,6 +295,9 @@ impl Names<'_> {
             };
         }
         self.check_schema(text)?;
+        if let Some(kind) = SearchKind::of_type(to) {
+            return self.search_object(kind, text);
+        }
         match to {
             DataType::RegClass => self.class(text),
             DataType::RegType => match parse_type(text)? {
@@ -491,7 +495,9 @@ pub(super) fn undefined(text: &str, to: &DataType) -> SqlError {
         }
         DataType::RegCollation => (SqlState::UNDEFINED_OBJECT, "collation"),
         DataType::RegRole => (SqlState::UNDEFINED_OBJECT, "role"),
-        _ => (SqlState::INVALID_SCHEMA_NAME, "schema"),
+        _ => SearchKind::of_type(to).map_or((SqlState::INVALID_SCHEMA_NAME, "schema"), |kind| {
+            (SqlState::UNDEFINED_OBJECT, kind.word())
+        }),
     };
     let is_name = matches!(to, DataType::RegClass | DataType::RegRole | DataType::RegNamespace);
     let name = split_name(text)
@@ -516,7 +522,10 @@ fn single_name(text: &str) -> Result<String> {
 }
 
 /// Splits a possibly qualified and quoted name and folds what is not quoted.
-pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
+///
+/// # Errors
+/// 42602 if the text is no name.
+pub fn split_name(text: &str) -> Result<Vec<String>> {
     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
     let mut parts = Vec::new();
     let mut chars = text.trim().chars().peekable();

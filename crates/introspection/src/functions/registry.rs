@@ -308,10 +308,14 @@ catalog_functions! {
     OperatorIsVisible -> Bool: "pg_operator_is_visible"(Oid);
     /// Whether the search path has the schema of the statistics object.
     StatisticsIsVisible -> Bool: "pg_statistics_obj_is_visible"(Oid);
+    /// Whether an unqualified name finds the text search configuration.
+    SearchConfigIsVisible -> Bool: "pg_ts_config_is_visible"(Oid);
+    /// Whether an unqualified name finds the dictionary.
+    SearchDictionaryIsVisible -> Bool: "pg_ts_dict_is_visible"(Oid);
     /// All of these lie in `pg_catalog`.
     IsVisible -> Bool: "pg_opclass_is_visible"(Oid), "pg_opfamily_is_visible"(Oid),
         "pg_conversion_is_visible"(Oid),
-        "pg_ts_config_is_visible"(Oid), "pg_ts_dict_is_visible"(Oid), "pg_ts_parser_is_visible"(Oid),
+        "pg_ts_parser_is_visible"(Oid),
         "pg_ts_template_is_visible"(Oid);
     /// The name of an encoding.
     EncodingToChar -> Name: "pg_encoding_to_char"(Int4);

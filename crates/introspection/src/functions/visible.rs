@@ -2,6 +2,7 @@
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, objects};
+use meridian_datum::plain::text_search::SearchKind;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::reg::{parse_reg, search_schemas};
@@ -148,6 +149,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 .map(|p| search_schemas(scope).iter().any(|schema| schema == p.schema()))
                 .into(),
         },
+        F::SearchConfigIsVisible => {
+            super::text_search::is_visible(SearchKind::Configuration, oid(&args[0]), scope).into()
+        }
+        F::SearchDictionaryIsVisible => {
+            super::text_search::is_visible(SearchKind::Dictionary, oid(&args[0]), scope).into()
+        }
         F::OperatorIsVisible | F::StatisticsIsVisible => match snapshot.object(ObjectId(oid(&args[0]))) {
             Some(object @ (Object::Operator(_) | Object::Statistics(_))) => {
                 let schema = snapshot.schema_by_id(object.head().schema);

@@ -26,7 +26,7 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             ctx.role(&d.owner),
             encoding(),
             text(locale.provider()),
-            flag(true),
+            flag(d.allows_connections()),
             int(d.connection_limit().and_then(|limit| i32::try_from(limit).ok()).unwrap_or(-1)),
             oid(DEFAULT_TABLESPACE),
             text(locale.collate),

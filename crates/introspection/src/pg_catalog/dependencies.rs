@@ -47,6 +47,7 @@ pub(crate) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
     let class = match snapshot.object(id).map(Object::space) {
         Some(Space::Types) => TYPE,
         Some(Space::Collations) => super::collations::COLLATION,
+        Some(Space::TextSearch(kind)) => super::text_search::catalog(kind),
         Some(Space::Routines) => super::descriptions::PROC,
         Some(Space::EventTriggers) => super::defined::EVENT_TRIGGER,
         Some(Space::Publications) => super::descriptions::PUBLICATION,
@@ -109,6 +110,9 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         for own in ctx.scope.snapshot.library_members(ctx.scope.session.database(), extension.name) {
             let is_type = matches!(ctx.scope.snapshot.object(own), Some(meridian_catalog::Object::Type(_)));
             belongs_to(id, if is_type { TYPE } else { super::descriptions::PROC }, own.0);
+        }
+        if extension.name == "unaccent" {
+            super::text_search::OF_UNACCENT.into_iter().for_each(|(class, own)| belongs_to(id, class, own));
         }
         types_of(extension).for_each(|ty| belongs_to(id, TYPE, ty.oid()));
         procs::of_extension(Some(extension.object))
@@ -178,6 +182,7 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Space::Relations => CLASS_OID,
             Space::Types => TYPE,
             Space::Collations => super::collations::COLLATION,
+            Space::TextSearch(kind) => super::text_search::catalog(kind),
             Space::Routines => super::descriptions::PROC,
             Space::EventTriggers => super::defined::EVENT_TRIGGER,
             Space::Publications => super::descriptions::PUBLICATION,

@@ -40,6 +40,7 @@ fn address(object: &Object, part: Part) -> Option<(u32, u32, u32)> {
         Space::Relations => CLASS_OID,
         Space::Types => TYPE,
         Space::Collations => super::collations::COLLATION,
+        Space::TextSearch(kind) => text_search::catalog(kind),
         Space::Routines => PROC,
         Space::EventTriggers => super::defined::EVENT_TRIGGER,
         Space::Publications => PUBLICATION,
@@ -183,7 +184,14 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
         POLICY => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Policy(id))),
         DATABASE => snapshot.database_by_id(DatabaseId(id)).and_then(|d| comment(&d.notes, Part::Whole)),
         ROLE => snapshot.roles().get(RoleId(id)).and_then(|role| role.comment.as_deref()),
-        _ => text_search::comments().find(|(address, _)| *address == (class, id)).map(|(_, comment)| comment),
+        _ => match snapshot.object(ObjectId(id)) {
+            Some(Object::TextSearch(own)) if text_search::catalog(own.kind()) == class => {
+                comment(&own.head.notes, Part::Whole)
+            }
+            _ => text_search::comments()
+                .find(|(address, _)| *address == (class, id))
+                .map(|(_, comment)| comment),
+        },
     }
 }
 

@@ -66,6 +66,30 @@ impl Binder<'_> {
         Ok(Expr::Cast { input: Box::new(Expr::Row(cast)), from: DataType::Record, to: to.clone(), context })
     }
 
+    /// Gives a literal or a `ROW(...)` of a stored definition NULLs for the fields that its type has gained since.
+    pub(super) fn with_added_fields(&self, value: Expr, to: &DataType) -> Expr {
+        let ty = to.of_values();
+        match value {
+            Expr::Row(mut items) if ty.is_composite() => {
+                items.resize(items.len().max(ty.fields().len()), Expr::null(DataType::Unknown));
+                let complete = |(at, item)| match ty.fields().get(at) {
+                    Some(Field { ty, .. }) => self.with_added_fields(item, ty),
+                    None => item,
+                };
+                Expr::Row(items.into_iter().enumerate().map(complete).collect())
+            }
+            Expr::Const(Datum::Text(ref text), DataType::Unknown)
+                if ty.user_type().is_some()
+                    && meridian_datum::parse_text(self.ctx.eval, text, &ty).is_err() =>
+            {
+                meridian_datum::format::parse_stored(text, &ty)
+                    .map(|row| Expr::Const(row, ty))
+                    .unwrap_or(value)
+            }
+            other => other,
+        }
+    }
+
     /// Prepares an anonymous row for its text or JSON. Its values do not tell a `regclass` from a number.
     pub(super) fn with_object_names(&mut self, row: Expr, at: u32) -> Result<Expr> {
         match row {

@@ -162,7 +162,8 @@ impl Binder<'_> {
     /// Notes the result of subscripts behind a value that had this domain.
     pub(super) fn declare_element(&mut self, array: Option<DataType>, result: &Expr) {
         let element = array.as_ref().and_then(element_of);
-        self.draft.domains.result = element.map(|e| if result.ty().is_array() { array_over(e) } else { e });
+        self.draft.domains.result = element
+            .map(|e| if result.ty().is_array() && !e.same_type(&result.ty()) { array_over(e) } else { e });
     }
 
     /// Derives the domain of an expression from those of its operands.

@@ -178,6 +178,9 @@ impl Binder<'_> {
             A::Function(f) => self.function(f, cx),
             A::Array(a) => self.array(a, cx),
             A::CompoundFieldAccess { root, access_chain } => self.field_access(root, access_chain, cx),
+            A::Tuple(items) if items.iter().any(super::stars::is_table_star) => {
+                self.row(&items.iter().collect::<Vec<_>>(), cx)
+            }
             A::Tuple(items) => {
                 let items = items.iter().map(|i| self.expr(i, cx)).collect::<Result<Vec<_>>>()?;
                 Ok(Expr::Row(items))
@@ -204,7 +207,10 @@ impl Binder<'_> {
                 let message = "grouping sets are allowed only in GROUP BY";
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position(e)))
             }
-            A::Wildcard(_) | A::QualifiedWildcard(..) => {
+            A::QualifiedWildcard(..) => {
+                self.expr(&super::stars::for_star(e, crate::parse::markers::whole_row()), cx)
+            }
+            A::Wildcard(_) => {
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"*\"").at(position(e)))
             }
             other => Err(SqlError::unsupported(format!("expression {other}")).at(position(e))),
@@ -435,7 +441,11 @@ impl Binder<'_> {
             let input = Box::new(self.typed_array(a, &element, cx)?);
             return Ok(Expr::Cast { from: input.ty(), input, to, context: CastContext::Explicit });
         }
-        let inner = self.expr(e, cx)?;
+        let mut inner = self.expr(e, cx)?;
+        // Only stored text names a type by its mark.
+        if to.user_type().is_some() && data_type.to_string().contains('\0') {
+            inner = self.with_added_fields(inner, &to);
+        }
         self.params.note_cast(&inner, &to);
         let value = self.coerce(inner, &to, CastContext::Explicit, position(e))?;
         self.declare_result(&to);

@@ -15,7 +15,7 @@ use super::json::{JsonRows, makes_json};
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
 use crate::parse::VARIADIC;
-use crate::parse::markers::{is_whole_row, whole_row};
+use crate::parse::markers::whole_row;
 
 /// The extension that has a function, which may be one of PostgreSQL's own as well.
 pub(super) fn extension_with(function: &str) -> Option<&'static str> {
@@ -96,10 +96,10 @@ impl Binder<'_> {
     }
 
     /// `ROW(...)`, in which `t.*` stands for columns.
-    fn row(&mut self, args: &[&ast::Expr], cx: &mut Cx<'_, '_>) -> Result<Expr> {
+    pub(super) fn row(&mut self, args: &[&ast::Expr], cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let mut items = Vec::with_capacity(args.len());
         for e in args {
-            let is_star = matches!(e, ast::Expr::CompoundIdentifier(parts) if parts.last().is_some_and(|p| is_whole_row(&p.value)));
+            let is_star = super::stars::is_table_star(e);
             let item = self.expr(e, cx)?;
             match super::row::unpacked(&item).filter(|_| is_star) {
                 Some(columns) => items.extend_from_slice(columns),
@@ -356,6 +356,10 @@ impl Binder<'_> {
         {
             return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
         }
+        // Otherwise `date(day)` would go through the session's time zone, and could not be indexed.
+        if name == "date" && types == [DataType::Date] {
+            return Ok(args.into_iter().next().expect("there is one"));
+        }
         match lookup_function(name, &types) {
             Ok(function) if name == "set_limit" && self.has_function(function.def) => {
                 self.set_limit(args, at)
@@ -419,6 +423,13 @@ impl Binder<'_> {
     /// Casts between texts and object identifiers that need the catalog. `None`: an ordinary cast.
     pub(super) fn reg_cast(&mut self, expr: &Expr, from: &DataType, to: &DataType) -> Result<Option<Expr>> {
         let named = |t: &DataType| t.is_oid_like() && *t != DataType::Oid;
+        if let (Expr::Const(Datum::Text(name), _), DataType::Plain(_)) = (expr, to)
+            && to.names_objects()
+            && !self.verbatim
+            && let Ok(value) = self.resolver.reg_literal(name, to)
+        {
+            return Ok(Some(Expr::Const(value, to.clone())));
+        }
         if from.is_string() && named(to) {
             if let Expr::Const(Datum::Text(s), _) = expr {
                 return Ok(Some(Expr::Const(self.resolver.reg_literal(s, to)?, to.clone())));
@@ -447,7 +458,7 @@ impl Resolver<'_> {
             to,
         )
         .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
-        .map(|oid| Datum::Int(i64::from(oid)))
+        .map(|oid| meridian_datum::plain::text_search::naming(oid, to))
     }
 }
 

@@ -217,30 +217,6 @@ impl Binder<'_> {
         Ok(Some(query))
     }
 
-    /// Replaces each `NEW.*` and `(value).*` in VALUES by its fields; `None` if there is no star.
-    fn without_stars(&mut self, v: &ast::Values, scope: &Scope<'_>) -> Result<Option<ast::Values>> {
-        let is_star =
-            |e: &ast::Expr| matches!(e, ast::Expr::QualifiedWildcard(..)) || super::row::is_expanded(e);
-        if !v.rows.iter().any(|row| row.content.iter().any(is_star)) {
-            return Ok(None);
-        }
-        let mut expanded = v.clone();
-        for row in &mut expanded.rows {
-            for e in std::mem::take(&mut row.content) {
-                if !is_star(&e) {
-                    row.content.push(e);
-                    continue;
-                }
-                let whole = for_star(&e, crate::parse::markers::whole_row());
-                let ty = self.expr(&whole, &mut Cx::new(scope, Clause::Values))?.ty();
-                for field in ty.base().fields() {
-                    row.content.push(for_star(&e, ast::Ident::with_quote('"', field.name.as_str())));
-                }
-            }
-        }
-        Ok(Some(expanded))
-    }
-
     fn insert_values(
         &mut self,
         table: &TableRef,
@@ -251,7 +227,7 @@ impl Binder<'_> {
         parent: &Scope<'_>,
     ) -> Result<(Rel, Vec<(usize, Expr)>)> {
         let expanded = self.without_stars(v, parent)?;
-        let v = expanded.as_ref().unwrap_or(v);
+        let v = expanded.as_deref().unwrap_or(v);
         let width = v.rows.first().map_or(0, |r| r.content.len());
         let mut defaults: HashMap<usize, Expr> = HashMap::new();
         let mut rows = Vec::with_capacity(v.rows.len());
@@ -446,18 +422,4 @@ pub(super) fn check_insertable(
 /// `true` for the keyword DEFAULT, which sqlparser reads as an identifier.
 pub(super) fn is_default(e: &ast::Expr) -> bool {
     matches!(e, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("default"))
-}
-
-/// `t.*` or `(value).*` with a name in the place of its star.
-fn for_star(e: &ast::Expr, name: ast::Ident) -> ast::Expr {
-    if let ast::Expr::QualifiedWildcard(table, _) = e {
-        let parts = table.0.iter().filter_map(|part| part.as_ident()).cloned();
-        return ast::Expr::CompoundIdentifier(parts.chain([name]).collect());
-    }
-    let mut named = e.clone();
-    if let ast::Expr::CompoundFieldAccess { access_chain, .. } = &mut named {
-        access_chain.pop();
-        access_chain.push(ast::AccessExpr::Dot(ast::Expr::Identifier(name)));
-    }
-    named
 }

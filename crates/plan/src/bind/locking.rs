@@ -78,11 +78,16 @@ impl Binder<'_> {
 
     /// Makes an uncorrelated locking subquery run once. The optimizer copies conditions into each partition, and each
     /// copy could claim other rows.
-    pub(super) fn once_if_locking(&mut self, mut bound: BoundQuery) -> BoundQuery {
+    pub(super) fn once_if_locking(&mut self, bound: BoundQuery) -> BoundQuery {
         let is_claim = bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
         if !is_claim || !bound.rel.free_cols().is_empty() || bound.rel.reads_outer_work() {
             return bound;
         }
+        self.materialized(bound)
+    }
+
+    /// Makes an uncorrelated subquery run once, however often its rows are read.
+    pub(super) fn materialized(&mut self, mut bound: BoundQuery) -> BoundQuery {
         let index = self.draft.ctes.len();
         let exprs =
             bound.columns.iter().map(|c| (self.draft.new_col(), Expr::column(c.col, c.ty.clone()))).collect();

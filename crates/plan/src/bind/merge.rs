@@ -305,7 +305,8 @@ impl Binder<'_> {
         let MergeInsertKind::Values(values) = &insert.kind else {
             return Err(SqlError::unsupported("this form of INSERT in MERGE"));
         };
-        let [row] = values.rows.as_slice() else {
+        let expanded = self.without_stars(values, &rows.source)?;
+        let [row] = expanded.as_deref().unwrap_or(values).rows.as_slice() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "MERGE inserts one row at a time"));
         };
         let columns = self.insert_columns(table, &insert.columns, &rows.source)?;

@@ -239,6 +239,9 @@ impl Binder<'_> {
 
     /// The call that an operator means, its arguments cast; folded when constant.
     pub(super) fn operator(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
+        if let Some(refusal) = self.order_of_xmin(symbol, [&l, &r]) {
+            return Ok(refusal);
+        }
         self.check_xmin_operands(symbol, &l, &r, at)?;
         let call = self.operator_call(symbol, vec![l, r], at)?;
         self.by_pages(call, at)
@@ -301,6 +304,7 @@ impl Binder<'_> {
             }
             cast.push(self.coerce_argument(a, t, at)?);
         }
+        self.define_search_argument(function.def.name, function.def.args, &mut cast)?;
         self.collated_call(function, cast).at(at)
     }
 

@@ -20,6 +20,8 @@ pub(super) fn with_marked_rows<T: VisitMut + Clone>(tree: &T) -> T {
             && let Some(marked) = marked_rows(f)
         {
             *f = marked;
+        } else if matches!(e, ast::Expr::QualifiedWildcard(..)) {
+            *e = super::stars::for_star(e, crate::parse::markers::whole_row());
         }
     });
     copy

@@ -205,6 +205,9 @@ impl Binder<'_> {
 
     /// VALUES: the columns take the common types of their rows.
     pub(super) fn values(&mut self, v: &ast::Values, scope: &Scope<'_>) -> Result<BoundQuery> {
+        // A view of an earlier release has one column for `(value).*`. Later ones are stored without stars.
+        let expanded = if self.resolver.stored.is_none() { self.without_stars(v, scope)? } else { None };
+        let v = expanded.as_deref().unwrap_or(v);
         let width = v.rows.first().map_or(0, |r| r.content.len());
         let mut columns: Vec<Vec<(Expr, u32)>> =
             (0..width).map(|_| Vec::with_capacity(v.rows.len())).collect();
@@ -363,6 +366,8 @@ impl Binder<'_> {
     pub(super) fn with(&mut self, with: &ast::With, scope: &mut Scope<'_>, q: &ast::Query) -> Result<()> {
         let uses = count_relations(q);
         for cte in in_order_of_use(with)? {
+            let named = self.with_column_names(cte, scope)?;
+            let cte = named.as_deref().unwrap_or(cte);
             let name = name_of(&cte.alias.name);
             if scope.ctes.contains_key(&name) {
                 let message = format!("WITH query name \"{name}\" specified more than once");

@@ -3,6 +3,8 @@
 //! PostgreSQL's rules are kept, also where a broader definition would have a meaning here: the step mentions the query
 //! once, in FROM, not where an outer join or an aggregate would have to see all of its rows.
 
+use std::ops::ControlFlow;
+
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
@@ -12,6 +14,7 @@ use super::types::{common_type, needs_equality};
 use super::{At, Binder, BoundQuery, pos};
 use crate::logical::{LogicalRecursive, Rel};
 use crate::physical::{JoinKind, SetOpKind};
+use crate::walk::{Step, walk};
 
 /// `42P19` for a reference in the wrong place.
 pub(super) fn within(name: &str, place: &str) -> SqlError {
@@ -25,6 +28,27 @@ fn reads_work(rel: &Rel, index: usize) -> bool {
 }
 
 impl Binder<'_> {
+    /// `true` if one query level calls an aggregate and has `name` in its own FROM. A subquery between them is allowed.
+    fn aggregates_beside(&self, term: &SetExpr, name: &str) -> bool {
+        let (mut outer, mut reads, mut aggregates) = (Vec::new(), false, false);
+        let found = walk(term, &mut |step| {
+            match step {
+                Step::Query => outer.push((std::mem::take(&mut reads), std::mem::take(&mut aggregates))),
+                Step::QueryEnd => (reads, aggregates) = outer.pop().unwrap_or_default(),
+                Step::Relation(relation) => {
+                    reads |= super::names_of(relation).is_ok_and(|parts| parts == [name])
+                }
+                Step::Expr(ast::Expr::Function(f)) if f.over.is_none() => {
+                    aggregates |= !f.within_group.is_empty()
+                        || super::func::call_syntax(f).is_ok_and(|call| self.names_aggregate(&call.written));
+                }
+                Step::Expr(_) => {}
+            }
+            if reads && aggregates { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        found.is_break()
+    }
+
     /// Binds a common table expression that mentions itself.
     pub(super) fn recursive_query(
         &mut self,
@@ -62,6 +86,15 @@ impl Binder<'_> {
             .insert(name.to_owned(), CteEntry { columns: columns.clone(), origins: Vec::new(), source });
         let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
         check_places(&step.rel, index, name).map_err(|e| e.or_position(at))?;
+        if self.aggregates_beside(right, name)
+            && step.rel.any(
+                &|rel| matches!(rel, Rel::Aggregate(a) if !a.aggs.is_empty() && reads_work(&a.input, index)),
+            )
+        {
+            return Err(invalid(
+                "aggregate functions are not allowed in a recursive query's recursive term".to_owned(),
+            ));
+        }
         let step_at = set_expr_position(right);
         if base.columns.len() != step.columns.len() {
             let message = "each UNION query must have the same number of columns";
@@ -141,10 +174,6 @@ fn check_places(rel: &Rel, index: usize, name: &str) -> Result<()> {
             }
             _ => {}
         },
-        Rel::Aggregate(a) if !a.aggs.is_empty() && reads(&a.input) => {
-            let message = "aggregate functions are not allowed in a recursive query's recursive term";
-            return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
-        }
         _ => {}
     }
     let mut outcome = Ok(());

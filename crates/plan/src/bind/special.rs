@@ -73,6 +73,23 @@ impl Binder<'_> {
         }
         let ty = self.unify("ARRAY", &mut items)?;
         let elements = items.into_iter().map(|(e, _)| e).collect();
+        // Stored definitions keep the type that their columns and entries have.
+        let is_stored = self.resolver.stored.is_some()
+            || self.findings.is_some()
+            || matches!(
+                cx.clause,
+                Clause::Check
+                    | Clause::Default
+                    | Clause::IndexExpression
+                    | Clause::IndexPredicate
+                    | Clause::Generated
+            );
+        if matches!(ty, DataType::Array(_))
+            && !is_stored
+            && matches!(self.common_declared(&a.elem), Some(DataType::User(_)))
+        {
+            return Ok(Expr::Array { elements, ty: DataType::array(ty) });
+        }
         Ok(Expr::Array { elements, ty: array_of(ty)? })
     }
 
@@ -86,13 +103,16 @@ impl Binder<'_> {
         let mut items = Vec::with_capacity(a.elem.len());
         for e in &a.elem {
             items.push(match e {
-                ast::Expr::Array(inner) => (self.typed_array(inner, element, cx)?, position(e)),
+                ast::Expr::Array(inner) if !element.base().is_array() => {
+                    (self.typed_array(inner, element, cx)?, position(e))
+                }
                 _ => (self.expr(e, cx)?, position(e)),
             });
         }
         // Where one of them is an array, all are, and the whole has a dimension more.
         let ty = DataType::array(element.clone());
-        let of = if items.iter().any(|(item, _)| item.ty().is_array()) { &ty } else { element };
+        let is_level = |own: DataType| own.is_array() && !own.same_type(&element.of_values());
+        let of = if items.iter().any(|(item, _)| is_level(item.ty())) { &ty } else { element };
         let elements = items.into_iter().map(|(item, at)| self.coerce(item, of, CastContext::Explicit, at));
         Ok(Expr::Array { elements: elements.collect::<Result<_>>()?, ty: ty.clone() })
     }

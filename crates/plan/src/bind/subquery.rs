@@ -196,14 +196,34 @@ impl Binder<'_> {
         self.compare(&symbol, row, Expr::Row(columns), at)
     }
 
+    /// The columns of a correlated subquery's only row, as the fields of a value that is computed once.
+    fn shared_row(&mut self, bound: BoundQuery) -> Result<Vec<Expr>> {
+        let ty = super::row::of_columns(
+            &bound.columns.iter().map(|c| (c.name.as_str().into(), c.ty.clone())).collect::<Vec<_>>(),
+        );
+        let row = super::row::packed(
+            bound.columns.iter().map(|c| Expr::column(c.col, c.ty.clone())).collect(),
+            ty.clone(),
+        );
+        let col = self.draft.new_col();
+        let rel = crate::logical::Rel::Project { input: Box::new(bound.rel), exprs: vec![(col, row)] };
+        let columns = vec![super::query::OutCol::typed(String::new(), col, ty.clone(), (0, 0))];
+        let input = Box::new(unplanned(UnplannedKind::Scalar, BoundQuery { rel, columns }, ty, None));
+        let fields = self.fields(&Expr::Shared { input, id: Expr::SHARED_BY_LIST + col }, 0)?;
+        Ok(fields.into_iter().map(|field| field.expr).collect())
+    }
+
     /// The columns of a subquery's only row, as a scalar subquery each.
     pub(super) fn row_of_subquery(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<Vec<Expr>> {
-        let bound = self.nested_query(q, cx)?;
+        let mut bound = self.nested_query(q, cx)?;
         let mut is_volatile = false;
         bound.rel.for_each_expr(&mut |e| is_volatile |= e.is_volatile());
         if is_volatile {
-            let at = super::pos(ast::Spanned::span(q));
-            return Err(SqlError::unsupported("a volatile function in a subquery of several columns").at(at));
+            // Each copy of the subquery would draw other values.
+            if !bound.rel.free_cols().is_empty() {
+                return self.shared_row(bound);
+            }
+            bound = self.materialized(bound);
         }
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         let mut out = Vec::with_capacity(cols.len());

@@ -596,6 +596,7 @@ impl Binder<'_> {
                 for ((a, p), ty) in args.into_iter().zip(def.args) {
                     cast.push(self.coerce(a, &column_type(*ty), CastContext::Implicit, p)?);
                 }
+                self.define_search_argument(def.name, def.args, &mut cast)?;
                 let outputs = def.columns.iter().map(|(name, ty)| (Arc::from(*name), column_type(*ty)));
                 Ok((SetFunction::Rows(def), cast, outputs.collect()))
             }

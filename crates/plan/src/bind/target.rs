@@ -123,6 +123,9 @@ impl Binder<'_> {
     pub(super) fn default_expr(&mut self, ast: &ast::Expr, column: &ColumnDesc) -> Result<Expr> {
         let scope = Scope::default();
         let mut bound = self.expr(ast, &mut Cx::new(&scope, Clause::Default))?;
+        if column.default.is_some() && column.ty.user_type().is_some() {
+            bound = self.with_added_fields(bound, &column.ty);
+        }
         // As in PostgreSQL, a literal that is too long for its column fails only where the default is used.
         if matches!(bound, Expr::Const(_, DataType::Unknown))
             && matches!(column.ty, DataType::Varchar(Some(_)) | DataType::Char(Some(_)))

@@ -186,7 +186,7 @@ impl Binder<'_> {
         if *to == DataType::Unknown {
             return Ok(Expr::Const(Datum::text(text), DataType::Unknown));
         }
-        if to.is_oid_like() && *to != DataType::Oid {
+        if to.names_objects() {
             let datum = self.resolver.reg_literal(text, to).at(position)?;
             return Ok(Expr::Const(datum, to.clone()));
         }
@@ -525,7 +525,9 @@ pub(super) fn is_immutable_cast(from: &DataType, to: &DataType) -> bool {
     if to.holds_names() && (textual(from) || from.element().is_some_and(|e| textual(&e))) {
         return false;
     }
-    !(depends(from) != depends(to) || textual(from) && temporal(to) || depends(from) && textual(to))
+    !(depends(from) != depends(to)
+        || textual(from) && temporal(to)
+        || (depends(from) || from.names_objects()) && textual(to))
 }
 
 /// `now`, `today` and the like are read when the literal is.

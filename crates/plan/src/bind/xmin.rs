@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use meridian_datum::{DataType, Result, SqlError};
+use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility};
 use meridian_introspection::CatalogFunction;
 
 use super::system_column::{MARKED_VERSION, ROW_VERSION};
@@ -70,6 +70,24 @@ impl Xmins {
     }
 }
 
+fn refusal(usage: &str) -> SqlError {
+    SqlError::unsupported(format!("{usage} xmin"))
+        .with_detail("xmin is a hash of the row's version, and not the number of a transaction.")
+        .with_hint("Store txid_current() or a time in a column, or follow a change stream.")
+}
+
+static REFUSE: FunctionDef = FunctionDef {
+    name: "order_of_xmin",
+    args: &[Ty::Any],
+    variadic: false,
+    result: Ty::Bool,
+    strict: true,
+    volatility: Volatility::Stable,
+    eval: |_, _| Err(refusal("ordering by")),
+    kernel: None,
+    extension: "",
+};
+
 fn has_transaction_id(e: &Expr) -> bool {
     use CatalogFunction as F;
     e.any(&mut |e| {
@@ -92,10 +110,19 @@ impl Binder<'_> {
         if self.resolver.stored.is_some() || !self.draft.xmins.is_xmin(value) {
             return Ok(());
         }
-        Err(SqlError::unsupported(format!("{usage} xmin"))
-            .with_detail("xmin is a hash of the row's version, and not the number of a transaction.")
-            .with_hint("Store txid_current() or a time in a column, or follow a change stream.")
-            .at(at))
+        Err(refusal(usage).at(at))
+    }
+
+    /// In a routine, `xmin < value` fails only when it meets a row. So a migration that copies rows by their age installs
+    /// on an empty table.
+    pub(super) fn order_of_xmin(&self, symbol: &str, operands: [&Expr; 2]) -> Option<Expr> {
+        let xmin = operands.into_iter().find(|operand| self.draft.xmins.is_xmin(operand))?;
+        let is_run =
+            !self.ctx.variables.0.is_empty() && self.findings.is_none() && self.resolver.stored.is_none();
+        let function =
+            ResolvedFunction { def: &REFUSE, arg_types: vec![xmin.ty()], result_type: DataType::Bool };
+        (is_run && matches!(symbol, "<" | "<=" | ">" | ">="))
+            .then(|| Expr::Call { function: function.into(), args: vec![xmin.clone()] })
     }
 
     /// Refuses an operator that orders by `xmin`, or compares it with the number of the current transaction.

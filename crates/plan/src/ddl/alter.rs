@@ -372,6 +372,7 @@ fn is_of_session(e: &Expr) -> bool {
         | Expr::Param { .. }
         | Expr::Subquery(_)
         | Expr::Unplanned(_) => true,
+        Expr::Const(value, ty @ DataType::Plain(_)) => crate::bind::text_search::is_users(value, ty),
         Expr::Const(_, ty) => ty.is_oid_like() && *ty != DataType::Oid,
         _ => false,
     })

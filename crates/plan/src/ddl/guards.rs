@@ -247,6 +247,7 @@ pub(crate) fn stops_writers(hint: Hint) -> bool {
         | Hint::Parameters
         | Hint::Options
         | Hint::Connections
+        | Hint::Closed
         | Hint::Settings
         | Hint::Locale
         | Hint::Template => false,

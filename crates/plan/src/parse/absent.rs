@@ -9,7 +9,7 @@ use super::defined::DefinedSyntax;
 use super::domains::with_parser;
 
 /// The command tags. The words behind DROP are the kind.
-const TAGS: [&str; 16] = [
+const TAGS: [&str; 14] = [
     "DROP ACCESS METHOD",
     "DROP CONVERSION",
     "DROP FOREIGN DATA WRAPPER",
@@ -20,8 +20,6 @@ const TAGS: [&str; 16] = [
     "DROP RULE",
     "DROP SERVER",
     "DROP TABLESPACE",
-    "DROP TEXT SEARCH CONFIGURATION",
-    "DROP TEXT SEARCH DICTIONARY",
     "DROP TEXT SEARCH PARSER",
     "DROP TEXT SEARCH TEMPLATE",
     "DROP TRANSFORM",

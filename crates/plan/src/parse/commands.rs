@@ -66,8 +66,6 @@ pub(crate) enum Command {
     Placement(Box<super::PlacementSyntax>),
     /// `ALTER DATABASE` about regions
     Region(Box<RegionSyntax>),
-    /// `ALTER DATABASE ... CONNECTION LIMIT`
-    LimitConnections { database: String, position: u32, limit: i32 },
     /// `ALTER DATABASE ... SET`, `RESET`. Without a setting all are reset.
     DatabaseSetting { database: String, setting: Option<String>, value: Option<String> },
     /// `ALTER SEQUENCE`
@@ -199,7 +197,7 @@ pub(super) fn read(
         "ROLLBACK" | "ABORT" => rollback(&mut c)?,
         "SAVEPOINT" => SessionStatement::Savepoint(c.ident()?),
         "RELEASE" => {
-            let _ = c.word("SAVEPOINT");
+            let _ = c.peek_nth(1).is_some() && c.word("SAVEPOINT");
             SessionStatement::Release(c.ident()?)
         }
         "SET" if c.word("CONSTRAINTS") => return references::set_constraints(&mut c).map(Some),
@@ -219,7 +217,7 @@ pub(super) fn read(
         }
         "SHOW" => show(&mut c)?,
         "DEALLOCATE" => {
-            let _ = c.word("PREPARE");
+            let _ = c.peek_nth(1).is_some() && c.word("PREPARE");
             if c.word("ALL") {
                 SessionStatement::Deallocate(None)
             } else {
@@ -353,7 +351,7 @@ fn chain(c: &mut Cursor<'_>) -> Result<bool> {
 fn rollback(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     let _ = c.word("WORK") || c.word("TRANSACTION");
     if c.word("TO") {
-        let _ = c.word("SAVEPOINT");
+        let _ = c.peek_nth(1).is_some() && c.word("SAVEPOINT");
         return Ok(SessionStatement::RollbackTo(c.ident()?));
     }
     Ok(SessionStatement::Rollback { chain: chain(c)? })
@@ -442,6 +440,7 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
         return Ok(SessionStatement::Set { name: "search_path".into(), value: list_value(c, true)?, local });
     }
     let name = c.dotted()?.join(".").to_lowercase();
+    c.refuse("SET ... ", &["FROM CURRENT"])?;
     if !(c.token(&Token::Eq) || c.word("TO")) && name != "role" {
         return Err(c.error());
     }
@@ -537,7 +536,7 @@ pub(super) fn table_name(c: &mut Cursor<'_>) -> Result<TableName> {
 }
 
 fn prepare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usize)) -> Result<Command> {
-    if c.word("TRANSACTION") {
+    if matches!(c.peek_nth(1), Some(Token::SingleQuotedString(_))) && c.word("TRANSACTION") {
         let gid = super::types::string(c)?;
         c.expect_end()?;
         return Ok(Command::Session(SessionStatement::PrepareTransaction(gid)));

@@ -121,7 +121,7 @@ fn legacy(c: &mut Cursor<'_>, o: &mut CopyOptions) -> Result<()> {
             set(&mut o.header, CopyHeader::Present, at)?;
         } else if c.word("FREEZE") {
             set(&mut o.freeze, true, at)?;
-        } else if c.word("DELIMITER") || c.word("DELIMITERS") {
+        } else if c.word("DELIMITER") || c.word("DELIMITERS") || c.phrase("USING DELIMITERS") {
             set(&mut o.delimiter, text_of(c)?, at)?;
         } else if c.word("NULL") {
             set(&mut o.null, text_of(c)?, at)?;

@@ -43,7 +43,10 @@ pub(super) fn declare(c: &mut Cursor<'_>, source: &Arc<str>, range: (usize, usiz
 /// `FETCH [direction] [FROM | IN] name` or `MOVE ...`, after the first word.
 pub(super) fn fetch(c: &mut Cursor<'_>, is_move: bool) -> Result<SessionStatement> {
     use FetchDirection as D;
-    let direction = if c.word("NEXT") {
+    let direction = if c.peek_nth(1).is_none() && !c.is_word("ALL") {
+        // The last word is the cursor's name, whatever else it can mean.
+        D::Forward(1)
+    } else if c.word("NEXT") {
         D::Forward(1)
     } else if c.word("PRIOR") {
         D::Forward(-1)
@@ -62,7 +65,6 @@ pub(super) fn fetch(c: &mut Cursor<'_>, is_move: bool) -> Result<SessionStatemen
     } else if c.word("BACKWARD") {
         D::Forward(-count(c)?.unwrap_or(1))
     } else {
-        // The word may be the cursor's name.
         let _ = c.tokens.len() > c.at + 1 && c.word("FORWARD");
         D::Forward(count(c)?.unwrap_or(1))
     };

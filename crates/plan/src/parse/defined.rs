@@ -10,11 +10,23 @@ use super::cursor::Cursor;
 use super::domains::with_parser;
 use super::routines::{ParameterSyntax, RoutineName, comma_separated, parameters, routine_name};
 use super::subject::{self, Subject};
+use super::text_search::{self, CONFIGURATION, DICTIONARY, SearchSyntax};
 
 /// A statement about aggregates, operators or casts.
 #[derive(Debug)]
 pub(crate) enum DefinedSyntax {
     EventTrigger(super::EventTriggerSyntax),
+    TextSearch(Subject, SearchSyntax),
+    /// `ALTER EXTENSION ... UPDATE`
+    UpdateExtension {
+        name: String,
+        version: Option<String>,
+    },
+    /// `ALTER EXTENSION ... SET SCHEMA`
+    MoveExtension {
+        name: String,
+        schema: ast::Ident,
+    },
     Aggregate {
         name: TableName,
         or_replace: bool,
@@ -66,10 +78,10 @@ pub(crate) enum DefinedSyntax {
         database: String,
         name: String,
     },
-    /// `ALTER DATABASE ... IS_TEMPLATE`
-    MarkTemplate {
+    /// `ALTER DATABASE` with options, by their names in lower case. `None` is DEFAULT.
+    DatabaseOptions {
         database: String,
-        value: Option<String>,
+        options: Vec<(String, Option<String>)>,
     },
     /// `RENAME TO`
     Rename {
@@ -142,7 +154,10 @@ impl Setting {
 
     /// The value as a qualified name.
     pub(crate) fn dotted(&self, source: &str) -> Result<Vec<String>> {
-        self.read(source, |c| c.dotted())
+        match self.tokens.as_slice() {
+            [TokenWithSpan { token: Token::SingleQuotedString(name), .. }] => Ok(vec![name.clone()]),
+            _ => self.read(source, |c| c.dotted()),
+        }
     }
 
     /// The value as text; empty where there is none.
@@ -161,9 +176,9 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let or_replace = verb == "CREATE" && c.words(&["OR", "REPLACE"]);
     let is_other = c.words(&["OPERATOR", "CLASS"]) || c.words(&["OPERATOR", "FAMILY"]);
-    let kind = ["AGGREGATE", "OPERATOR", "CAST", "STATISTICS", "COLLATION"]
+    let kind = ["AGGREGATE", "OPERATOR", "CAST", "STATISTICS", "COLLATION", CONFIGURATION, DICTIONARY]
         .into_iter()
-        .find(|kind| !is_other && c.word(kind));
+        .find(|kind| !is_other && c.phrase(kind));
     let statement = match (verb, kind) {
         ("CREATE", Some("AGGREGATE")) => aggregate(c, or_replace)?,
         ("CREATE", Some("OPERATOR")) if !or_replace => {
@@ -177,9 +192,13 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
             };
             DefinedSyntax::Collation { name, if_not_exists, source }
         }
+        ("CREATE", Some(kind @ (CONFIGURATION | DICTIONARY))) if !or_replace => {
+            DefinedSyntax::TextSearch(subject::named(kind, c)?, SearchSyntax::Create(settings(c)?))
+        }
+        ("ALTER", None) if !is_other && c.word("EXTENSION") => alter_extension(c)?,
         ("CREATE", Some("CAST")) if !or_replace => cast(c)?,
         ("CREATE", Some("STATISTICS")) if !or_replace => statistics(c)?,
-        ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS" | "COLLATION"))) => {
+        ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS" | "COLLATION" | CONFIGURATION | DICTIONARY))) => {
             let if_exists = kind == "STATISTICS" && c.words(&["IF", "EXISTS"]);
             let what = subject::named(kind, c)?;
             if kind == "STATISTICS" && c.words(&["SET", "STATISTICS"]) {
@@ -192,6 +211,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 DefinedSyntax::Rename { what, name: c.ident()? }
             } else if c.words(&["SET", "SCHEMA"]) {
                 DefinedSyntax::Move { what, schema: c.ident()? }
+            } else if matches!(kind, CONFIGURATION | DICTIONARY) {
+                DefinedSyntax::TextSearch(what, text_search::alter(kind, c)?)
             } else if kind == "OPERATOR" && c.word("SET") {
                 DefinedSyntax::Estimators { what, options: settings(c)? }
             } else {
@@ -200,7 +221,10 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
                 );
             }
         }
-        ("DROP", Some(kind @ ("OPERATOR" | "CAST" | "STATISTICS" | "COLLATION"))) => {
+        (
+            "DROP",
+            Some(kind @ ("OPERATOR" | "CAST" | "STATISTICS" | "COLLATION" | CONFIGURATION | DICTIONARY)),
+        ) => {
             let if_exists = c.words(&["IF", "EXISTS"]);
             let mut what = vec![subject::named(kind, c)?];
             while c.token(&Token::Comma) {
@@ -217,6 +241,17 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     };
     c.expect_end()?;
     Ok(Some(Command::Defined(Box::new(statement))))
+}
+
+fn alter_extension(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
+    let name = c.ident()?;
+    c.refuse("ALTER EXTENSION ... ", &["ADD", "DROP"])?;
+    if c.phrase("SET SCHEMA") {
+        return Ok(DefinedSyntax::MoveExtension { name, schema: super::ddl::names::identifier(c)? });
+    }
+    c.expect_word("UPDATE")?;
+    let version = c.word("TO").then(|| super::commands::setting_parameter(c)).transpose()?;
+    Ok(DefinedSyntax::UpdateExtension { name, version })
 }
 
 fn aggregate(c: &mut Cursor<'_>, or_replace: bool) -> Result<DefinedSyntax> {
@@ -366,7 +401,7 @@ pub(super) fn operand_types(c: &mut Cursor<'_>) -> Result<Vec<ast::DataType>> {
 }
 
 /// `(name [= value], ...)`
-fn settings(c: &mut Cursor<'_>) -> Result<Vec<Setting>> {
+pub(super) fn settings(c: &mut Cursor<'_>) -> Result<Vec<Setting>> {
     c.expect(&Token::LParen)?;
     let (group, source) = (c.group()?, c.source);
     let setting = |tokens: &[TokenWithSpan]| {

@@ -111,6 +111,15 @@ impl Dialect for Postgres {
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         let [next, second, third] = parser.peek_tokens_ref();
         Some(Ok(match &next.token {
+            // An operator without an operand is a label: `SELECT 1 like, 2 or FROM t`.
+            Token::Word(w)
+                if (is_matching(w.keyword)
+                    || matches!(w.keyword, Keyword::AND | Keyword::OR | Keyword::IS))
+                    && (second.token == Token::Comma || is_keyword(second, Keyword::FROM)) =>
+            {
+                NONE
+            }
+            Token::Word(w) if w.keyword == Keyword::OPERATOR && second.token != Token::LParen => NONE,
             Token::Word(w) if w.quote_style.is_none() => match w.keyword {
                 Keyword::COLLATE => return BASE.get_next_precedence(parser).or(Some(Ok(NONE))),
                 Keyword::AT
@@ -189,6 +198,21 @@ impl Dialect for Postgres {
         }
         let [first, second] = parser.peek_tokens_ref();
         match &first.token {
+            // Behind a dot every word is a name: `queue.create(...)`.
+            Token::Word(w)
+                if second.token == Token::LParen
+                    && parser.index() > 0
+                    && parser.get_current_token().token == Token::Period
+                    && key_word(&w.value).is_some() =>
+            {
+                Some(parser.parse_identifier().and_then(|name| parser.parse_function(vec![name].into())))
+            }
+            Token::Word(w)
+                if matches!(second.token, Token::RArrow | Token::Assignment)
+                    && key_word(&w.value).is_some_and(|k| k.category == Category::TypeOrFunction) =>
+            {
+                Some(parser.parse_identifier().map(Expr::Identifier))
+            }
             Token::Plus | Token::Minus => {
                 let op = if first.token == Token::Plus { UnaryOperator::Plus } else { UnaryOperator::Minus };
                 Some(prefixed(parser, SIGN, |expr| Expr::UnaryOp { op, expr }))
@@ -408,6 +432,11 @@ impl Postgres {
             return is_type.then_some(Begins::TypedString);
         }
         if BASE.is_reserved_for_identifier(w.keyword) && second.token != Token::LParen {
+            return Some(Begins::Name);
+        }
+        if w.keyword == Keyword::INTERVAL
+            && !matches!(second.token, Token::LParen | Token::Number(..) | Token::Placeholder(_))
+        {
             return Some(Begins::Name);
         }
         let is_misplaced = match known?.category {

@@ -65,6 +65,7 @@ mod session_only;
 mod strings;
 mod subject;
 mod subscriptions;
+pub(crate) mod text_search;
 mod triggers;
 mod types;
 mod utility;
@@ -146,6 +147,8 @@ pub struct ParsedStatement {
     pub(crate) hints: Option<Arc<str>>,
     /// See [`Self::with_keys`].
     pub(crate) keeps_keys: bool,
+    /// See [`Self::in_routine`].
+    pub(crate) is_in_routine: bool,
     /// See [`Self::in_batches`].
     pub(crate) is_batched: bool,
     /// See [`Self::as_expiry`].
@@ -222,6 +225,13 @@ impl ParsedStatement {
     #[must_use]
     pub fn with_keys(mut self) -> Self {
         self.keeps_keys = true;
+        self
+    }
+
+    /// Marks a statement whose rows go to a routine. A `regclass` in them stays one, where a client gets its text.
+    #[must_use]
+    pub fn in_routine(mut self) -> Self {
+        self.is_in_routine = true;
         self
     }
 
@@ -406,6 +416,7 @@ fn parse_statement(
         is_deep: true,
         hints: None,
         keeps_keys: false,
+        is_in_routine: false,
         is_batched: false,
         is_expiry: false,
         only_defines: false,

@@ -14,7 +14,6 @@ use super::cursor::Cursor;
 const MISSING: &[(&str, &[&str])] = &[
     ("ACCESS METHOD", &["CREATE"]),
     ("CONVERSION", &["CREATE", "ALTER"]),
-    ("DATABASE", &["ALTER"]),
     ("DOMAIN", &["ALTER"]),
     ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER"]),
     ("FOREIGN TABLE", &["CREATE", "ALTER"]),
@@ -25,7 +24,8 @@ const MISSING: &[(&str, &[&str])] = &[
     ("SERVER", &["CREATE", "ALTER"]),
     ("SYSTEM", &["ALTER"]),
     ("TABLESPACE", &["CREATE", "ALTER"]),
-    ("TEXT SEARCH", &["CREATE", "ALTER"]),
+    ("TEXT SEARCH PARSER", &["CREATE", "ALTER"]),
+    ("TEXT SEARCH TEMPLATE", &["CREATE", "ALTER"]),
     ("TRANSFORM", &["CREATE"]),
     ("TYPE", &["CREATE", "ALTER"]),
     ("USER MAPPING", &["CREATE", "ALTER"]),
@@ -70,7 +70,7 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Comm
         if c.word("DATABASE") {
             return database(c).map(Some);
         }
-        let _ = c.words(&["OR", "REPLACE"]) || c.word("CONSTRAINT") || c.word("TRUSTED");
+        let _ = c.words(&["OR", "REPLACE"]) || c.word("CONSTRAINT") || c.word("TRUSTED") || c.word("DEFAULT");
         let _ = c.word("PROCEDURAL");
     }
     let kind = MISSING.iter().find(|(kind, verbs)| {
@@ -100,7 +100,7 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
         let at = c.position();
         let option = if names_limit(c) { CONNECTION_LIMIT.to_owned() } else { c.ident()? };
         let _ = c.token(&Token::Eq);
-        if option == "owner" && !c.word("DEFAULT") {
+        if option == "owner" && !c.is_word("DEFAULT") {
             owner = Some(super::roles::role_name(c)?);
             seen.push(option);
             continue;
@@ -123,7 +123,8 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
 }
 
 /// The options of CREATE DATABASE whose values the binder checks.
-const BOUND_OPTIONS: [&str; 10] = [
+const BOUND_OPTIONS: [&str; 11] = [
+    "allow_connections",
     "is_template",
     "template",
     "locale",
@@ -151,49 +152,63 @@ fn limit(value: Option<&str>) -> Result<i32> {
     }
 }
 
-/// Reads `DATABASE name {CONNECTION LIMIT | SET | RESET} ...` after ALTER. Otherwise the cursor does not move.
+/// Reads `DATABASE name {options | SET | RESET} ...` after ALTER. Otherwise the cursor does not move.
 pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
-    if c.word("DATABASE") {
-        let position = c.position();
-        if let Ok(database) = c.ident() {
-            if c.words(&["REFRESH", "COLLATION", "VERSION"]) {
-                c.expect_end()?;
-                return Ok(Some(Command::Defined(Box::new(super::DefinedSyntax::RefreshDatabase(database)))));
-            }
-            if c.words(&["RENAME", "TO"]) {
-                let statement = super::DefinedSyntax::RenameDatabase { database, name: c.ident()? };
-                c.expect_end()?;
-                return Ok(Some(Command::Defined(Box::new(statement))));
-            }
-            let is_reset = c.word("RESET");
-            if is_reset || !c.words(&["SET", "TABLESPACE"]) && c.word("SET") {
-                let (setting, value) = match is_reset {
-                    true if c.word("ALL") => (None, None),
-                    true => (Some(c.dotted()?.join(".").to_lowercase()), None),
-                    false => super::commands::setting(c).map(|(name, value)| (Some(name), value))?,
-                };
-                c.expect_end()?;
-                return Ok(Some(Command::DatabaseSetting { database, setting, value }));
-            }
-            let _ = c.word("WITH");
-            if c.word("IS_TEMPLATE") {
-                let _ = c.token(&Token::Eq);
-                let statement = super::DefinedSyntax::MarkTemplate { database, value: value(c)? };
-                c.expect_end()?;
-                return Ok(Some(Command::Defined(Box::new(statement))));
-            }
-            if names_limit(c) {
-                let _ = c.token(&Token::Eq);
-                let at = c.position();
-                let limit = limit(value(c)?.as_deref()).map_err(|e| e.or_position(at))?;
-                c.expect_end()?;
-                return Ok(Some(Command::LimitConnections { database, position, limit }));
-            }
+    if c.word("DATABASE")
+        && let Ok(database) = c.ident()
+        && !c.is_word("OWNER")
+    {
+        if c.words(&["REFRESH", "COLLATION", "VERSION"]) {
+            c.expect_end()?;
+            return Ok(Some(Command::Defined(Box::new(super::DefinedSyntax::RefreshDatabase(database)))));
         }
+        if c.words(&["RENAME", "TO"]) {
+            let statement = super::DefinedSyntax::RenameDatabase { database, name: c.ident()? };
+            c.expect_end()?;
+            return Ok(Some(Command::Defined(Box::new(statement))));
+        }
+        let is_reset = c.word("RESET");
+        if is_reset || !c.is_phrase("SET TABLESPACE") && c.word("SET") {
+            let (setting, value) = match is_reset {
+                true if c.word("ALL") => (None, None),
+                true => (Some(c.dotted()?.join(".").to_lowercase()), None),
+                false => super::commands::setting(c).map(|(name, value)| (Some(name), value))?,
+            };
+            c.expect_end()?;
+            return Ok(Some(Command::DatabaseSetting { database, setting, value }));
+        }
+        let statement = super::DefinedSyntax::DatabaseOptions { database, options: changed_options(c)? };
+        return Ok(Some(Command::Defined(Box::new(statement))));
     }
     c.at = start;
     Ok(None)
+}
+
+/// The options of ALTER DATABASE.
+fn changed_options(c: &mut Cursor<'_>) -> Result<Vec<(String, Option<String>)>> {
+    let mut options: Vec<(String, Option<String>)> = Vec::new();
+    let _ = c.word("WITH") || c.word("SET");
+    while !c.at_end() {
+        if super::ddl::storage::tablespace(c)? {
+            continue;
+        }
+        let at = c.position();
+        let refused = |message: String| Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(at));
+        let option = if names_limit(c) { CONNECTION_LIMIT.to_owned() } else { c.ident()? };
+        let _ = c.token(&Token::Eq);
+        let value = value(c)?;
+        if option == CONNECTION_LIMIT {
+            limit(value.as_deref()).map_err(|e| e.or_position(at))?;
+        } else if !matches!(&*option, "is_template" | "allow_connections") {
+            return refused(format!("option \"{option}\" not recognized"));
+        }
+        if options.iter().any(|(other, _)| *other == option) {
+            return refused("conflicting or redundant options".to_owned());
+        }
+        options.push((option, value));
+    }
+    Ok(options)
 }
 
 /// A value as text; `None` is DEFAULT.
@@ -221,11 +236,10 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
             "encoding" => matches!(plain.replace(['-', '_'], "").as_str(), "utf8" | "unicode" | "6"),
             "tablespace" => plain == "pg_default",
             "strategy" => matches!(plain.as_str(), "wal_log" | "file_copy"),
-            "allow_connections" => matches!(plain.as_str(), "true" | "on" | "1" | "yes"),
             _ => false,
         }
     };
-    let known = ["encoding", "owner", "tablespace", "strategy", "allow_connections", "oid"];
+    let known = ["encoding", "owner", "tablespace", "strategy", "oid"];
     if !known.contains(&option) {
         let message = format!("option \"{option}\" not recognized");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

@@ -349,6 +349,8 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
         options.planning.cost = Some(number(c)?);
     } else if c.word("ROWS") {
         options.planning.rows = Some(number(c)?);
+    } else if c.is_phrase("DEPENDS ON") || c.is_phrase("NO DEPENDS ON") {
+        return Err(c.unsupported("DEPENDS ON EXTENSION"));
     } else if c.word("SUPPORT") {
         return Err(SqlError::unsupported("SUPPORT of a function").with_position(position));
     } else if c.phrase("SET search_path FROM CURRENT") {

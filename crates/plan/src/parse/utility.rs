@@ -81,7 +81,6 @@ impl ParsedStatement {
                     | Command::Available(_)
                     | Command::Placement(_)
                     | Command::Region(_)
-                    | Command::LimitConnections { .. }
                     | Command::Maintenance { .. }
                     | Command::Lock { .. }
                     | Command::Refused(_)
@@ -112,23 +111,26 @@ impl ParsedStatement {
     }
 
     /// The ALTER DATABASE that means the same as `UPDATE pg_database SET datistemplate = value WHERE datname = 'name'`.
-    /// pg_dumpall writes that before it drops a template.
+    /// pg_dumpall writes that before it drops a template. Test tools set `datallowconn` in the same way.
     pub(crate) fn template_mark(&self) -> Option<Command> {
-        if !matches!(&*self.syntax, Syntax::Ast(Statement::Update(_))) || !self.text.contains("datistemplate")
-        {
+        if !matches!(&*self.syntax, Syntax::Ast(Statement::Update(_))) || !self.text.contains("pg_database") {
             return None;
         }
         let tokens = super::lexer::tokens(&self.text).ok()?;
         let mut c = Cursor::new(&tokens, &self.text);
         c.expect_word("UPDATE").ok()?;
         let table = c.dotted().ok()?.join(".");
-        let is_it = matches!(&*table, "pg_database" | "pg_catalog.pg_database")
-            && c.words(&["SET", "DATISTEMPLATE"])
-            && c.token(&Token::Eq);
-        let value = c.one_of(&["TRUE", "FALSE"]).filter(|_| is_it)?.to_ascii_lowercase();
+        let is_it = matches!(&*table, "pg_database" | "pg_catalog.pg_database") && c.word("SET");
+        let option =
+            c.optional_choice(&[("DATISTEMPLATE", "is_template"), ("DATALLOWCONN", "allow_connections")])?;
+        (is_it && c.token(&Token::Eq)).then_some(())?;
+        let value = super::commands::setting_parameter(&mut c).ok()?;
         (c.words(&["WHERE", "DATNAME"]) && c.token(&Token::Eq)).then_some(())?;
         let database = super::types::string(&mut c).ok().filter(|_| c.at_end())?;
-        Some(Command::Defined(Box::new(super::DefinedSyntax::MarkTemplate { database, value: Some(value) })))
+        Some(Command::Defined(Box::new(super::DefinedSyntax::DatabaseOptions {
+            database,
+            options: vec![(option.to_owned(), Some(value))],
+        })))
     }
 
     /// `true` for a schema change with `AT TIMESTAMP`.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ColumnDesc, Landed, PartitionKey, TableDesc, TableRef, row_type};
 use meridian_datum::large::StandIn;
+use meridian_datum::plain::text_search::{naming, oid_in};
 use meridian_datum::{DataType, Datum, Result};
 use meridian_exec::table::{Decoded, IndexReader, IndexWriter, corrupted};
 use meridian_keys as keys;
@@ -55,6 +56,9 @@ impl Oids {
                     DataType::RegType => self.objects.apply(oid & !row_type::ARRAY) | (oid & row_type::ARRAY),
                     _ => self.objects.apply(oid),
                 }))
+            }
+            (Datum::Plain(_), ty) if ty.names_objects() => {
+                naming(self.objects.apply(oid_in(value).unwrap_or_default()), ty)
             }
             (Datum::Array(array), DataType::Array(element)) => {
                 Datum::Array(Arc::new(array.mapped(array.element_type().clone(), |e| self.value(e, element))))

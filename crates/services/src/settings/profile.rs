@@ -142,6 +142,8 @@ impl Settings {
                 .ok()
                 .filter(|_| &*self.value("hnsw.iterative_scan") != "off"),
             similarity: Thresholds::new(shares.map(|name| self.value(name).parse().unwrap_or(0.5))),
+            completes_rows: false,
+            has_users_text_search: Config::named(text_search.trim_start_matches("pg_catalog.")).is_none(),
             text_search: Config::named(text_search.trim_start_matches("pg_catalog."))
                 .unwrap_or_else(|| Formats::default().text_search),
         }

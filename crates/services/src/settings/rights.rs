@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::{Authority, CatalogSnapshot};
+use meridian_datum::plain::text_search::{DEFAULT_CONFIG, SearchKind};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::Owner;
 use meridian_kv_api::Geography;
@@ -47,6 +48,7 @@ impl<'a> Setter<'a> {
         self.check_superuser_setting(name)?;
         crate::role_limits::refuse_elsewhere(name)?;
         self.check_region(name, value)?;
+        self.check_search_config(name, value)?;
         self.check_identity(name, value)
     }
 
@@ -65,6 +67,27 @@ impl<'a> Setter<'a> {
         let known: Vec<&str> = known.into_iter().collect();
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("region \"{region}\" does not exist"))
             .with_hint(format!("There are these: {}.", known.join(", "))))
+    }
+
+    /// Refuses a name that no text search configuration has. Each use resolves it in the session's database.
+    fn check_search_config(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        let Some(value) = value.filter(|_| name.eq_ignore_ascii_case(DEFAULT_CONFIG)) else { return Ok(()) };
+        let (kind, mut parts) =
+            (SearchKind::Configuration, meridian_introspection::split_name(value).unwrap_or_default());
+        let (own, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+        let of_users = self.catalog.search_objects_named(kind, &own);
+        let schemas = of_users.iter().filter_map(|config| self.catalog.schema_by_id(config.head.schema));
+        let built_in = kind.built_in().any(|(_, name)| name == own).then_some("pg_catalog");
+        if schemas
+            .map(|s| s.name.as_str())
+            .chain(built_in)
+            .any(|found| schema.as_deref().is_none_or(|s| s == found))
+        {
+            return Ok(());
+        }
+        let message = format!("invalid value for parameter \"{DEFAULT_CONFIG}\": \"{value}\"");
+        Err(SqlError::invalid_parameter(message)
+            .with_detail(format!("{} \"{value}\" does not exist", kind.word())))
     }
 
     /// Refuses a setting that only superusers change. Roles and databases are asked when they get such a setting, and

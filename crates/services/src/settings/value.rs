@@ -393,11 +393,8 @@ impl Kind {
             }
             Kind::TextSearch => {
                 let plain = value.strip_prefix("pg_catalog.").unwrap_or(value);
-                if Config::named(plain).is_none() {
-                    let detail = format!("text search configuration \"{value}\" does not exist");
-                    return Err(invalid(name, value).with_detail(detail));
-                }
-                Ok(format!("pg_catalog.{plain}"))
+                // `Setter::check` looks for a user's configuration.
+                Ok(Config::named(plain).map_or_else(|| value.to_owned(), |_| format!("pg_catalog.{plain}")))
             }
             Kind::Quorum { is_for_writes } => {
                 super::available::normal_quorum(value, is_for_writes).ok_or_else(|| invalid(name, value))

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{
-    CodePage, DataType, Datum, EvalContext, SqlError, SqlState, client_text, parse_binary, parse_text,
-};
+use meridian_datum::{CodePage, DataType, Datum, SqlError, SqlState, client_text, parse_binary, parse_text};
 use meridian_plan::ParsedStatement;
 
 use crate::api::{BindParams, Flow, Format, ResultSink, RowDescription, StatementDescription};
@@ -174,8 +172,7 @@ impl Session {
         }
         self.past.current = None;
         let plan = prepared.plan.lock().clone();
-        (self.is_current(&plan) && !plan.planned.param_types.iter().any(DataType::is_oid_like))
-            .then_some(plan)
+        (self.is_current(&plan) && !plan.planned.param_types.iter().any(has_names)).then_some(plan)
     }
 
     async fn bind_inner(
@@ -406,7 +403,13 @@ impl Client {
         let now = if is_timeless { self.clock.started } else { self.now() };
         let clock = self.volatile.clock(now, txn.open().map(|t| t.started).or(self.clock.told));
         let profile = self.settings.effective().profile.clone();
-        let eval = meridian_exec::RunContext { profile, clock }.eval(0);
+        let mut eval = meridian_exec::RunContext { profile, clock }.eval(0);
+        if !is_timeless && types.iter().any(has_names) {
+            eval.names = Some(Arc::new(meridian_exec::CatalogNames {
+                catalog: catalog.clone(),
+                session: self.view.clone(),
+            }));
+        }
         let mut out = Vec::with_capacity(types.len());
         for (i, (ty, value)) in types.iter().zip(bind.parameters).enumerate() {
             let format = match bind.parameter_formats {
@@ -424,30 +427,13 @@ impl Client {
             out.push(match (recoded.as_deref().or(*value), format) {
                 (None, _) => Datum::Null,
                 (Some(bytes), Format::Binary) => parse_binary(bytes, ty)?,
-                (Some(bytes), Format::Text) => self.text_param(catalog, &eval, client_text(bytes)?, ty)?,
+                (Some(bytes), Format::Text) => parse_text(&eval, client_text(bytes)?, ty)?,
             });
         }
         if eval.has_told_time() && txn.is_idle() {
             self.clock.told.get_or_insert(now);
         }
         Ok(out)
-    }
-
-    /// Decodes a text parameter. Object names are looked up in the catalog.
-    fn text_param(
-        &self,
-        catalog: &Arc<CatalogSnapshot>,
-        eval: &EvalContext,
-        text: &str,
-        ty: &DataType,
-    ) -> Result<Datum, SqlError> {
-        let is_name = ty.is_oid_like() && *ty != DataType::Oid;
-        if !is_name {
-            return parse_text(eval, text, ty);
-        }
-        let path = self.settings.effective().search_path.clone();
-        let oid = meridian_introspection::parse_reg(catalog, &self.database, &path, &self.role(), text, ty)?;
-        Ok(Datum::Int(i64::from(oid)))
     }
 
     /// The type that a client declared by its oid.
@@ -459,5 +445,14 @@ impl Client {
         ty.ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
         })
+    }
+}
+
+/// `true` if the text of a parameter may name objects of the catalog.
+fn has_names(ty: &DataType) -> bool {
+    match ty {
+        DataType::Array(element) => has_names(element),
+        DataType::User(_) => ty.base().names_objects() || ty.holds_names(),
+        _ => ty.names_objects(),
     }
 }

@@ -47,6 +47,16 @@ pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(
     }
 }
 
+/// Refuses the descriptors of text search and of closed databases, which nodes below version 5 cannot decode.
+pub(super) fn refuse_search_and_closing(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let feature = |change: &CatalogChange| match change.descriptor()?.1? {
+        Descriptor::Object(Object::TextSearch(_)) => Some("CREATE TEXT SEARCH"),
+        Descriptor::Database(database) if !database.allows_connections() => Some("ALLOW_CONNECTIONS false"),
+        _ => None,
+    };
+    changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
 /// Refuses row TTL and pg_cron, whose schedules nodes below version 4 would take for those of backups.
 pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| match change {
@@ -123,7 +133,7 @@ fn in_object(object: &Object) -> Option<&'static str> {
             TypeKind::Range(range) => in_types([&range.subtype]),
             TypeKind::Enum(_) | TypeKind::Multirange(_) => None,
         },
-        Object::Sequence(_) | Object::Publication(_) | Object::Statistics(_) => None,
+        Object::Sequence(_) | Object::Publication(_) | Object::TextSearch(_) | Object::Statistics(_) => None,
     }
 }
 
@@ -156,6 +166,7 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
         | Hint::Clustered
         | Hint::Unlogged
         | Hint::Connections
+        | Hint::Closed
         | Hint::Settings
         | Hint::Parameters => None,
     })

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use meridian_text::{Collector, Config, Document, Position, Weight};
+use meridian_text::{Collector, Document, Position, Weight};
 
 use super::*;
 use crate::array::ArrayValue;
-use crate::func::{EachString, Leaves, each_string, unaccented};
+use crate::func::{EachString, Leaves, each_string};
 use crate::types::DataType;
 
 fn text(datum: &Datum) -> &str {
@@ -22,13 +22,13 @@ pub(super) fn text_array(texts: impl IntoIterator<Item = impl Into<Datum>>) -> D
     Datum::Array(Arc::new(ArrayValue::new(DataType::Text, elements)))
 }
 
-fn of_text(config: &'static Config, text: &str) -> Result<Datum> {
+fn of_text(config: &Configuration, text: &str) -> Result<Datum> {
     let mut collector = Collector::new(config);
     collector.add(text);
     collector.finish().map(|d| document_value(&d)).map_err(sql_error)
 }
 
-fn of_json(config: &'static Config, json: &Datum, leaves: Leaves) -> Result<Datum> {
+fn of_json(config: &Configuration, json: &Datum, leaves: Leaves) -> Result<Datum> {
     let mut collector = Collector::new(config);
     let add: EachString<'_> = &mut |text| collector.add_apart(text);
     each_string(json, leaves, add)?;
@@ -99,46 +99,40 @@ fn leaves(datum: &Datum) -> Result<Leaves> {
     Ok(leaves)
 }
 
-fn lexized(a: &[Datum]) -> Result<Datum> {
-    let oid = oid(plain(&a[0]).bytes());
-    if oid == UNACCENT {
-        // It has something to say of words with accents only.
-        let changed = unaccented(text(&a[1]));
-        return Ok(if changed == text(&a[1]) { Datum::Null } else { text_array([changed]) });
+/// A dictionary's answer as `ts_lexize` gives it.
+pub(super) fn lexemes(answer: Option<meridian_text::Lexized>) -> Datum {
+    match answer {
+        Some(meridian_text::Lexized::Lexeme(lexeme)) => text_array([lexeme]),
+        Some(meridian_text::Lexized::Stop) => text_array([""; 0]),
+        None => Datum::Null,
     }
-    let dictionary = with_dictionary_oid(oid).ok_or_else(|| {
-        let message = format!("cache lookup failed for text search dictionary {oid}");
-        SqlError::new(SqlState::INTERNAL_ERROR, message)
-    })?;
-    Ok(match dictionary.lexize(text(&a[1])) {
-        meridian_text::Lexized::Lexeme(lexeme) => text_array([lexeme]),
-        meridian_text::Lexized::Stop => text_array([""; 0]),
-    })
 }
 
 use Ty::{Bool, Int4, InternalChar, InternalCharArray, Json, Jsonb, Text, TextArray};
 
 pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
-    def("to_tsvector", &[CONFIG, Text], V, |_, a| of_text(config(&a[0])?, text(&a[1]))),
-    def("to_tsvector", &[Text], V, |ctx, a| of_text(own_config(ctx), text(&a[0]))).stable(),
-    def("to_tsvector", &[CONFIG, Json], V, |_, a| of_json(config(&a[0])?, &a[1], Leaves::STRINGS)),
-    def("to_tsvector", &[Json], V, |ctx, a| of_json(own_config(ctx), &a[0], Leaves::STRINGS)).stable(),
-    def("to_tsvector", &[CONFIG, Jsonb], V, |_, a| of_json(config(&a[0])?, &a[1], Leaves::STRINGS)),
-    def("to_tsvector", &[Jsonb], V, |ctx, a| of_json(own_config(ctx), &a[0], Leaves::STRINGS)).stable(),
-    def("json_to_tsvector", &[CONFIG, Json, Jsonb], V, |_, a| of_json(config(&a[0])?, &a[1], leaves(&a[2])?)),
-    def("json_to_tsvector", &[Json, Jsonb], V, |ctx, a| of_json(own_config(ctx), &a[0], leaves(&a[1])?))
+    def("to_tsvector", &[CONFIG, Text], V, |_, a| of_text(&config(&a[0])?, text(&a[1]))),
+    def("to_tsvector", &[Text], V, |ctx, a| of_text(&own_config(ctx)?, text(&a[0]))).stable(),
+    def("to_tsvector", &[CONFIG, Json], V, |_, a| of_json(&config(&a[0])?, &a[1], Leaves::STRINGS)),
+    def("to_tsvector", &[Json], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], Leaves::STRINGS)).stable(),
+    def("to_tsvector", &[CONFIG, Jsonb], V, |_, a| of_json(&config(&a[0])?, &a[1], Leaves::STRINGS)),
+    def("to_tsvector", &[Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], Leaves::STRINGS)).stable(),
+    def("json_to_tsvector", &[CONFIG, Json, Jsonb], V, |_, a| {
+        of_json(&config(&a[0])?, &a[1], leaves(&a[2])?)
+    }),
+    def("json_to_tsvector", &[Json, Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], leaves(&a[1])?))
         .stable(),
     def("jsonb_to_tsvector", &[CONFIG, Jsonb, Jsonb], V, |_, a| {
-        of_json(config(&a[0])?, &a[1], leaves(&a[2])?)
+        of_json(&config(&a[0])?, &a[1], leaves(&a[2])?)
     }),
-    def("jsonb_to_tsvector", &[Jsonb, Jsonb], V, |ctx, a| of_json(own_config(ctx), &a[0], leaves(&a[1])?))
+    def("jsonb_to_tsvector", &[Jsonb, Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], leaves(&a[1])?))
         .stable(),
     def("array_to_tsvector", &[TextArray], V, |_, a| of_array(a)),
     def("tsvector_to_array", &[V], TextArray, |_, a| {
         Ok(text_array(document(&a[0]).entries().iter().map(|e| &*e.word)))
     }),
     def("get_current_ts_config", &[], CONFIG, |ctx, _| {
-        Ok(REGCONFIG.value(config_oid(own_config(ctx)).to_be_bytes()))
+        Ok(REGCONFIG.value(own_config(ctx)?.oid().to_be_bytes()))
     })
     .stable(),
     def("length", &[V], Int4, |_, a| Ok(Datum::Int(document(&a[0]).entries().len() as i64))),
@@ -160,7 +154,9 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
         Ok(document_value(&document(&a[0]).without(is_meant)))
     }),
     def("ts_filter", &[V, InternalCharArray], V, |_, a| filtered(a)),
-    def("ts_lexize", &[DICTIONARY, Text], TextArray, |_, a| lexized(a)),
+    def("ts_lexize", &[DICTIONARY, Text], TextArray, |_, a| {
+        Ok(lexemes(Dictionary::given(&a[0])?.lexize(text(&a[1]))))
+    }),
     def("tsvector_concat", &[V, V], V, |_, a| joined(a)),
 ];
 
@@ -173,7 +169,8 @@ fn matches(document: &Datum, query: &Datum) -> Result<Datum> {
 }
 
 fn text_matches(ctx: &EvalContext, text: &Datum, query: &meridian_text::Query) -> Result<Datum> {
-    let mut collector = Collector::new(own_config(ctx));
+    let config = own_config(ctx)?;
+    let mut collector = Collector::new(&config);
     collector.add(text.as_str().expect("strict functions get no NULL"));
     Ok(Datum::Bool(query.matches(&collector.finish().map_err(sql_error)?)))
 }
@@ -184,7 +181,7 @@ pub(in crate::plain) const OPERATORS: &[FunctionDef] = &[
     def("@@", &[Text, Q], Bool, |ctx, a| text_matches(ctx, &a[0], &query(&a[1]))).stable(),
     def("@@", &[Text, Text], Bool, |ctx, a| {
         let joined = meridian_text::Joined::All;
-        let query = meridian_text::plain_query(own_config(ctx), text(&a[1]), joined).map_err(sql_error)?;
+        let query = meridian_text::plain_query(&own_config(ctx)?, text(&a[1]), joined).map_err(sql_error)?;
         text_matches(ctx, &a[0], &query)
     })
     .stable(),

@@ -2,6 +2,7 @@
 //!
 //! What they do is in `meridian-text`. Here are SQL's values, functions and errors.
 
+pub mod defined;
 mod documents;
 mod queries;
 mod sets;
@@ -17,6 +18,7 @@ use crate::func::{FunctionDef, Ty, def};
 use crate::state::SqlState;
 use crate::types::{TypeCategory, TypeInfo};
 
+use defined::{Configuration, Dictionary, SearchKind, UNACCENT, config, own_config};
 pub(super) use documents::{FUNCTIONS as DOCUMENT_FUNCTIONS, OPERATORS as DOCUMENT_OPERATORS};
 pub(super) use queries::{FUNCTIONS as QUERY_FUNCTIONS, OPERATORS as QUERY_OPERATORS};
 pub(crate) use sets::FUNCTIONS as SETS;
@@ -76,10 +78,8 @@ pub(crate) static REGCONFIG: PlainType = PlainType {
     info: name_info((3734, 3735), "regconfig", "_regconfig"),
     default_modifier: -1,
     has_hidden: false,
-    read: |_, text| {
-        read_name("configuration", text, Config::named, config_oid).map(|oid| oid.to_be_bytes().to_vec())
-    },
-    write: |_, bytes| write_name(oid(bytes), config_with_oid, |c| c.name),
+    read: |ctx, text| read_name(ctx, SearchKind::Configuration, text),
+    write: |ctx, bytes| write_name(ctx, SearchKind::Configuration, oid(bytes)),
     receive: |bytes| receive_oid("regconfig", bytes),
     send: <[u8]>::to_vec,
     fit: keep,
@@ -91,18 +91,14 @@ pub(crate) static REGDICTIONARY: PlainType = PlainType {
     info: name_info((3769, 3770), "regdictionary", "_regdictionary"),
     default_modifier: -1,
     has_hidden: false,
-    read: |_, text| {
+    read: |ctx, text| {
         // It lies in the schema of its extension, which may be any.
         if text.trim().rsplit('.').next().is_some_and(|name| name.eq_ignore_ascii_case("unaccent")) {
             return Ok(UNACCENT.to_be_bytes().to_vec());
         }
-        read_name("dictionary", text, Config::with_dictionary, dictionary_oid)
-            .map(|oid| oid.to_be_bytes().to_vec())
+        read_name(ctx, SearchKind::Dictionary, text)
     },
-    write: |_, bytes| match oid(bytes) {
-        UNACCENT => "unaccent".to_owned(),
-        oid => write_name(oid, with_dictionary_oid, |c| c.dictionary),
-    },
+    write: |ctx, bytes| write_name(ctx, SearchKind::Dictionary, oid(bytes)),
     receive: |bytes| receive_oid("regdictionary", bytes),
     send: <[u8]>::to_vec,
     fit: keep,
@@ -146,12 +142,10 @@ fn number(name: &Datum) -> Datum {
 const FIRST_OID: u32 = 13_100;
 const SIMPLE_CONFIG: u32 = 3748;
 const SIMPLE_DICTIONARY: u32 = 3765;
-/// The dictionary of the extension of this name.
-const UNACCENT: u32 = 16_361;
 
 /// Refuses dictionaries that `unaccent()` cannot use.
 pub(crate) fn check_unaccent(dictionary: &Datum) -> Result<()> {
-    if oid(plain(dictionary).bytes()) == UNACCENT {
+    if Dictionary::given(dictionary)? == Dictionary::Unaccent {
         return Ok(());
     }
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "unaccent() with another dictionary is not supported"))
@@ -176,12 +170,15 @@ fn with_dictionary_oid(oid: u32) -> Option<&'static Config> {
 }
 
 /// Reads the name of a configuration or a dictionary, or its number.
-fn read_name(
-    what: &str,
-    text: &str,
-    find: fn(&str) -> Option<&'static Config>,
-    oid: fn(&Config) -> u32,
-) -> Result<u32> {
+fn read_name(ctx: &EvalContext, kind: SearchKind, text: &str) -> Result<Vec<u8>> {
+    let oid = match (built_in_oid(kind, text), &ctx.names) {
+        (Err(_), Some(names)) => names.oid(text, &kind.data_type()),
+        (found, _) => found,
+    };
+    Ok(oid?.to_be_bytes().to_vec())
+}
+
+fn built_in_oid(kind: SearchKind, text: &str) -> Result<u32> {
     let text = text.trim();
     if text == "-" {
         return Ok(0);
@@ -194,26 +191,24 @@ fn read_name(
         None => text.to_ascii_lowercase(),
     };
     let plain = plain.strip_prefix("pg_catalog.").unwrap_or(&plain);
-    find(plain).map(oid).ok_or_else(|| {
-        let message = format!("text search {what} \"{text}\" does not exist");
+    kind.built_in().find(|(_, name)| *name == plain).map(|(oid, _)| oid).ok_or_else(|| {
+        let message = format!("{} \"{text}\" does not exist", kind.word());
         SqlError::new(SqlState::UNDEFINED_OBJECT, message)
     })
 }
 
-fn write_name(
-    oid: u32,
-    find: fn(u32) -> Option<&'static Config>,
-    name: fn(&Config) -> &'static str,
-) -> String {
-    match find(oid) {
+fn write_name(ctx: &EvalContext, kind: SearchKind, oid: u32) -> String {
+    match (kind.built_in().find(|(own, _)| *own == oid), &ctx.names) {
         _ if oid == 0 => "-".to_owned(),
-        Some(config) => name(config).to_owned(),
-        None => oid.to_string(),
+        (Some((_, name)), _) => name.to_owned(),
+        (None, Some(names)) => names.name(oid, &kind.data_type()),
+        (None, None) if oid == UNACCENT => "unaccent".to_owned(),
+        (None, None) => oid.to_string(),
     }
 }
 
 fn oid(bytes: &[u8]) -> u32 {
-    u32::from_be_bytes(bytes.try_into().expect("an oid has four bytes"))
+    u32::from_be_bytes(*bytes.first_chunk().expect("an oid has four bytes"))
 }
 
 fn receive_oid(name: &str, bytes: &[u8]) -> Result<Vec<u8>> {
@@ -261,15 +256,6 @@ fn document_value(document: &Document<'_>) -> Datum {
 
 fn query_value(query: &Query) -> Datum {
     TSQUERY.value(query_bytes(query))
-}
-
-/// The configuration that a function was given.
-fn config(datum: &Datum) -> Result<&'static Config> {
-    let oid = oid(plain(datum).bytes());
-    config_with_oid(oid).ok_or_else(|| {
-        let message = format!("cache lookup failed for text search configuration {oid}");
-        SqlError::new(SqlState::INTERNAL_ERROR, message)
-    })
 }
 
 /// The parts of a binary form.
@@ -392,9 +378,4 @@ fn send_query(bytes: &[u8]) -> Vec<u8> {
         }
     }
     out
-}
-
-/// The configuration of the session.
-fn own_config(ctx: &EvalContext) -> &'static Config {
-    ctx.formats.text_search
 }

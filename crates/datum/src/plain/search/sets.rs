@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_text::{Config, Kind, Lexized, tokens};
+use meridian_text::{Kind, tokens};
 
-use super::documents::text_array;
+use super::documents::{lexemes, text_array};
 use super::*;
 use crate::array::ArrayValue;
 use crate::func::{SetDef, SetRows, set_def};
@@ -56,24 +56,24 @@ fn token_types(a: &[Datum]) -> Result<SetRows> {
     Ok(Kind::ALL.iter().map(row).collect())
 }
 
-fn debugged(config: &'static Config, text: &Datum) -> SetRows {
+fn debugged(config: &Configuration, text: &Datum) -> SetRows {
     let text = text.as_str().expect("NULL gives no rows");
+    let steps = config.steps();
     let row = |token: meridian_text::Token<'_>| {
         let (_, alias, description) = Kind::ALL[token.kind.number() as usize - 1];
-        let dictionary = config.dictionary_of(token.kind);
-        let name = |config| REGDICTIONARY.value(dictionary_oid(config).to_be_bytes());
-        let names = dictionary.map(name).into_iter().collect();
-        let lexemes = dictionary.map_or(Datum::Null, |d| match d.lexize(token.text) {
-            Lexized::Lexeme(lexeme) => text_array([lexeme]),
-            Lexized::Stop => text_array([""; 0]),
-        });
+        let own = || steps.iter().filter(|step| step.token == token.kind as u8);
+        let name = |step: &defined::Step| SearchKind::Dictionary.value(step.oid, &[]);
+        let names = own().map(name).collect();
+        // As in PostgreSQL, the first answer is shown even if it is that of a filter.
+        let (dictionary, answer) =
+            own().find_map(|step| Some((step, step.dictionary.lexize(token.text)?))).unzip();
         vec![
             Datum::from(alias),
             Datum::from(description),
             Datum::from(token.text),
             Datum::Array(Arc::new(ArrayValue::new(DataType::Plain(REGDICTIONARY.plain()), names))),
             dictionary.map_or(Datum::Null, name),
-            lexemes,
+            lexemes(answer),
         ]
     };
     tokens(text).map(row).collect()
@@ -100,6 +100,6 @@ pub(crate) const FUNCTIONS: &[SetDef] = &[
     set_def("ts_parse", &[Oid, Text], PARSED, |_, a| parsed(a)),
     set_def("ts_token_type", &[Text], TOKEN_TYPES, |_, a| token_types(a)),
     set_def("ts_token_type", &[Oid], TOKEN_TYPES, |_, a| token_types(a)),
-    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |_, a| Ok(debugged(config(&a[0])?, &a[1]))),
-    set_def("ts_debug", &[Text], DEBUGGED, |ctx, a| Ok(debugged(own_config(ctx), &a[0]))),
+    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |_, a| Ok(debugged(&config(&a[0])?, &a[1]))),
+    set_def("ts_debug", &[Text], DEBUGGED, |ctx, a| Ok(debugged(&own_config(ctx)?, &a[0]))),
 ];

@@ -8,6 +8,7 @@ use sqlparser::ast;
 use super::DdlBinder;
 use super::name::choose_name;
 use super::not_null::{declare_not_null, imply_not_null, not_null_column};
+use super::parameters::index_parameters;
 use crate::bind::collation::{marked_like, unmarked};
 use crate::bind::definition::Definition;
 use crate::bind::expr::Clause;
@@ -34,6 +35,7 @@ impl DdlBinder<'_> {
                 self.unique(Some(name), &columns, &plain_columns(&key.include, d)?, d)?;
                 d.keys.pop();
                 let index = d.indexes.last_mut().expect("it was just defined");
+                index.parameters = index_parameters(AccessMethod::Btree, &key.parameters, &[])?;
                 (index.buckets, index.unique, index.excluded) =
                     (key.buckets, false, Some(Excluded::DuplicateKey(c.timing)));
                 super::temporal::note_exclusion_key(d)
@@ -41,13 +43,16 @@ impl DdlBinder<'_> {
             ConstraintKind::PrimaryKey(key) => {
                 let columns = key_columns(key, "primary key", d)?;
                 self.primary_key(name, &columns, &plain_columns(&key.include, d)?, d)?;
-                d.primary.as_mut().expect("it was just defined").buckets = key.buckets;
+                let index = d.primary.as_mut().expect("it was just defined");
+                index.buckets = key.buckets;
+                index.parameters = index_parameters(AccessMethod::Btree, &key.parameters, &[])?;
                 Ok(())
             }
             ConstraintKind::Unique(key) => {
                 let columns = key_columns(key, "unique", d)?;
                 self.unique(name, &columns, &plain_columns(&key.include, d)?, d)?;
                 let index = d.indexes.last_mut().expect("it was just defined");
+                index.parameters = index_parameters(AccessMethod::Btree, &key.parameters, &[])?;
                 (index.buckets, index.nulls_equal) = (key.buckets, key.nulls_equal);
                 if c.timing != Timing::Immediate {
                     if key.nulls_equal {

@@ -34,6 +34,7 @@ impl DdlBinder<'_> {
             connection_hint(connection_limit).into_iter().collect();
         let option = |name: &str| options.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone());
         hints.extend(template_hint(name, option("is_template").as_deref())?);
+        hints.extend(closed_hint(option("allow_connections").as_deref())?);
         let template = self.template(option("template").as_deref().unwrap_or(TEMPLATE))?;
         let inherited = template.map_or_else(Locale::of_cluster, DatabaseDesc::locale);
         let locale =
@@ -99,12 +100,23 @@ impl DdlBinder<'_> {
             || snapshot.objects().any(|o| snapshot.database_of(o) == Some(database.id))
     }
 
-    /// `ALTER DATABASE name IS_TEMPLATE value`
-    pub(super) fn mark_template(&self, name: &str, value: Option<&str>) -> Result<Ddl> {
+    /// `ALTER DATABASE` with IS_TEMPLATE, ALLOW_CONNECTIONS and CONNECTION LIMIT.
+    pub(super) fn alter_database(&self, name: &str, options: &[(String, Option<String>)]) -> Result<Ddl> {
         let database = self.own_database(name)?;
         let mut hints = database.notes.hints.clone();
-        hints.remove(&(Part::Whole, Hint::Template));
-        hints.extend(template_hint(name, value)?);
+        for (option, value) in options {
+            let value = value.as_deref();
+            let (hint, new) = match option.as_str() {
+                "is_template" => (Hint::Template, template_hint(name, value)?),
+                "allow_connections" => (Hint::Closed, closed_hint(value)?),
+                _ => (Hint::Connections, value.and_then(|limit| connection_hint(limit.parse().ok()?))),
+            };
+            if hint == Hint::Closed && new.is_some() && name == self.ctx.database {
+                return Err(SqlError::invalid_parameter("cannot disallow connections for current database"));
+            }
+            hints.remove(&(Part::Whole, hint));
+            hints.extend(new);
+        }
         Ok(Ddl::Hint { table: database.id.into(), hints })
     }
 
@@ -144,13 +156,22 @@ impl DdlBinder<'_> {
     }
 }
 
+fn flag(option: &str, value: Option<&str>) -> Result<Option<bool>> {
+    match value.map(str::to_ascii_lowercase).as_deref() {
+        None => Ok(None),
+        Some("true" | "on" | "yes" | "1") => Ok(Some(true)),
+        Some("false" | "off" | "no" | "0") => Ok(Some(false)),
+        Some(_) => Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("{option} requires a Boolean value"))),
+    }
+}
+
+fn closed_hint(allows: Option<&str>) -> Result<Option<((Part, Hint), String)>> {
+    Ok((flag("allow_connections", allows)? == Some(false))
+        .then(|| ((Part::Whole, Hint::Closed), String::new())))
+}
+
 fn template_hint(name: &str, value: Option<&str>) -> Result<Option<((Part, Hint), String)>> {
-    let is_template = match value.map(str::to_ascii_lowercase).as_deref() {
-        None => return Ok(None),
-        Some("true" | "on" | "yes" | "1") => true,
-        Some("false" | "off" | "no" | "0") => false,
-        Some(_) => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "is_template requires a Boolean value")),
-    };
+    let Some(is_template) = flag("is_template", value)? else { return Ok(None) };
     Ok((is_template != (name == TEMPLATE)).then(|| ((Part::Whole, Hint::Template), is_template.to_string())))
 }
 

@@ -7,12 +7,27 @@ use super::{BoundDdl, DdlBinder};
 use crate::ddl::Ddl;
 use crate::expr::Expr;
 use crate::needs::Need;
+use crate::parse::text_search::{CONFIGURATION, DICTIONARY, SearchSyntax};
 use crate::parse::{DefinedSyntax, Subject};
 
 impl DdlBinder<'_> {
     pub(super) fn defined_statement(&mut self, s: &DefinedSyntax) -> Result<BoundDdl> {
         let (ddl, tag) = match s {
             DefinedSyntax::EventTrigger(s) => self.event_trigger_statement(s)?,
+            DefinedSyntax::TextSearch(what, s) => {
+                let tag = match (s, what.kind) {
+                    (SearchSyntax::Create(_), CONFIGURATION) => "CREATE TEXT SEARCH CONFIGURATION",
+                    (SearchSyntax::Create(_), _) => "CREATE TEXT SEARCH DICTIONARY",
+                    _ => alter_tag(what),
+                };
+                (self.search_statement(what, s)?, tag)
+            }
+            DefinedSyntax::UpdateExtension { name, version } => {
+                (self.update_extension(name, version.as_deref())?, "ALTER EXTENSION")
+            }
+            DefinedSyntax::MoveExtension { name, schema } => {
+                (self.move_extension(name, schema)?, "ALTER EXTENSION")
+            }
             DefinedSyntax::Aggregate { name, or_replace, parameters, options } => (
                 self.create_aggregate(name, *or_replace, parameters.as_deref(), options)?,
                 "CREATE AGGREGATE",
@@ -44,12 +59,13 @@ impl DdlBinder<'_> {
             DefinedSyntax::RenameDatabase { database, name } => {
                 (self.rename_database(database, name)?, "ALTER DATABASE")
             }
-            DefinedSyntax::MarkTemplate { database, value } => {
-                (self.mark_template(database, value.as_deref())?, "ALTER DATABASE")
+            DefinedSyntax::DatabaseOptions { database, options } => {
+                (self.alter_database(database, options)?, "ALTER DATABASE")
             }
             DefinedSyntax::Rename { what, name } => {
                 let mut object = self.subject_object(what)?;
                 object.head_mut().name.clone_from(name);
+                super::text_search::check_name(&object)?;
                 (Ddl::ReplaceObject(object), alter_tag(what))
             }
             DefinedSyntax::Move { what, schema } => {
@@ -63,6 +79,8 @@ impl DdlBinder<'_> {
                     "CAST" => "DROP CAST",
                     "COLLATION" => "DROP COLLATION",
                     "OPERATOR" => "DROP OPERATOR",
+                    CONFIGURATION => "DROP TEXT SEARCH CONFIGURATION",
+                    DICTIONARY => "DROP TEXT SEARCH DICTIONARY",
                     _ => "DROP STATISTICS",
                 };
                 (self.drop_subjects(what, *if_exists, *cascade)?, tag)
@@ -152,6 +170,8 @@ fn alter_tag(what: &Subject) -> &'static str {
     match what.kind {
         "OPERATOR" => "ALTER OPERATOR",
         "COLLATION" => "ALTER COLLATION",
+        CONFIGURATION => "ALTER TEXT SEARCH CONFIGURATION",
+        DICTIONARY => "ALTER TEXT SEARCH DICTIONARY",
         _ => "ALTER STATISTICS",
     }
 }

@@ -68,6 +68,41 @@ impl DdlBinder<'_> {
         self.have_extensions(made)
     }
 
+    fn installed_extension(&self, name: &str) -> Result<&'static Extension> {
+        let found = EXTENSIONS
+            .iter()
+            .find(|e| e.name == name && (e.oid.is_some() || self.made_extensions().contains_key(name)));
+        found.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
+        })
+    }
+
+    /// Extensions are built in, so each has its only version already.
+    pub(super) fn update_extension(&mut self, name: &str, version: Option<&str>) -> Result<Ddl> {
+        let own = self.installed_extension(name)?.version;
+        if let Some(other) = version.filter(|version| *version != own) {
+            return Err(SqlError::invalid_parameter(format!(
+                "extension \"{name}\" has no update path from version \"{own}\" to version \"{other}\""
+            )));
+        }
+        self.effects.notices.push(format!("version \"{own}\" of extension \"{name}\" is already installed"));
+        Ok(Ddl::Nothing)
+    }
+
+    pub(super) fn move_extension(&mut self, name: &str, schema: &ast::Ident) -> Result<Ddl> {
+        let has_objects =
+            name == PG_CRON || !self.ctx.snapshot.library_members(self.ctx.database, name).is_empty();
+        if self.installed_extension(name)?.oid.is_some() || has_objects {
+            return Err(SqlError::unsupported(format!("SET SCHEMA of the extension {name}")));
+        }
+        // Extensions have no owners here, and a move changes the names that all users of the database see.
+        self.own_database(self.ctx.database)?;
+        let (schema, mut made) = (self.extension_schema(Some(schema))?, self.made_extensions());
+        self.may_create(schema.into())?;
+        made.insert(name.to_owned(), schema);
+        self.have_extensions(made)
+    }
+
     /// The owner of pg_cron's tables can run statements as any role.
     fn may_change_cron(&self, extension: &str) -> Result<()> {
         if extension != PG_CRON || self.resolver.authority().is_superuser() {

@@ -22,14 +22,6 @@ pub(super) fn stored_setting(name: &str) -> &str {
 }
 
 impl DdlBinder<'_> {
-    pub(super) fn limit_connections(&mut self, name: &str, limit: i32) -> Result<Ddl> {
-        let database = self.own_database(name)?;
-        let mut hints = database.notes.hints.clone();
-        hints.remove(&(Part::Whole, Hint::Connections));
-        hints.extend(connection_hint(limit));
-        Ok(Ddl::Hint { table: database.id.into(), hints })
-    }
-
     /// Changes the settings that sessions of a database begin with. The session checks names and values.
     pub(super) fn set_for_database(
         &mut self,

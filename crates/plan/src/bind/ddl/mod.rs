@@ -73,6 +73,7 @@ mod super_region;
 mod system_grant;
 mod table;
 mod temporal;
+mod text_search;
 mod trigger;
 mod truncate;
 mod ttl;

@@ -55,10 +55,6 @@ impl DdlBinder<'_> {
             Command::Role(s, tag) => (self.role_statement(s)?, tag),
             Command::Available(s) => self.set_available(s)?,
             Command::Region(s) => (self.change_regions(s)?, "ALTER DATABASE"),
-            Command::LimitConnections { database, position, limit } => {
-                let ddl = self.limit_connections(database, *limit).map_err(|e| e.or_position(*position))?;
-                (ddl, "ALTER DATABASE")
-            }
             Command::DatabaseSetting { database, setting, value } => {
                 let ddl = self.set_for_database(database, setting.as_deref(), value.as_deref())?;
                 (ddl, "ALTER DATABASE")

@@ -7,6 +7,7 @@ use super::DdlBinder;
 use super::drop::article;
 use crate::bind::resolver::undefined_schema;
 use crate::bind::{At, undefined_table};
+use crate::parse::text_search::{CONFIGURATION, DICTIONARY};
 use crate::parse::{RoutineName, Subject, TableName};
 
 impl DdlBinder<'_> {
@@ -44,6 +45,7 @@ impl DdlBinder<'_> {
             "OPERATOR" => self.named_operator(s).map(|operator| whole(operator.head.id)),
             "STATISTICS" => self.named_statistics(&s.name).map(whole),
             "COLLATION" => self.named_collation(&s.name, verb).map(whole),
+            CONFIGURATION | DICTIONARY => self.named_search_object(s, verb).map(|own| whole(own.head.id)),
             "CAST" => self.named_cast(s).map(whole),
             "FUNCTION" | "PROCEDURE" | "ROUTINE" | "AGGREGATE" => {
                 let name = RoutineName { name: s.name.clone(), arguments: s.arguments.clone() };

@@ -15,7 +15,6 @@ use crate::bind::definition::{Definition, ROW_ID, Taken};
 use crate::bind::scope::Scope;
 use crate::bind::{At, name_of};
 use crate::ddl::{CreateTable, Ddl, NewColumn, NewIndex, NewInterleave};
-use crate::logical::Rel;
 use crate::lower::Lowerer;
 use crate::parse::TableName;
 use crate::parse::ddl::{
@@ -284,9 +283,6 @@ impl DdlBinder<'_> {
             d.columns.push(NewColumn { collation, ..NewColumn::plain(name, ty) });
         }
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
-        if self.draft.ctes.iter().any(Rel::has_modify) {
-            return Err(SqlError::unsupported("CREATE TABLE AS with a query that writes"));
-        }
         Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
     }
 

@@ -55,7 +55,7 @@ impl DdlBinder<'_> {
                 .iter()
                 .map(|(o, _)| if *o == period { "&&" } else { "=" }.to_owned())
                 .collect(),
-            parameters: Vec::new(),
+            parameters: key.parameters.clone(),
             include: key.include.clone(),
             predicate: None,
         };

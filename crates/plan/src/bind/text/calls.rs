@@ -121,7 +121,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// `ROW(...)` with the columns that its stars stand for now.
-    fn row(&mut self, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
+    pub(super) fn row(&mut self, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
         let mut items = Vec::with_capacity(args.len());
         for arg in args {
             match arg {

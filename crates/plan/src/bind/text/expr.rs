@@ -69,9 +69,7 @@ impl<'q> Writer<'_, 'q> {
             let ty = if *to == DataType::Unknown { DataType::Text } else { plain.clone() };
             let Node::Const { value, .. } = node else { return Ok(node) };
             let value = match &value {
-                Datum::Text(text) if ty.is_oid_like() && ty != DataType::Oid => {
-                    self.b.resolver.reg_literal(text, &ty)?
-                }
+                Datum::Text(text) if ty.names_objects() => self.b.resolver.reg_literal(text, &ty)?,
                 Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
                     parse_text(self.b.ctx.eval, text, to)?
                 }
@@ -312,6 +310,9 @@ impl<'q> Writer<'_, 'q> {
                 return self.array(a, &ty);
             }
             A::CompoundFieldAccess { root, access_chain } => return self.access(root, access_chain),
+            A::Tuple(items) if items.iter().any(crate::bind::stars::is_table_star) => {
+                return self.row(&items.iter().collect::<Vec<_>>());
+            }
             A::Tuple(items) => Node::Row(items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?),
             A::Collate { expr, collation } => {
                 let collation = stored_name(self.b.resolver.collation(&names_of(collation)?)?);
@@ -600,7 +601,9 @@ fn binary<'q>(symbol: &str, left: Node<'q>, right: Node<'q>) -> Node<'q> {
 /// The items of `(a, b)` and of `ROW(a, b)`.
 pub(super) fn row_items(e: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match strip_nested(e) {
-        ast::Expr::Tuple(items) => Some(items.iter().collect()),
+        ast::Expr::Tuple(items) if !items.iter().any(crate::bind::stars::is_table_star) => {
+            Some(items.iter().collect())
+        }
         ast::Expr::Function(f) if is_row_constructor(f) => {
             call_syntax(f).ok().map(|c| c.args).filter(|args| !args.iter().any(|arg| is_star(arg)))
         }

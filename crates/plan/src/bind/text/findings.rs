@@ -2,7 +2,9 @@
 //!
 //! The parts are known by their addresses: a tree stays where it is from when it is bound until its text is written.
 
+use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use meridian_catalog::{Relation, TableId};
 use meridian_datum::{DataType, Datum};
@@ -41,6 +43,8 @@ pub(in crate::bind) struct Findings {
     results: HashMap<ColId, Vec<FunctionResult>>,
     /// The results for the items that are being bound. Those in an argument come and go behind the others.
     pending: Vec<FunctionResult>,
+    /// The trees that were bound in the place of parts with stars.
+    expansions: HashMap<usize, Arc<dyn Any + Send + Sync>>,
     /// The tables whose primary keys a GROUP BY relies on.
     pub(in crate::bind) keys: BTreeSet<TableId>,
 }
@@ -76,6 +80,15 @@ impl Findings {
     pub(in crate::bind) fn note_function_item(&mut self, first: Option<ColId>, earlier: usize) {
         let own = self.pending.split_off(earlier);
         self.results.extend(first.map(|first| (first, own)));
+    }
+
+    pub(in crate::bind) fn note_expansion<T: Any + Send + Sync>(&mut self, part: &T, expanded: Arc<T>) {
+        self.expansions.insert(address(part), expanded);
+    }
+
+    /// The tree that was bound for a part: usually the part itself.
+    pub(super) fn expanded<'f, T: Any>(&'f self, part: &'f T) -> &'f T {
+        self.expansions.get(&address(part)).and_then(|tree| tree.downcast_ref()).unwrap_or(part)
     }
 
     pub(super) fn container(&self, access: &ast::AccessExpr) -> Option<&DataType> {

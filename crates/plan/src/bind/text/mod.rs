@@ -62,7 +62,7 @@ struct Output<'q> {
 enum Source<'q> {
     Expr(&'q ast::Expr),
     Star(&'q ScopeColumn),
-    /// A column of `alias.*` for the target of a write, or for its old or new row.
+    /// A column of `alias.*` for the target of a write, for its old or new row, or for an item of an outer query.
     OfTarget(&'q str, &'q ScopeColumn),
     /// A field of `(value).*`, by its position.
     Field(&'q ast::Expr, usize),

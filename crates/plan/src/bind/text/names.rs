@@ -351,6 +351,13 @@ impl<'q> Writer<'_, 'q> {
         self.find(parts, None)
     }
 
+    /// The innermost item of FROM that has this alias, among all enclosing queries.
+    pub(super) fn outer_table(&self, alias: &str) -> Option<&'q crate::bind::scope::ScopeTable> {
+        let item =
+            self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *alias)?;
+        self.findings.item(item.factor?)?.tables.iter().find(|table| *table.alias == *alias)
+    }
+
     /// A column of this query's own tables.
     pub(super) fn own_column(&mut self, name: &ast::Ident) -> Option<Node<'q>> {
         let outer: Vec<Level<'q>> = self.levels.drain(..self.levels.len() - 1).collect();

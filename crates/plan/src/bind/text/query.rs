@@ -100,6 +100,7 @@ impl<'q> Writer<'_, 'q> {
                 self.order_by(q.order, &outputs)?;
             }
             SetExpr::Values(values) => {
+                let values = self.findings.expanded(values);
                 self.indent += STEP;
                 self.text(" ");
                 let is_plain = own.iter().enumerate().all(|(i, name)| *name == format!("column{}", i + 1));
@@ -173,6 +174,7 @@ impl<'q> Writer<'_, 'q> {
         self.indent += STEP;
         self.text(if with.recursive { " WITH RECURSIVE " } else { " WITH " });
         for (i, cte) in with.cte_tables.iter().enumerate() {
+            let cte = self.findings.expanded(cte);
             self.text(if i > 0 { ", " } else { "" });
             self.text(&quote_ident(&name_of(&cte.alias.name)));
             if !cte.alias.columns.is_empty() {
@@ -319,7 +321,7 @@ impl<'q> Writer<'_, 'q> {
             SetExpr::Query(q) => self.first_outputs(&q.body),
             SetExpr::Select(s) => Ok(self.outputs(s, &[])?.into_iter().map(|o| o.name).collect()),
             SetExpr::Values(v) => {
-                let width = v.rows.first().map_or(0, |row| row.content.len());
+                let width = self.findings.expanded(v).rows.first().map_or(0, |row| row.content.len());
                 Ok((1..=width).map(|i| format!("column{i}")).collect())
             }
             _ => Ok(Vec::new()),

@@ -67,10 +67,12 @@ impl<'q> Writer<'_, 'q> {
                     let alias = names_of(name)?.pop().unwrap_or_default();
                     let scope = scope.ok_or_else(|| SqlError::internal("a query was bound"))?;
                     let table = scope.tables.iter().find(|t| *t.alias == *alias);
-                    let table =
-                        table.ok_or_else(|| SqlError::unsupported("* of an outer query in a view"))?;
+                    let is_outer = table.is_none();
+                    let table = table
+                        .or_else(|| self.outer_table(&alias))
+                        .ok_or_else(|| SqlError::unsupported("* of this row in a stored definition"))?;
                     let columns = table.columns.iter().filter(|c| !c.hidden);
-                    if self.names_target(&alias) {
+                    if is_outer || self.names_target(&alias) {
                         outputs.extend(
                             columns.map(|c| Output { source: Source::OfTarget(&table.alias, c), ..star(c) }),
                         );

@@ -250,7 +250,7 @@ impl<'q> Writer<'_, 'q> {
                 // The binder has noted the columns of every source but a plain VALUES.
                 let width = self.findings.types(query).len();
                 let rows = match &*query.body {
-                    SetExpr::Values(values) if width == 0 => values.rows.as_slice(),
+                    SetExpr::Values(values) if width == 0 => self.findings.expanded(values).rows.as_slice(),
                     _ => &[],
                 };
                 let width = rows.first().map_or(width, |row| row.content.len());
@@ -420,7 +420,7 @@ impl<'q> Writer<'_, 'q> {
             }
             ast::MergeAction::Insert(insert) => {
                 let ast::MergeInsertKind::Values(values) = &insert.kind else { return Err(unsupported()) };
-                let row = &values.rows.first().ok_or_else(unsupported)?.content;
+                let row = &self.findings.expanded(values).rows.first().ok_or_else(unsupported)?.content;
                 self.text("INSERT");
                 let types = self.inserted_places(target, &insert.columns, row.len())?;
                 self.overriding(pos(insert.insert_token.0.span))?;

@@ -188,11 +188,11 @@ fn unique_key(c: &mut Cursor<'_>, column: Option<&Ident>) -> Result<UniqueKey> {
     let buckets = storage::buckets(c)?;
     let include = if column.is_none() { include(c)? } else { Vec::new() };
     let buckets = buckets.or(storage::buckets(c)?).unwrap_or(0);
-    index_storage(c)?;
+    let parameters = index_storage(c)?;
     if column.is_none() {
         legacy::key_suffix(c)?;
     }
-    Ok(UniqueKey { columns, include, nulls_equal: false, buckets, is_temporal })
+    Ok(UniqueKey { columns, include, nulls_equal: false, buckets, is_temporal, parameters })
 }
 
 /// `name [ASC | DESC]`. Meridian allows a direction here because rows are stored in primary key order.
@@ -210,14 +210,12 @@ fn include(c: &mut Cursor<'_>) -> Result<Vec<Ident>> {
 }
 
 /// `[WITH (...)] [USING INDEX TABLESPACE name]`
-fn index_storage(c: &mut Cursor<'_>) -> Result<()> {
-    if c.is_word("WITH") && c.peek_nth(1) == Some(&Token::LParen) {
-        return Err(c.unsupported("a storage parameter of a constraint"));
-    }
+fn index_storage(c: &mut Cursor<'_>) -> Result<Vec<super::Parameter>> {
+    let parameters = if c.word("WITH") { storage::parameters(c)? } else { Vec::new() };
     if c.phrase("USING INDEX") && !storage::tablespace(c)? {
         return Err(c.error());
     }
-    Ok(())
+    Ok(parameters)
 }
 
 /// `REFERENCES table [(columns)]`, then MATCH, ON DELETE and ON UPDATE in any order.
@@ -290,8 +288,7 @@ fn exclude(c: &mut Cursor<'_>) -> Result<Exclude> {
     })?;
     let (elements, operators) = pairs.into_iter().unzip();
     let include = include(c)?;
-    let parameters = if c.word("WITH") { storage::parameters(c)? } else { Vec::new() };
-    index_storage(c)?;
+    let parameters = index_storage(c)?;
     let predicate = c.word("WHERE").then(|| c.in_parentheses(Cursor::expression)).transpose()?.map(Box::new);
     Ok(Exclude { method, elements, operators, parameters, include, predicate })
 }

@@ -100,10 +100,15 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Syntax> {
         Ok(Syntax::Command(Command::AttachIndex { index, partition: table_name(c)? }))
     } else if let Some(parameters) = storage::parameter_changes(c)? {
         Ok(Syntax::Command(Command::IndexParameters { index, parameters }))
+    } else if c.is_phrase("SET TABLESPACE") {
+        c.at += 1;
+        storage::tablespace(c)?;
+        // The index lies in the only tablespace already.
+        Ok(Syntax::Command(Command::IndexParameters { index, parameters: Vec::new() }))
     } else if c.word("ALTER") {
         Ok(Syntax::Command(crate::parse::defined::index_target(c, index, if_exists)?))
     } else {
-        c.refuse("ALTER INDEX ... ", &["SET TABLESPACE", "OWNER TO", "DEPENDS ON EXTENSION"])?;
+        c.refuse("ALTER INDEX ... ", &["OWNER TO", "DEPENDS ON EXTENSION"])?;
         Err(c.unsupported("this form of ALTER INDEX"))
     }
 }

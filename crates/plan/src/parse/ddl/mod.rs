@@ -76,7 +76,6 @@ fn create(c: &mut Cursor<'_>, clauses: &mut ExtraClauses) -> Result<Option<DdlSt
 }
 
 fn alter(c: &mut Cursor<'_>) -> Result<Option<Syntax>> {
-    c.refuse("ALTER ", &["EXTENSION"])?;
     if !["TABLE", "INDEX", "SCHEMA", "MATERIALIZED"].iter().any(|kind| c.is_word(kind)) {
         return Ok(None);
     }

@@ -81,9 +81,8 @@ fn a_syntax_error_points_at_the_offending_token() {
 fn an_unsupported_clause_is_named_but_does_not_fail_parsing() {
     for (sql, name) in [
         ("CREATE TABLE t (a int REFERENCES u MATCH PARTIAL)", "MATCH PARTIAL"),
-        ("CREATE TABLE t (a int UNIQUE WITH (fillfactor = 50))", "storage parameter"),
         ("CREATE SCHEMA IF NOT EXISTS s CREATE TABLE t ()", "CREATE SCHEMA"),
-        ("ALTER INDEX i SET TABLESPACE s", "SET TABLESPACE"),
+        ("ALTER INDEX i OWNER TO ann", "OWNER TO"),
     ] {
         let statement = parse(sql).unwrap().remove(0);
         let Syntax::Command(Command::Refused(error)) = &*statement.syntax else { panic!("{sql}") };

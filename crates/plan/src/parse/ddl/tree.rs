@@ -208,6 +208,7 @@ pub(crate) struct UniqueKey {
     pub(crate) buckets: u32,
     /// The last column says `WITHOUT OVERLAPS`.
     pub(crate) is_temporal: bool,
+    pub(crate) parameters: Vec<Parameter>,
 }
 
 #[derive(Clone, Debug)]

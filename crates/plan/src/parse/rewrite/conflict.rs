@@ -47,7 +47,10 @@ fn take_one(
     let has_predicate = tokens.get(close + 1).is_some_and(|t| is_word(&t.token, "WHERE"));
     let is_name =
         |t: &TokenWithSpan| matches!(t.token, Token::Word(_) | Token::Comma) && !is_word(&t.token, "COLLATE");
-    if !has_predicate && tokens[open + 1..close].iter().all(is_name) {
+    if !has_predicate
+        && tokens[open + 1..close].iter().all(is_name)
+        && tokens[open + 1..close].split(|t| t.token == Token::Comma).all(|item| item.len() <= 1)
+    {
         return Ok(());
     }
     let (predicate, behind) = if has_predicate {
@@ -96,6 +99,13 @@ fn read(tokens: &[TokenWithSpan], source: &str) -> Result<ast::Expr> {
     let mut parser = crate::parse::parser(tokens.to_vec());
     let expr = parser.parse_expr().map_err(|e| error::syntax(e, source, &parser))?;
     let rest = parser.peek_token();
+    if rest.span != last.span
+        && !is_word(&last.token, "DO")
+        && super::is_table_name(std::slice::from_ref(&rest), 0)
+    {
+        let refusal = meridian_datum::SqlError::unsupported("an operator class in ON CONFLICT");
+        return Err(refusal.with_position(rest.span.start.column as u32));
+    }
     if rest.span != last.span {
         return Err(error::near(&rest, source));
     }

@@ -138,6 +138,13 @@ pub(super) fn name_after_schema(tokens: &mut [TokenWithSpan], at: usize) {
         && let Token::Word(word) = &mut tokens[at].token
     {
         word.keyword = Keyword::NoKeyword;
+        // These two are recognised by their spelling.
+        if word.quote_style.is_none()
+            && ["xmlparse", "xmltable"].iter().any(|w| word.value.eq_ignore_ascii_case(w))
+        {
+            word.value.make_ascii_lowercase();
+            word.quote_style = Some('"');
+        }
     }
 }
 

@@ -16,6 +16,9 @@ pub(super) const CURRENT_OF: &str = "\0current of";
 /// The function that replaces `ROWS FROM`.
 pub(super) const ROWS_FROM: &str = "\0rows from";
 
+/// Stands for the columns of a query with SEARCH or CYCLE, until the binder knows their names.
+pub(crate) const OWN_COLUMNS: &str = "\0columns";
+
 /// The first key of `GROUP BY DISTINCT`.
 pub(super) const DISTINCT_SETS: &str = "\0distinct";
 

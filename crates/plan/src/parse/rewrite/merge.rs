@@ -36,8 +36,13 @@ pub(super) fn take(
 /// `true` if a MERGE begins at `at`: first, in parentheses, or after a WITH list.
 fn is_statement(tokens: &[TokenWithSpan], at: usize) -> bool {
     is_at(tokens, at, "MERGE")
-        && (at == 0
-            || matches!(tokens[at - 1].token, Token::LParen | Token::RParen) && is_at(tokens, at + 1, "INTO"))
+        && match at.checked_sub(1) {
+            // An expression of a definition may begin with a column named `merge`.
+            None => is_at(tokens, 1, "INTO") || super::is_table_name(tokens, 1),
+            Some(before) => {
+                matches!(tokens[before].token, Token::LParen | Token::RParen) && is_at(tokens, at + 1, "INTO")
+            }
+        }
 }
 
 /// `true` at `WHEN [NOT] MATCHED`.

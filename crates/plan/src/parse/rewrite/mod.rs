@@ -35,6 +35,8 @@
 //! | | `'1 day'::interval PRECEDING` | `('1 day')::interval PRECEDING` |
 //! | [`exclusion`] | `OVER (ROWS 1 PRECEDING EXCLUDE TIES)` | `OVER (# ROWS 1 PRECEDING)` |
 //! | [`whole_rows`] | `t.* IS NULL` | `t.# IS NULL` |
+//! | | `SELECT (t.*)` | `SELECT t.*` |
+//! | [`names`] | `GROUP BY cube`, `OVER (day)`, `text.label` | the same, without a key word |
 //! | [`insert`] | `INSERT INTO t OVERRIDING USER VALUE ...` | `INSERT INTO t ...` + |
 //! | | `INSERT INTO t (VALUES (1))` | `INSERT INTO t VALUES (1)` |
 //! | [`conflict`] | `ON CONFLICT (lower(a)) WHERE b` | `ON CONFLICT (#)` + |
@@ -58,6 +60,7 @@ mod grouping;
 mod insert;
 pub(crate) mod markers;
 mod merge;
+mod names;
 mod nested;
 mod parts;
 mod search_cycle;
@@ -96,11 +99,13 @@ pub(super) fn for_sqlparser(
     source: &str,
     clauses: &mut ExtraClauses,
 ) -> Result<()> {
+    names::demote(tokens);
     select::expand_table(tokens);
     from::drop_stars(tokens);
     search_cycle::expand(tokens, source)?;
     merge::take(tokens, source, &mut clauses.overriding)?;
     current_of::replace(tokens);
+    whole_rows::unwrap_items(tokens);
     whole_rows::mark(tokens);
     nested::mark(tokens);
     let mut at = 0;

@@ -15,6 +15,7 @@ use meridian_catalog::quote_ident;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use super::markers::OWN_COLUMNS;
 use crate::parse::cursor::{Cursor, is_word};
 use crate::parse::lexer;
 
@@ -137,39 +138,6 @@ impl WithQuery {
             union: body[union..more].to_vec(),
             more: body[more..].to_vec(),
         })
-    }
-
-    /// The names in the query's column list, or else the output names of its first SELECT.
-    fn column_names(&self) -> Result<Vec<String>> {
-        if !self.columns.is_empty() {
-            return Ok(self.columns.clone());
-        }
-        let unnamed = || {
-            SqlError::unsupported("SEARCH or CYCLE of a WITH query whose columns have no names")
-                .with_hint("Write the names of the columns behind the name of the query.")
-        };
-        let end = outer_word(&self.one, &["FROM", "WHERE"]).unwrap_or(self.one.len());
-        let mut names = Vec::new();
-        let mut depth = 0;
-        let items = self.one.get(1..end).unwrap_or_default().split(|t| {
-            match t.token {
-                Token::LParen | Token::LBracket => depth += 1,
-                Token::RParen | Token::RBracket => depth -= 1,
-                _ => {}
-            }
-            depth == 0 && t.token == Token::Comma
-        });
-        for item in items {
-            let is_path = item.iter().all(|t| matches!(t.token, Token::Word(_) | Token::Period));
-            let found = match item {
-                [only] => name(&only.token),
-                [.., word, last] if is_word(&word.token, "AS") => name(&last.token),
-                [.., dot, last] if dot.token == Token::Period && is_path => name(&last.token),
-                _ => None,
-            };
-            names.push(found.ok_or_else(unnamed)?);
-        }
-        Ok(names)
     }
 
     /// Writes the recursive SELECT, with these columns of the WITH query added to its select list.
@@ -332,7 +300,7 @@ impl Clauses {
             self.search.iter().map(|s| ("search", &s.by)).chain(self.cycle.iter().map(|c| ("cycle", &c.by)));
         for (kind, by) in lists {
             for (i, column) in by.iter().enumerate() {
-                if !columns.contains(column) {
+                if !columns.contains(column) && columns != [OWN_COLUMNS] {
                     return Err(syntax(format!("{kind} column \"{column}\" not in WITH query column list")));
                 }
                 if by[..i].contains(column) {
@@ -363,7 +331,8 @@ impl Clauses {
         if query.union.is_empty() {
             return Err(at(syntax("WITH query is not recursive")));
         }
-        let columns = query.column_names().map_err(at)?;
+        let columns =
+            if query.columns.is_empty() { vec![OWN_COLUMNS.to_owned()] } else { query.columns.clone() };
         self.check(&columns).map_err(at)?;
         let added = self.columns();
         let all: Vec<String> = columns.iter().chain(&added).map(|c| quote_ident(c)).collect();

@@ -30,6 +30,45 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
     }
 }
 
+/// Removes the parentheses of an item `(t.*)` in a select list, which stands for columns like `t.*`.
+pub(super) fn unwrap_items(tokens: &mut Vec<TokenWithSpan>) {
+    use super::{has_at, is_at};
+    for star in (2..tokens.len()).rev() {
+        if !(has_at(tokens, star, &Token::Mul)
+            && has_at(tokens, star - 1, &Token::Period)
+            && has_at(tokens, star + 1, &Token::RParen))
+        {
+            continue;
+        }
+        let Some(before) = name_start(tokens, star).checked_sub(2) else { continue };
+        let begins = has_at(tokens, before, &Token::Comma)
+            || ["SELECT", "DISTINCT", "RETURNING"].iter().any(|word| is_at(tokens, before, word));
+        let ends = star + 2 == tokens.len()
+            || has_at(tokens, star + 2, &Token::Comma)
+            || is_at(tokens, star + 2, "FROM");
+        if begins
+            && ends
+            && has_at(tokens, before + 1, &Token::LParen)
+            && is_in_select_list(&tokens[..=before])
+        {
+            tokens.remove(star + 1);
+            tokens.remove(before + 1);
+        }
+    }
+}
+
+/// `true` if the tokens end within a select list or RETURNING, and not in parentheses there.
+fn is_in_select_list(tokens: &[TokenWithSpan]) -> bool {
+    let mut depth = 0;
+    let last = tokens.iter().map(|t| &t.token).rfind(|token| {
+        depth += i32::from(matches!(token, Token::RParen | Token::RBracket))
+            - i32::from(matches!(token, Token::LParen | Token::LBracket));
+        depth < 0
+            || depth == 0 && ["SELECT", "RETURNING", "FROM", "VALUES"].iter().any(|word| is_word(token, word))
+    });
+    last.is_some_and(|token| is_word(token, "SELECT") || is_word(token, "RETURNING"))
+}
+
 fn is_operator(token: &Token) -> bool {
     matches!(
         token,
@@ -48,7 +87,7 @@ fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
         || is_word(next, "IN")
 }
 
-/// `true` for `(t.*)` before an operator or a field name, unless the parentheses belong to a call or to ROW.
+/// `true` for `(t.*)` beside an operator or before a field name, unless the parentheses belong to a call or to ROW.
 fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
     let is = |at: usize, token: &Token| tokens.get(at).is_some_and(|t| t.token == *token);
     let is_function = |at: usize| match &tokens[at].token {
@@ -59,7 +98,7 @@ fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
     is(open, &Token::LParen)
         && is(star + 1, &Token::RParen)
         && !open.checked_sub(1).is_some_and(is_function)
-        && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token) || t.token == Token::Period)
+        && (compares(tokens, star + 2) || is(star + 2, &Token::Period) || is_compared(tokens, open))
 }
 
 /// `true` for an item of ORDER BY, GROUP BY or PARTITION BY.

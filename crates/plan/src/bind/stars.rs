@@ -1,0 +1,77 @@
+//! `t.*` and `(value).*` in VALUES, where they stand for their fields.
+
+use std::sync::Arc;
+
+use meridian_datum::Result;
+use sqlparser::ast;
+
+use super::Binder;
+use super::expr::{Clause, Cx};
+use super::scope::Scope;
+use crate::parse::markers::{is_whole_row, whole_row};
+
+/// `true` for `t.*`, with or without its marker.
+pub(super) fn is_table_star(e: &ast::Expr) -> bool {
+    match e {
+        ast::Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|p| is_whole_row(&p.value)),
+        _ => matches!(e, ast::Expr::QualifiedWildcard(..)),
+    }
+}
+
+/// `t.*` or `(value).*` with a name in the place of its star.
+pub(super) fn for_star(e: &ast::Expr, name: ast::Ident) -> ast::Expr {
+    let mut named = e.clone();
+    match &mut named {
+        ast::Expr::QualifiedWildcard(table, _) => {
+            let parts = table.0.iter().filter_map(|part| part.as_ident()).cloned();
+            return ast::Expr::CompoundIdentifier(parts.chain([name]).collect());
+        }
+        ast::Expr::CompoundIdentifier(parts) => {
+            parts.pop();
+            parts.push(name);
+        }
+        ast::Expr::CompoundFieldAccess { access_chain, .. } => {
+            access_chain.pop();
+            access_chain.push(ast::AccessExpr::Dot(ast::Expr::Identifier(name)));
+        }
+        _ => {}
+    }
+    named
+}
+
+impl Binder<'_> {
+    /// Replaces each star by its fields; `None` if there is no star.
+    pub(super) fn without_stars(
+        &mut self,
+        v: &ast::Values,
+        scope: &Scope<'_>,
+    ) -> Result<Option<Arc<ast::Values>>> {
+        let is_star = |e: &ast::Expr| is_table_star(e) || super::row::is_expanded(e);
+        if !v.rows.iter().any(|row| row.content.iter().any(is_star)) {
+            return Ok(None);
+        }
+        let mut expanded = v.clone();
+        for row in &mut expanded.rows {
+            for e in std::mem::take(&mut row.content) {
+                if !is_star(&e) {
+                    row.content.push(e);
+                    continue;
+                }
+                let ty = self.expr(&for_star(&e, whole_row()), &mut Cx::new(scope, Clause::Values))?.ty();
+                for field in ty.base().fields() {
+                    row.content.push(for_star(&e, ast::Ident::with_quote('"', field.name.as_str())));
+                }
+            }
+        }
+        Ok(Some(self.expansion(v, expanded)))
+    }
+
+    /// Notes that `expanded` is bound in the place of `part`, so that a stored definition gets its text.
+    pub(super) fn expansion<T: Send + Sync + 'static>(&mut self, part: &T, expanded: T) -> Arc<T> {
+        let expanded = Arc::new(expanded);
+        if let Some(findings) = &mut self.findings {
+            findings.note_expansion(part, expanded.clone());
+        }
+        expanded
+    }
+}
