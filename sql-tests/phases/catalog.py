@@ -121,6 +121,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("rows and calls of random statements", "work 1000 1 --counts", 1, ["docs/cliffs.md"])
     yield compare("every built-in object", "census", 1)
     yield beside_18(compare("every built-in object of 18", "census", 1))
+    yield compare("every key word and option", "grammar", 1)
     yield compare("random statements of fixed seeds", "300 1 20", 0.8)
     yield compare("random statements from the cache", "cache 10000 1", 0.8)
     yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
