@@ -282,6 +282,7 @@ impl Binder<'_> {
             let needs_type = |ty: DataType| {
                 ty.is_oid_like() && ty != DataType::Oid
                     || matches!(ty, DataType::Int2Vector | DataType::OidVector)
+                    || ty.is_composite() && ty.holds_names()
             };
             if is_text && takes_any && needs_type(a.ty()) {
                 *t = DataType::Text;

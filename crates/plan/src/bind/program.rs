@@ -127,6 +127,15 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
     Some((program, compiler.depends_on_mark.get()))
 }
 
+/// `true` if writers can run the function without a session.
+pub(super) fn only_computes(snapshot: &CatalogSnapshot, desc: &meridian_catalog::RoutineDesc) -> bool {
+    let eval = meridian_datum::EvalContext::default();
+    let made =
+        || compile(&PlanContext::fixed(snapshot, &eval), &Routine::new(Arc::new(desc.clone()), None), 1);
+    matches!(desc.returns, meridian_catalog::Returns::Value(_))
+        && stacker::maybe_grow(1 << 20, 8 << 20, made).is_some()
+}
+
 /// The effect of leaving a block.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ends {

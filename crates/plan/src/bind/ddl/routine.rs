@@ -23,11 +23,24 @@ impl DdlBinder<'_> {
     /// Refuses another body for a function whose values an index holds: its entries would not be found again.
     pub(super) fn check_replaceable(&self, old: &Arc<RoutineDesc>, new: &RoutineDesc) -> Result<()> {
         let snapshot = self.ctx.snapshot;
+        // A stored column keeps its values until its row is written. Keys, regions and related tables compute them again.
+        let may_differ = |t: &meridian_catalog::TableDesc, c: &meridian_catalog::ColumnDesc| {
+            !c.is_virtual
+                && !t.key_ordinals().contains(&t.ordinal(c.id))
+                && t.row_region.is_none()
+                && t.partition.is_none()
+                && t.interleave.is_none()
+                && t.successor.is_none()
+                && t.notes.lineage.parents.is_empty()
+                && !t.is_available()
+                && new.volatility == RoutineVolatility::Immutable
+                && crate::bind::program::only_computes(snapshot, new)
+        };
         let is_kept = |(id, part): &(ObjectId, Part)| match part {
             Part::Index(_) => true,
-            Part::Default(column) => snapshot
-                .table(TableId(id.0))
-                .is_some_and(|t| t.columns.iter().any(|c| c.id == *column && c.generated)),
+            Part::Default(column) => snapshot.table(TableId(id.0)).is_some_and(|t| {
+                t.columns.iter().any(|c| c.id == *column && c.generated && !may_differ(t, c))
+            }),
             _ => false,
         };
         let are_bound = old.bound_body().is_some() && new.bound_body().is_some();
