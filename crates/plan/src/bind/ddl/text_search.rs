@@ -258,11 +258,17 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         let mut users =
             self.search_users(own).into_iter().flat_map(|id| snapshot.users(id)).map(|user| user.from);
-        let is_partitioned = |id: &ObjectId| {
-            snapshot.table(meridian_catalog::TableId(id.0)).is_some_and(|t| t.partitioning.is_some())
-        };
         let holds = |(id, part): &(ObjectId, Part)| {
-            matches!(part, Part::Index(_)) || *part == Part::Whole && is_partitioned(id)
+            snapshot.table(meridian_catalog::TableId(id.0)).is_some_and(|t| match part {
+                Part::Index(_) => true,
+                Part::Whole => t.partitioning.is_some(),
+                // A write through a parent computes the generated columns of the old row too.
+                Part::Default(column) => {
+                    t.columns[t.ordinal(*column)].generated
+                        && (t.partition.is_some() || !t.notes.lineage.parents.is_empty())
+                }
+                _ => false,
+            })
         };
         let Some(user) = users.find(holds) else { return Ok(()) };
         let (own, user) = (self.describe((own.head.id, Part::Whole)), self.describe(user));
