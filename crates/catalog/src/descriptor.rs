@@ -210,6 +210,8 @@ pub struct IndexDesc {
     pub storing: Vec<ColumnId>,
     /// A condition as SQL text, over the table's columns by name: exactly the rows for which it is true have an entry.
     pub predicate: Option<String>,
+    /// All writers compute the expressions and the predicate under these.
+    pub settings: crate::IndexSettings,
     /// Over how many buckets its entries are spread by a hash of its columns; 0 for none. Its keys begin with the bucket.
     pub buckets: u32,
     /// `LOCALITY GLOBAL`: in a table with a [`RowRegion`], its keys have no region, and its values have the row's.

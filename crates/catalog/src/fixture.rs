@@ -58,6 +58,7 @@ pub(crate) fn index(id: u32, oid: u32, name: &str, constraint: Option<u32>, colu
         excluded: None,
         near: None,
         nulls_equal: false,
+        settings: Default::default(),
         is_global: false,
         is_internal: false,
         state: IndexState::Public,

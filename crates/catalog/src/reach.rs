@@ -62,6 +62,13 @@ impl CatalogSnapshot {
         reach
     }
 
+    /// Like [`Self::reach`], with the tables that the routine's writes may touch through triggers and foreign keys.
+    pub fn reach_with_writes(&self, routine: ObjectId) -> Arc<Reach> {
+        let follow = || Ok::<_, Infallible>(self.follow_names(Reach::default(), vec![routine], true));
+        let Ok(reach) = self.derived.get_or_make((routine.0, 1), follow);
+        reach
+    }
+
     /// The reach of statements that have used these objects and run this text. It includes the tables that their writes
     /// may touch through triggers, foreign keys and partitions.
     pub fn reach_of_work(&self, used: &[ObjectId], text: &str) -> Reach {

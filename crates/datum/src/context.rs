@@ -94,6 +94,8 @@ pub struct EvalContext {
     pub statement_timestamp: i64,
     /// `clock_timestamp()`, in the same unit; where the caller has no clock the statement's time stands in for it.
     pub clock: Option<Clock>,
+    /// Tells apart the transactions that two sessions begin in the same microsecond.
+    pub session_salt: u64,
     random: AtomicU64,
     /// Odd. Two that begin alike differ by it.
     step: u64,
@@ -200,6 +202,7 @@ impl EvalContext {
             transaction_timestamp: now,
             statement_timestamp: now,
             clock: None,
+            session_salt: 0,
             random: AtomicU64::new(seed),
             step: STEP,
             key: SecretKey::of_seed(seed, 0),
@@ -250,6 +253,7 @@ impl EvalContext {
             transaction_timestamp: self.transaction_timestamp,
             statement_timestamp: self.statement_timestamp,
             clock: self.clock.clone(),
+            session_salt: self.session_salt,
             random: AtomicU64::new(self.draw_random()),
             step: self.step,
             key,

@@ -36,6 +36,7 @@ pub mod sql_json;
 mod state;
 mod timezone;
 mod types;
+mod value_setting;
 pub mod xml;
 
 pub(crate) use meridian_text::characters;
@@ -76,3 +77,4 @@ pub use types::{
     DataType, EnumLabel, EnumValue, Field, IntervalField, IntervalFields, NumericMod, Polymorphic, TimeType,
     TypeCategory, TypeInfo, UserKind, UserType, extension_with, first_places, place_between,
 };
+pub use value_setting::ValueSetting;

@@ -1,6 +1,6 @@
 //! The state of a running statement, shared by its operators and expressions.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -59,6 +59,10 @@ pub struct Statement {
     pub(crate) depth: u32,
     /// How many of the enclosing functions are triggers.
     pub(crate) trigger_depth: u32,
+    /// The enclosing actions of foreign keys, which are triggers in PostgreSQL.
+    pub(crate) action_depth: u32,
+    /// See `take_single_rows`.
+    pub(crate) has_single_rows: AtomicBool,
     pub(crate) enclosing: Option<Arc<Enclosing>>,
     /// `Some` while the write of an available transaction is merged.
     pub(crate) turn: Option<Arc<crate::available::Turn>>,
@@ -125,6 +129,8 @@ impl Statement {
             planned,
             depth: 0,
             trigger_depth: 0,
+            action_depth: 0,
+            has_single_rows: AtomicBool::new(false),
             enclosing: None,
             turn: None,
             window: None,
@@ -188,6 +194,7 @@ impl Statement {
             commands_seen: self.commands_seen,
             turn: self.turn.clone(),
             trigger_depth: self.trigger_depth,
+            action_depth: self.action_depth,
             nested_writes: self.nested_writes.within(),
             visibility: self.visibility.within(is_copy),
             ..Statement::new(planned, env)
@@ -203,6 +210,11 @@ impl Statement {
     /// this statement, and run as this statement's role.
     pub fn as_role(&self, role: &str) -> Statement {
         self.as_owner(Owner { role: role.into(), is_restricted: self.session.profile().is_restricted })
+    }
+
+    /// The statement in which rows of `child` follow their parents.
+    pub(crate) fn for_action(&self, child: &TableDesc) -> Statement {
+        Statement { action_depth: self.action_depth + 1, ..self.as_role(&child.owner) }
     }
 
     pub(crate) fn as_owner(&self, owner: Owner) -> Statement {
@@ -235,6 +247,7 @@ impl Statement {
     #[must_use]
     pub fn in_place_of(mut self, command: &Statement) -> Self {
         (self.depth, self.trigger_depth) = (command.depth, command.trigger_depth);
+        self.action_depth = command.action_depth;
         self.enclosing.clone_from(&command.enclosing);
         self.nested_writes = command.nested_writes.within();
         self.visibility = command.visibility.within(false);

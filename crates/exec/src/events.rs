@@ -17,7 +17,7 @@ use meridian_datum::{Datum, Result};
 use parking_lot::Mutex;
 
 use crate::context::Statement;
-use crate::dml::Fired;
+use crate::dml::{Fired, Orphans};
 use crate::foreign_keys::KeyEvent;
 use crate::memory::{MemoryAccount, Reservation};
 
@@ -28,6 +28,8 @@ pub(crate) enum Event {
     Key(KeyEvent),
     /// To rows that a trigger is about.
     Trigger(Fired),
+    /// To rows that have interleaved children.
+    Orphans(Orphans),
 }
 
 /// The rows that a write has changed, for triggers that ask for all of them.
@@ -157,11 +159,12 @@ impl Statement {
             self.nested_writes.release_rows();
             match event {
                 Event::Key(event) if event.writes() => {
-                    let owner = self.as_role(&event.link.child().owner);
+                    let owner = self.for_action(event.link.child());
                     Box::pin(event.follow(&owner)).await?;
                 }
                 Event::Key(event) => event.follow(self).await?,
                 Event::Trigger(fired) => fired.follow(self).await?,
+                Event::Orphans(orphans) => Box::pin(orphans.follow(self)).await?,
             }
         }
         // A statement of a function may run in the middle of another, whose rows are not all written.

@@ -211,10 +211,11 @@ impl CompiledPoint {
             if large::in_row(&old) {
                 large::load_rows(stmt, large::mentioned([filter]), std::slice::from_mut(&mut old)).await?;
             }
-            let resolved = ctx.resolve_row([filter], Row::Values(&old)).await?;
-            let passes = ctx.scope_with(&resolved).datum(filter, Row::Values(&old))?;
-            if passes.as_bool() != Some(true) {
-                return Ok(None);
+            for part in filter.conjuncts() {
+                let resolved = ctx.resolve_row([part], Row::Values(&old)).await?;
+                if !ctx.scope_with(&resolved).holds(part, Row::Values(&old))? {
+                    return Ok(None);
+                }
             }
         }
         Ok(Some((key, old)))

@@ -21,6 +21,7 @@ pub mod batched;
 mod bind;
 mod bounds;
 mod collated;
+mod context_reads;
 pub mod cursor;
 pub mod ddl;
 mod explain;
@@ -46,6 +47,7 @@ pub mod routine;
 mod same;
 pub mod session;
 mod steering;
+mod stride;
 pub mod subscription;
 mod template;
 mod walk;
@@ -60,12 +62,14 @@ pub use accesses::{Accesses, IndexRead};
 pub use bind::available::{PlannedPolicies, plan_merge, plan_policies};
 pub use bind::input::{named_type, plan_input_check};
 pub use bind::newer::during_upgrade;
+pub use bind::stored::{index_reads, index_settings};
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
 pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows, with_columns_replaced};
 pub use bounds::text_after;
 pub use collated::as_key as as_sort_key;
+pub use context_reads::ContextReads;
 pub use explain::{
     Facts, Form, Format, OperatorStats, Outcome, Outline, PlanStats, Planning, Serialize, Serialized,
     explain, explain_locking,
@@ -83,6 +87,7 @@ pub use planner::{
 pub use regional::{fixed_columns, listed_values};
 pub use same::{same_expr, same_value};
 pub use steering::{CustomSetting, EnabledMethods, PlanMethod, Steering};
+pub use stride::Stride;
 pub use template::{Literal, Template};
 pub use wire_types::WireTypes;
 

@@ -39,6 +39,8 @@ pub struct PlannedStatement {
     pub is_read_only: bool,
     /// It is not read-only just because it calls volatile functions. A read-only transaction runs it, and refuses their writes.
     pub writes_by_calls: bool,
+    /// How its calls with effects take turns.
+    pub stride: crate::Stride,
     /// It calls a function that takes long by design, and so does not begin on its session's thread.
     pub is_costly: bool,
     /// Everything read lies in one operation (one key, one list of keys, or one span of one index), as
@@ -180,6 +182,7 @@ impl PlannedStatement {
             needs: Needs::default(),
             is_read_only: true,
             writes_by_calls: false,
+            stride: Default::default(),
             is_costly: false,
             single_operation: false,
             writes_apart: false,

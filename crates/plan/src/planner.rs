@@ -16,6 +16,7 @@ use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
 use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
+use crate::stride::{Stride, stream_ctes};
 use crate::writes::{has_write, is_read, reads_while_writing};
 use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
@@ -316,12 +317,23 @@ fn query_statement(
         .notices
         .extend(guide.hints.unknown.iter().map(|hint| format!("hint \"{hint}\" is not followed")));
     let mut lowerer = Lowerer::guided(Estimator { snapshot: ctx.snapshot, guide: &guide });
+    let mut stride = Stride::Batches;
+    if binder.effects.calls_volatile || binder.effects.has_effects {
+        stride = Stride::of(ctx.snapshot, &bound.rel, &binder.draft.ctes);
+        // Only the executor knows whether a routine uses the written table.
+        let writes = binder.draft.ctes.iter().chain([&bound.rel]).any(|rel| rel.has_modify());
+        lowerer.isolates_effects = stride != Stride::Batches || (writes && binder.effects.calls_volatile);
+    }
+    if lowerer.isolates_effects {
+        stream_ctes(&mut bound.rel, &mut binder.draft.ctes);
+    }
     let mut ctes = Vec::new();
     for rel in std::mem::take(&mut binder.draft.ctes) {
         ctes.push(lowerer.cte(rel)?);
     }
     let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
     let plan = lowerer.query_for(bound.rel, &cols, parsed.keeps_keys)?;
+    guide.depend_on_settings(ctx.eval);
     if parsed.is_batched {
         crate::batched::check(&plan, &ctes, &guide.walked)?;
     }
@@ -375,6 +387,7 @@ fn query_statement(
         guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
+        stride,
         is_costly: false,
         cacheable: true,
         as_of: None,
@@ -447,6 +460,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
+        stride: Default::default(),
         is_costly: false,
         cacheable: false,
         as_of: None,

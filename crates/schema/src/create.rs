@@ -86,6 +86,7 @@ pub(crate) async fn index(
             said: near.lists,
         }),
         nulls_equal: new.nulls_equal,
+        settings: new.settings.clone(),
         is_global: new.is_global,
         is_internal: false,
         state,

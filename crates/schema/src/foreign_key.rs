@@ -89,6 +89,7 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
             excluded: None,
             near: None,
             nulls_equal: false,
+            settings: Default::default(),
             is_global: false,
             is_internal: true,
             state: IndexState::Public,

@@ -503,6 +503,7 @@ fn placeholder() -> PlannedStatement {
         guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
+        stride: Default::default(),
         is_costly: false,
         cacheable: false,
         as_of: None,

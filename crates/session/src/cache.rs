@@ -220,6 +220,7 @@ impl CachedPlan {
             guarded: Vec::new(),
             has_effects: false,
             writes_by_calls: false,
+            stride: Default::default(),
             is_costly: false,
             cacheable: false,
             as_of: None,

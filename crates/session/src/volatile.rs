@@ -30,6 +30,8 @@ pub(crate) struct VolatileSources {
     pub(crate) pinned: Option<Seed>,
     /// The next key for a row of a table without a primary key.
     row_ids: Arc<AtomicU64>,
+    /// See [`EvalContext::session_salt`].
+    salt: u64,
     draws: Arc<Draws>,
     /// For `clock_timestamp()`.
     clock: Clock,
@@ -38,8 +40,9 @@ pub(crate) struct VolatileSources {
 impl VolatileSources {
     pub(crate) fn new(seed: [u8; 32], clock: Clock) -> Self {
         let mut rng = StdRng::from_seed(seed);
-        let row_ids = Arc::new(rng.random::<u64>().into());
-        VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, draws: Arc::default(), clock }
+        let salt: u64 = rng.random();
+        let row_ids = Arc::new(salt.into());
+        VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, salt, draws: Arc::default(), clock }
     }
 
     pub(crate) fn new_seed(&self, now: i64) -> Seed {
@@ -73,6 +76,7 @@ impl VolatileSources {
         let seed = self.seed(context.clock.statement);
         let mut eval = context.eval(seed.random).with_key(seed.key);
         eval.row_ids = Some(self.row_ids.clone());
+        eval.session_salt = self.salt;
         eval.draws = Some(self.draws.clone());
         eval
     }

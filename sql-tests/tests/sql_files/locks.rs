@@ -335,3 +335,20 @@ async fn a_session_finds_its_rows_free_after_a_commit_over_two_shards() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_with_a_join_locks_only_the_rows_that_it_changes() {
+    let (cluster, watcher) = cluster("joined-write").await;
+    let (writer, _) = session(&cluster, 2).await;
+    for write in [
+        "DELETE FROM t WHERE NOT EXISTS (SELECT FROM generate_series(2, 9) g WHERE g = id)",
+        "UPDATE t SET n = v FROM (VALUES (1, 5), (2, 0)) s (k, v) WHERE id = k AND n <> v",
+        "MERGE INTO t USING generate_series(1, 2) g ON id = g WHEN MATCHED AND g = 1 THEN DELETE",
+        "MERGE INTO t USING generate_series(8, 9) g ON id = g WHEN NOT MATCHED BY SOURCE AND id = 1 THEN DELETE",
+    ] {
+        writer.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {write}")).await.unwrap();
+        let free = watcher.query("SELECT id FROM t FOR UPDATE SKIP LOCKED", &[]).await.unwrap();
+        assert_eq!(free.iter().map(|row| row.get(0)).collect::<Vec<i32>>(), [2], "{write}");
+        writer.batch_execute("ROLLBACK").await.unwrap();
+    }
+}

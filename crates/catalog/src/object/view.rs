@@ -127,6 +127,7 @@ impl ViewDesc {
             excluded: None,
             near: None,
             nulls_equal: false,
+            settings: Default::default(),
             is_global: false,
             is_internal: true,
             state: IndexState::Public,

@@ -130,6 +130,9 @@ impl Draft {
         if !self.catalog.has(Gate::Sql4) {
             super::gated::refuse_newer_sql(&changes)?;
         }
+        if !self.catalog.has(Gate::Sql5) {
+            super::gated::refuse_index_settings(&changes)?;
+        }
         if !self.catalog.has(Gate::Regions4) {
             super::gated::refuse_regional_layout(&changes)?;
         }

@@ -457,6 +457,9 @@ impl CatalogStore {
         if stored.cluster < meridian_types::Gate::Sql4.version() {
             gated::refuse_newer_sql(&changes)?;
         }
+        if stored.cluster < meridian_types::Gate::Sql5.version() {
+            gated::refuse_index_settings(&changes)?;
+        }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;
         }

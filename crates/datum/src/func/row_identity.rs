@@ -27,6 +27,9 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
 /// `meridian_marked_version(version, mark)`: another number whenever the row has another update mark.
 fn marked_version(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let Some(mark) = args[1].as_int() else { return Ok(args[0].clone()) };
+    if let Some(transaction) = Mark(mark).transaction().filter(|_| !args[0].is_null()) {
+        return Ok(Datum::Int(transaction));
+    }
     // RETURNING computes the mark without its sign.
     version(ctx, &[args[0].clone(), Mark(mark).for_newcomer(false).into()])
 }

@@ -1,8 +1,14 @@
 //! The field by which an updated row differs from its earlier versions, whatever its values (docs/decisions/0164).
 //!
 //! The mark's sign tells whether the version *continues* the committed row of its key, or is a *newcomer* there
-//! (docs/decisions/0167).
+//! (docs/decisions/0167). Its magnitude is of one of two kinds:
+//!
+//! | magnitude | written | `xmin` |
+//! |---|---|---|
+//! | below 2^27 | by an update, below cluster version 5 | a hash of the values and the mark |
+//! | from 2^27 | by an update if it is even, and by an insert if it is odd | half of it |
 
+use crate::context::{EvalContext, mixed};
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::row::encode::write_field;
@@ -24,6 +30,35 @@ impl Mark {
         Mark(now & ((1 << BITS) - 1))
     }
 
+    /// The mark that names a transaction. It fits into an `integer`, as which queries read it.
+    pub fn of_transaction(eval: &EvalContext) -> Mark {
+        let hash = mixed(eval.session_salt.wrapping_add(eval.transaction_timestamp as u64));
+        Mark(((1 << BITS) + hash % ((1 << 31) - (1 << BITS))) as i64 & !1)
+    }
+
+    /// The same for a row that the transaction inserts. To cursors, it is like a row without a mark.
+    pub fn of_insertion(eval: &EvalContext) -> Mark {
+        Mark(Mark::of_transaction(eval).0 | 1)
+    }
+
+    /// The number of the writing transaction, if the mark names it.
+    pub(crate) fn transaction(self) -> Option<i64> {
+        let magnitude = self.0.max(!self.0);
+        (magnitude >= 1 << BITS).then_some(magnitude / 2)
+    }
+
+    fn is_insertion(self) -> bool {
+        self.0 >= 1 << BITS && self.0 & 1 == 1
+    }
+
+    /// Adds the mark to an encoded row that has none.
+    pub fn add_to(self, row: &mut Vec<u8>) {
+        let before = row.len();
+        write_field(FIELD.into(), &self.into(), row);
+        let added = row.len() - before;
+        row[1..].rotate_right(added);
+    }
+
     /// The mark of a stored row, if it has one.
     ///
     /// # Errors
@@ -40,7 +75,8 @@ impl Mark {
     /// The same transaction's mark for a newcomer, or for a row that continues.
     #[must_use]
     pub fn for_newcomer(self, is_newcomer: bool) -> Mark {
-        if self.is_newcomer() == is_newcomer { self } else { Mark(!self.0) }
+        let updated = self.0 - i64::from(self.is_insertion());
+        Mark(if self.is_newcomer() == is_newcomer { updated } else { !updated })
     }
 
     /// A copy of an encoded row, with this mark in the place of any other.
@@ -49,7 +85,7 @@ impl Mark {
     /// XX001 if the bytes are no row.
     pub fn put_on(self, row: &[u8]) -> Result<Vec<u8>> {
         let (_, columns) = split(row)?;
-        let mut marked = Vec::with_capacity(row.len() + 5);
+        let mut marked = Vec::with_capacity(row.len() + if self.transaction().is_some() { 6 } else { 5 });
         marked.push(row[0]);
         write_field(FIELD.into(), &self.into(), &mut marked);
         marked.extend_from_slice(columns);
@@ -68,7 +104,7 @@ impl From<Mark> for Datum {
 /// # Errors
 /// XX001 if the bytes are no row.
 pub fn continues(row: &[u8]) -> Result<bool> {
-    Ok(Mark::of(row)?.is_some_and(|mark| !mark.is_newcomer()))
+    Ok(Mark::of(row)?.is_some_and(|mark| !mark.is_newcomer() && !mark.is_insertion()))
 }
 
 /// The mark of an encoded row, and the fields of its columns.

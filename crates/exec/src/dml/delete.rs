@@ -4,17 +4,18 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use meridian_catalog::{TableRef, TriggerEvent};
-use meridian_datum::{Batch, Result, SqlError, SqlState};
+use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::Plan;
 use meridian_types::{Key, Span};
 
 use super::along::may_write_along;
 use super::constraints::key_text;
-use super::{TableRow, Target, WRITE_ROWS, partitioned};
+use super::{TableRow, Target, Triggers, WRITE_ROWS, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
-use crate::foreign_keys::Watch;
+use crate::events::Event;
+use crate::foreign_keys::{Watch, delete_children};
 use crate::large::{self, RowWrite};
 use crate::spill::RowStore;
 use crate::table::{IndexReader, TableWriter};
@@ -145,7 +146,20 @@ fn descendants(stmt: &Statement, children: &[TableRef]) -> Vec<TableRef> {
 async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut Vec<KvWrite>) -> Result<()> {
     let stmt = target.ctx.stmt;
     let families = families(target, parents).await?;
-    for child in descendants(stmt, &target.plan.children) {
+    // Without triggers nothing can tell the order, so whole families go with their parents' writes.
+    let (watched, plain): (Vec<_>, Vec<_>) = target.plan.children.iter().cloned().partition(|child| {
+        child.interleave.is_some_and(|i| i.cascade)
+            && descendants(stmt, std::slice::from_ref(child))
+                .iter()
+                .any(|table| Triggers::of(stmt, table).is_some())
+    });
+    for child in watched {
+        let spans = family_spans(target, parents)?;
+        let bytes = spans.iter().map(|span| size_of::<Span>() + 2 * span.start.as_bytes().len());
+        stmt.events.hold(&stmt.memory, bytes.sum())?;
+        stmt.events.push(Event::Orphans(Orphans { child, spans }), |_, event| Some(event));
+    }
+    for child in descendants(stmt, &plain) {
         let rows = rows_below(stmt, &families, &child)?;
         let Some((parent, ..)) = rows.first() else { continue };
         if !child.interleave.is_some_and(|i| i.cascade) {
@@ -175,9 +189,47 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
 
 /// For each row, everything that lies below its key, locked.
 async fn families(target: &Target<'_>, rows: &[TableRow]) -> Result<Vec<Vec<(Key, Bytes)>>> {
-    let spans: Vec<Span> =
-        rows.iter().map(|row| Ok(Span::prefix(&target.writer.primary.key(row)?))).collect::<Result<_>>()?;
-    target.ctx.stmt.written_in_each(&spans, Locking::EXCLUSIVE).await
+    target.ctx.stmt.written_in_each(&family_spans(target, rows)?, Locking::EXCLUSIVE).await
+}
+
+fn family_spans(target: &Target<'_>, rows: &[TableRow]) -> Result<Vec<Span>> {
+    rows.iter().map(|row| Ok(Span::prefix(&target.writer.primary.key(row)?))).collect()
+}
+
+/// The rows of an interleaved table that lie below deleted parents.
+#[derive(Debug)]
+pub(crate) struct Orphans {
+    child: TableRef,
+    spans: Vec<Span>,
+}
+
+impl Orphans {
+    /// Deletes them as the cascade of a foreign key does.
+    pub(crate) async fn follow(self, outer: &Statement) -> Result<()> {
+        let (stmt, child) = (&outer.for_action(&self.child), &self.child);
+        let triggers = Triggers::of(stmt, child);
+        if let Some(triggers) = &triggers {
+            triggers.before_statement(stmt, TriggerEvent::Delete, &[]).await?;
+        }
+        stmt.nested_writes.hold_rows();
+        let families = stmt.written_in_each(&self.spans, Locking::EXCLUSIVE).await?;
+        let (mut rows, mut memory) = (Vec::new(), stmt.memory.reservation());
+        for (_, _, mut row) in rows_below(stmt, &families, child)? {
+            if large::in_row(&row) {
+                large::load_row(stmt, &child.columns, &mut row).await?;
+            }
+            memory.grow(row.iter().map(Datum::heap_size).sum())?;
+            rows.push(row);
+        }
+        if !rows.is_empty() && stmt.catalog.has_publications() {
+            stmt.catalog.check_replica_identity(child, true)?;
+        }
+        delete_children(stmt, child, rows).await?;
+        match &triggers {
+            Some(triggers) => triggers.after_statement(stmt, TriggerEvent::Delete, &[]).await,
+            None => Ok(()),
+        }
+    }
 }
 
 /// The rows of one table among [`families`], each with the position of its family. Large values are not read.

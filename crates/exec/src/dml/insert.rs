@@ -358,7 +358,7 @@ async fn new_entries(
             owners.extend(key.is_some().then_some((at, index)));
             keys.extend(key);
         }
-        target.writer.insert(primary_key, row, &mut writes).map_err(other)?;
+        target.writer.insert_by(Some(stmt), primary_key, row, &mut writes).map_err(other)?;
     }
     if is_regional {
         let wanted: Vec<Wanted<'_>> = owners.iter().map(|(_, index)| *index).zip(keys).collect();

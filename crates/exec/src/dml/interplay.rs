@@ -8,18 +8,18 @@
 use meridian_catalog::{Object, ObjectId, Returns, RoutineVolatility, TableId, TriggerTime};
 use meridian_datum::Result;
 use meridian_plan::modify::Modify;
-use meridian_plan::{Operator as Op, Plan};
+use meridian_plan::{Plan, StatementPlan, Stride};
 
 use super::{ROWS_AT_ONCE, Target};
-use crate::context::{Ctx, Statement};
-use crate::ops::{self, BoxOperator, Next, Operator, Pieces};
+use crate::context::Statement;
+use crate::ops::{self, BoxOperator};
 
 /// The needs of the code that a write runs.
 #[derive(Default)]
 pub(crate) struct Interplay {
-    /// A volatile function among the expressions may use the written table.
+    /// A volatile function among the expressions may use the written table, or depend on code that the write runs.
     pub(crate) is_row_by_row: bool,
-    /// A trigger must see writes that would be held back, or must not see writes that it would.
+    /// A routine must see writes that would be held back, or must not see writes that it would.
     writes_through: bool,
     /// A trigger may write to a table that the statement has yet to read.
     hides_nested_writes: bool,
@@ -41,15 +41,21 @@ impl Interplay {
             _ => None,
         };
         let uses_written =
-            |id: ObjectId| catalog.reach(id).includes_any(written_tables(stmt, plan).into_iter());
-        let is_row_by_row = uses
-            .iter()
-            .any(|id| volatility(*id) == Some((RoutineVolatility::Volatile, false)) && uses_written(*id));
-        let mut interplay = Interplay { is_row_by_row, ..Interplay::default() };
+            |id: ObjectId| catalog.reach_with_writes(id).includes_any(written_tables(stmt, plan).into_iter());
+        let volatile = || {
+            uses.iter().copied().filter(|id| volatility(*id) == Some((RoutineVolatility::Volatile, false)))
+        };
+        let writes_through = volatile().any(uses_written);
+        let is_row_by_row = writes_through || stmt.planned.stride == Stride::WrittenRows;
+        let mut interplay = Interplay { is_row_by_row, writes_through, hides_nested_writes: false };
         let leaves = plan.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.write.table);
         for table in leaves.chain([&plan.table]) {
             for trigger in catalog.triggers(table).iter() {
                 let Some((volatility, _)) = volatility(trigger.function) else { continue };
+                if trigger.is_of_rows && trigger.time == TriggerTime::Before {
+                    let names_tables = |id: ObjectId| !catalog.reach(id).only_reads();
+                    interplay.is_row_by_row |= volatile().any(names_tables) && names_tables(trigger.function);
+                }
                 if volatility != RoutineVolatility::Volatile {
                     interplay.writes_through |= uses_written(trigger.function);
                 } else if trigger.time != TriggerTime::After
@@ -67,7 +73,12 @@ impl Interplay {
 
     /// Prepares the statement, before its first trigger runs.
     pub(crate) async fn arrange(&self, stmt: &Statement) -> Result<()> {
-        if self.is_row_by_row || self.writes_through {
+        if self.is_row_by_row {
+            stmt.take_single_rows();
+            stmt.hide_own_writes();
+        }
+        let may_read = matches!(stmt.planned.plan, StatementPlan::Query(_));
+        if self.writes_through || (self.is_row_by_row && may_read) {
             return Box::pin(stmt.write_through()).await;
         }
         if self.hides_nested_writes {
@@ -99,39 +110,10 @@ impl Target<'_> {
 
     /// The operator of the write's input.
     pub(super) fn input<'a>(&'a self, plan: &'a Plan) -> Result<BoxOperator<'a>> {
-        if self.is_row_by_row { row_by_row(self.ctx, plan) } else { ops::build(self.ctx, plan) }
-    }
-}
-
-/// Yields batches of one row. The uppermost projections and filters compute a row only when it is asked for.
-fn row_by_row<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
-    Ok(match &plan.op {
-        Op::Project { input, exprs } => ops::project_all(ctx, row_by_row(ctx, input)?, exprs),
-        Op::Filter { input, condition } if condition.is_volatile() => {
-            ops::filter_all(ctx, row_by_row(ctx, input)?, condition)
+        if self.ctx.stmt.takes_single_rows() {
+            ops::single_rows(self.ctx, plan)
+        } else {
+            ops::build(self.ctx, plan)
         }
-        _ => Box::new(SingleRows {
-            input: ops::gathered(ctx, ops::build(ctx, plan)?),
-            rest: Pieces::default(),
-        }),
-    })
-}
-
-struct SingleRows<'a> {
-    input: BoxOperator<'a>,
-    rest: Pieces,
-}
-
-impl Operator for SingleRows<'_> {
-    fn next(&mut self) -> Next<'_> {
-        Box::pin(async move {
-            loop {
-                if let Some(row) = self.rest.take(1) {
-                    return Ok(Some(row));
-                }
-                let Some(batch) = self.input.next().await? else { return Ok(None) };
-                self.rest = Pieces::of(batch);
-            }
-        })
     }
 }

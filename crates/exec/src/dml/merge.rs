@@ -11,6 +11,7 @@ use meridian_plan::modify::{InsertSource, MergeClause, Modify, ModifyAction};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
+use super::deeds::{DeedStore, Deeds, StoredDeeds};
 use super::{Inserter, Returning, TableRow, Target, WRITE_ROWS, remove, update};
 use crate::context::Ctx;
 use crate::ops;
@@ -26,10 +27,10 @@ pub(super) struct Deed {
 }
 
 /// Runs a MERGE; returns how many rows were added, changed and removed.
-pub(super) async fn run(
-    target: &Target<'_>,
+pub(super) async fn run<'t>(
+    target: &Target<'t>,
     input: &Plan,
-    clauses: &[MergeClause],
+    clauses: &'t [MergeClause],
     out: &mut Vec<Batch>,
 ) -> Result<u64> {
     let ctx = target.ctx;
@@ -37,19 +38,16 @@ pub(super) async fn run(
     for clause in clauses {
         targets.push(clause.write.as_ref().map(|write| Target::new(ctx, write)).transpose()?);
     }
-    let own = |deed: &Deed| targets[deed.clause].as_ref().expect("a clause with a deed writes");
-    let mut memory = ctx.stmt.memory.reservation();
-    let mut deeds: Vec<Deed> = Vec::new();
-    let (mut affected, mut touched) = (0, HashSet::new());
+    let mut merger =
+        Merger { target, targets: &targets, input: &input.types, touched: HashSet::new(), affected: 0, out };
+    let is_watched =
+        target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers());
+    let (mut store, mut count) = (DeedStore::new(ctx.stmt, target.plan, &input.types), 0_usize);
     let mut op = target.input(input)?;
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
-        // One row can always be changed, however large its values are.
-        if deeds.len() + batch.len() > 1 {
-            memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
-        }
         for mut deed in decide(ctx, target.plan, clauses, &batch).await? {
-            let own = own(&deed);
+            let own = merger.target_of(&deed);
             if let (ModifyAction::Update { assignments, .. }, Some(new)) = (&own.plan.action, &mut deed.new) {
                 own.writer.complete_change(
                     ctx.stmt,
@@ -58,52 +56,112 @@ pub(super) async fn run(
                     assignments.iter().map(|(o, _)| *o),
                 )?;
             }
-            deeds.push(deed);
-        }
-        if let Some(mut deed) = deeds.pop_if(|_| target.is_row_by_row)
-            && one(own(&deed), &mut deed, &mut touched).await?
-        {
-            affected += 1;
-            give_back(ctx, target.plan, &input.types, &[deed], out).await?;
+            if target.is_row_by_row {
+                merger.in_order(vec![deed]).await?;
+                continue;
+            }
+            if let Some(old) = deed.old.as_ref().filter(|_| !is_watched)
+                && (!merger.touched.insert(target.key(old)?) || target.is_taken(old)?)
+            {
+                return Err(second_time());
+            }
+            store.push(ctx.stmt, deed).await?;
+            count += 1;
         }
     }
     drop(op);
-    if deeds.len() > 1 {
+    if count > 1 {
         targets.iter().flatten().for_each(Target::expect_several_writes);
     }
     if target.plan.returning.is_some() {
         target.expect_several_writes();
     }
-    if target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers()) {
-        for mut deed in deeds {
-            ctx.stmt.checkpoint().await?;
-            if one(own(&deed), &mut deed, &mut touched).await? {
-                affected += 1;
-                give_back(ctx, target.plan, &input.types, &[deed], out).await?;
+    match store.finish(ctx.stmt).await? {
+        Deeds::Few(deeds) if is_watched => merger.in_order(deeds).await?,
+        Deeds::Few(deeds) => merger.by_clause(deeds).await?,
+        Deeds::Many(stored) if is_watched => {
+            let mut at = 0;
+            while let Some(deeds) = stored.get(ctx.stmt, at, None).await? {
+                merger.in_order(deeds).await?;
+                at += 1;
             }
         }
-        return Ok(affected);
+        Deeds::Many(stored) => Box::pin(merger.in_passes(&stored)).await?,
     }
-    for old in deeds.iter().filter_map(|deed| deed.old.as_ref()) {
-        if !touched.insert(target.key(old)?) || target.is_taken(old)? {
-            return Err(second_time());
+    Ok(merger.affected)
+}
+
+/// Writes the deeds of a statement.
+struct Merger<'a, 't> {
+    target: &'a Target<'t>,
+    /// By clause; `None` for DO NOTHING.
+    targets: &'a [Option<Target<'t>>],
+    input: &'a [DataType],
+    touched: HashSet<Key>,
+    affected: u64,
+    out: &'a mut Vec<Batch>,
+}
+
+impl<'a, 't> Merger<'a, 't> {
+    fn target_of(&self, deed: &Deed) -> &'a Target<'t> {
+        self.targets[deed.clause].as_ref().expect("a clause with a deed writes")
+    }
+
+    /// The clauses that write. Rows that go make room for those that change, and both for those that come.
+    fn clauses(&self) -> Vec<(usize, &'a Target<'t>)> {
+        let mut all: Vec<_> =
+            self.targets.iter().enumerate().filter_map(|(at, own)| Some((at, own.as_ref()?))).collect();
+        all.sort_by_key(|(_, own)| match own.plan.action {
+            ModifyAction::Delete { .. } => 0,
+            ModifyAction::Update { .. } => 1,
+            _ => 2,
+        });
+        all
+    }
+
+    async fn in_order(&mut self, deeds: Vec<Deed>) -> Result<()> {
+        for mut deed in deeds {
+            self.target.ctx.stmt.checkpoint().await?;
+            if one(self.target_of(&deed), &mut deed, &mut self.touched).await? {
+                self.affected += 1;
+                give_back(self.target.ctx, self.target.plan, self.input, &[deed], self.out).await?;
+            }
         }
+        Ok(())
     }
-    // Rows that go make room for those that change, and both for those that come.
-    for event in [TriggerEvent::Delete, TriggerEvent::Update, TriggerEvent::Insert] {
-        for (clause, own) in targets.iter().enumerate() {
-            let Some(own) = own.as_ref().filter(|own| own.events_and_columns().0 == [event]) else {
-                continue;
-            };
+
+    async fn by_clause(&mut self, mut deeds: Vec<Deed>) -> Result<()> {
+        for (clause, own) in self.clauses() {
             let of_clause: Vec<&mut Deed> = deeds.iter_mut().filter(|deed| deed.clause == clause).collect();
-            affected += all(own, of_clause).await?;
+            self.affected += all(own, of_clause).await?;
         }
+        for deeds in deeds.chunks(WRITE_ROWS) {
+            self.target.ctx.stmt.checkpoint().await?;
+            give_back(self.target.ctx, self.target.plan, self.input, deeds, self.out).await?;
+        }
+        Ok(())
     }
-    for deeds in deeds.chunks(WRITE_ROWS) {
-        ctx.stmt.checkpoint().await?;
-        give_back(ctx, target.plan, &input.types, deeds, out).await?;
+
+    /// Reads stored deeds once for each clause. Only rows that may trade unique keys are held together.
+    async fn in_passes(&mut self, stored: &StoredDeeds) -> Result<()> {
+        let stmt = self.target.ctx.stmt;
+        for (clause, own) in self.clauses() {
+            let may_trade = matches!(own.plan.action, ModifyAction::Update { .. })
+                && !super::along::keys_stay(own, &own.writer.changed(own.events_and_columns().1));
+            let (mut held, mut memory, mut at) = (Vec::new(), stmt.memory.reservation(), 0);
+            while let Some(deeds) = stored.get(stmt, at, Some(clause)).await? {
+                if may_trade {
+                    memory.grow(deeds.iter().map(Deed::size).sum())?;
+                    held.extend(deeds);
+                } else {
+                    self.by_clause(deeds).await?;
+                }
+                at += 1;
+            }
+            self.by_clause(held).await?;
+        }
+        Ok(())
     }
-    Ok(affected)
 }
 
 /// Evaluates RETURNING for rows that were written. `input` are the types of the statement's input.

@@ -9,6 +9,7 @@
 mod along;
 mod apart;
 mod constraints;
+mod deeds;
 mod delete;
 mod fill;
 mod insert;
@@ -44,7 +45,7 @@ use crate::table::TableWriter;
 pub(crate) use apart::WritesApart;
 pub use constraints::key_text;
 pub(crate) use constraints::{Constraints, duplicate_key};
-pub(crate) use delete::remove;
+pub(crate) use delete::{Orphans, remove};
 pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter, insert_new};
 pub(crate) use instead::{call_view_triggers, insert_into_view};
@@ -421,7 +422,9 @@ impl<'a> ModifyOp<'a> {
         }
         // With `writes_apart` other parts of the statement may still run, so `write_then_answer` runs the queued
         // events.
-        let has_more = self.plan.has_keys || self.is_top && !self.ctx.stmt.deferred.is_empty();
+        let has_more = self.plan.has_keys
+            || !self.plan.children.is_empty()
+            || self.is_top && !self.ctx.stmt.deferred.is_empty();
         if has_more && !self.ctx.stmt.planned.writes_apart {
             self.ctx.stmt.settle().await?;
         }

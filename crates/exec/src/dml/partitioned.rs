@@ -132,6 +132,7 @@ impl<'a> Parts<'a> {
             target.number(std::slice::from_mut(&mut own)).await?;
             target.writer.complete(&mut own)?;
         }
+        target.writer.complete_by_writer(self.ctx.stmt, None, &mut own, [])?;
         Ok(own)
     }
 
@@ -292,9 +293,18 @@ pub(super) async fn change(
             let last = new.len() - 1;
             new[last] = Datum::Null;
         }
-        let lowered = if from == to { parts.lower(to, new)? } else { parts.lower_new(to, new).await? };
-        parts.raise(to, &lowered, new);
+        let mut lowered = if from == to { parts.lower(to, new)? } else { parts.lower_new(to, new).await? };
         let before = parts.lower(from, old)?;
+        if from == to {
+            let assigned = std::iter::once_with(|| parts.lower_columns(to, changed)).flatten();
+            parts.target(to)?.writer.complete_by_writer(
+                target.ctx.stmt,
+                Some(&before),
+                &mut lowered,
+                assigned,
+            )?;
+        }
+        parts.raise(to, &lowered, new);
         if from == to {
             let (old, new) = stay.entry(from).or_default();
             old.push(before);

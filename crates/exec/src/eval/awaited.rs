@@ -267,7 +267,7 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod => {
             return Box::pin(super::type_input::call(stmt, function, args)).await;
         }
-        F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
+        F::TriggerDepth => return Ok(Datum::Int((stmt.trigger_depth + stmt.action_depth).into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
         F::ReceiptOutcome => {
             let outcome = stmt.session.receipt_outcome(args[0].as_str().unwrap_or_default());

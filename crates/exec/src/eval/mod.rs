@@ -6,6 +6,7 @@
 //! where the value is asked for, so that a branch that is not taken cannot fail.
 
 mod awaited;
+mod computed;
 mod domain;
 mod guards;
 mod inputs;
@@ -88,7 +89,7 @@ impl<'a> Ctx<'a> {
     }
 }
 
-/// What an immutable function is called with: it looks at none of it.
+/// The default settings, and a clock that stands still.
 static UNSET: LazyLock<EvalContext> = LazyLock::new(|| EvalContext::new(TimeZone::Utc, 0, 0));
 
 impl Scope<'static> {

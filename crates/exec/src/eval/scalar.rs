@@ -58,6 +58,16 @@ impl Scope<'_> {
         self.eval.interruptible(|| self.scalar(e, row))
     }
 
+    /// `true` if a row meets a condition. Unlike the value of AND, this is decided by the first part that is NULL.
+    pub(crate) fn holds(&self, condition: &Expr, row: Row<'_>) -> Result<bool> {
+        for part in condition.conjuncts() {
+            if self.datum(part, row)?.as_bool() != Some(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Leaves and operators are apart from the other forms, whose large stack frame they would pay for.
     #[inline]
     pub(super) fn scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {

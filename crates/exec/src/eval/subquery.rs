@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::awaited::{Rows, call_all, calls, is_call};
+use super::computed::Computer;
 use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
@@ -361,17 +362,17 @@ impl<'a> Ctx<'a> {
         let (args, left) = key.split_at(s.args.len());
         if s.args.is_empty() {
             let rows = self.constant_rows(s).await?;
-            return self.value_of(s, &rows, left);
+            return self.scope().value_of(s, &rows, left);
         }
         if s.is_volatile {
-            return self.value_of(s, &self.run_subquery(s, args).await?, left);
+            return self.scope().value_of(s, &self.run_subquery(s, args).await?, left);
         }
         let cached = self.stmt.subqueries.values.lock().get(&(address(s), Arguments(key.clone()))).cloned();
         if let Some(value) = cached {
             return value;
         }
         let rows = self.run_subquery(s, args).await?;
-        let value = self.value_of(s, &rows, left);
+        let value = self.scope().value_of(s, &rows, left);
         self.keep_answer(s, key, &value);
         value
     }
@@ -402,7 +403,7 @@ impl<'a> Ctx<'a> {
             for e in left {
                 values.push(scope.scalar(e, Row::Batch(batch, row))?);
             }
-            self.value_of(s, rows, &values)
+            self.scope().value_of(s, rows, &values)
         };
         self.stmt.eval.interruptible(|| Ok((0..batch.len()).map(answer).collect()))
     }
@@ -433,71 +434,6 @@ impl<'a> Ctx<'a> {
             rows.extend((0..batch.len().min(enough)).map(|r| batch.row(r)));
         }
         Ok(SubqueryRows::new(s, rows))
-    }
-
-    fn value_of(&self, s: &Subquery, rows: &SubqueryRows, left: &[Datum]) -> Result<Datum> {
-        match &s.kind {
-            SubqueryKind::Exists => Ok(Datum::Bool(!rows.rows.is_empty())),
-            SubqueryKind::Scalar => match rows.rows.as_slice() {
-                [] => Ok(Datum::Null),
-                [row] => Ok(row[0].clone()),
-                _ => Err(SqlError::new(
-                    SqlState::CARDINALITY_VIOLATION,
-                    "more than one row returned by a subquery used as an expression",
-                )),
-            },
-            SubqueryKind::Array => rows.array.get_or_init(|| self.array_of_rows(s, rows)).clone(),
-            SubqueryKind::Any(c) => self.quantified(c, rows, left, true),
-            SubqueryKind::All(c) => self.quantified(c, rows, left, false),
-        }
-    }
-
-    fn array_of_rows(&self, s: &Subquery, rows: &SubqueryRows) -> Result<Datum> {
-        let element = s.ty.element().expect("ARRAY(subquery) has an array type");
-        let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
-        if s.plan.types[0].is_array() && !values.is_empty() {
-            let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
-            let mut state = function.init();
-            let column = Column::from_datums(&s.ty, values);
-            function.update_batch(&mut state, &[&column], None, column.len())?;
-            return function.finish(&self.stmt.eval, &state);
-        }
-        Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))))
-    }
-
-    /// ANY is decided by a true comparison, ALL by a false one.
-    fn quantified(
-        &self,
-        c: &SubqueryComparison,
-        rows: &SubqueryRows,
-        left: &[Datum],
-        any: bool,
-    ) -> Result<Datum> {
-        if rows.rows.is_empty() {
-            return Ok(Datum::Bool(!any));
-        }
-        let left_null = left.iter().any(Datum::is_null);
-        if left_null && left.len() == 1 && rows.set.is_some() {
-            return Ok(Datum::Null);
-        }
-        if !left_null && let Some(set) = &rows.set {
-            if set.contains(left) {
-                return Ok(Datum::Bool(any));
-            }
-            if !rows.has_null || left.len() == 1 {
-                return Ok(if rows.has_null { Datum::Null } else { Datum::Bool(!any) });
-            }
-        }
-        let scope = self.scope();
-        let mut unknown = false;
-        for row in &rows.rows {
-            match scope.datum(&c.condition, Row::Pair(left, row))?.as_bool() {
-                Some(b) if b == any => return Ok(Datum::Bool(any)),
-                Some(_) => {}
-                None => unknown = true,
-            }
-        }
-        Ok(if unknown { Datum::Null } else { Datum::Bool(!any) })
     }
 }
 
@@ -530,9 +466,82 @@ fn has_left(s: &Subquery) -> bool {
 }
 
 impl Scope<'_> {
-    /// The value that [`Ctx::resolve`] found. 0A000 where nobody has asked for it: where values depend on their row alone.
+    fn value_of(&self, s: &Subquery, rows: &SubqueryRows, left: &[Datum]) -> Result<Datum> {
+        match &s.kind {
+            SubqueryKind::Exists => Ok(Datum::Bool(!rows.rows.is_empty())),
+            SubqueryKind::Scalar => match rows.rows.as_slice() {
+                [] => Ok(Datum::Null),
+                [row] => Ok(row[0].clone()),
+                _ => Err(SqlError::new(
+                    SqlState::CARDINALITY_VIOLATION,
+                    "more than one row returned by a subquery used as an expression",
+                )),
+            },
+            SubqueryKind::Array => rows.array.get_or_init(|| self.array_of_rows(s, rows)).clone(),
+            SubqueryKind::Any(c) => self.quantified(c, rows, left, true),
+            SubqueryKind::All(c) => self.quantified(c, rows, left, false),
+        }
+    }
+
+    fn array_of_rows(&self, s: &Subquery, rows: &SubqueryRows) -> Result<Datum> {
+        let element = s.ty.element().expect("ARRAY(subquery) has an array type");
+        let values: Vec<Datum> = rows.rows.iter().map(|r| r[0].clone()).collect();
+        if s.plan.types[0].is_array() && !values.is_empty() {
+            let function = lookup_aggregate("array_agg", std::slice::from_ref(&s.ty))?;
+            let mut state = function.init();
+            let column = Column::from_datums(&s.ty, values);
+            function.update_batch(&mut state, &[&column], None, column.len())?;
+            return function.finish(self.eval, &state);
+        }
+        Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))))
+    }
+
+    /// ANY is decided by a true comparison, ALL by a false one.
+    fn quantified(
+        &self,
+        c: &SubqueryComparison,
+        rows: &SubqueryRows,
+        left: &[Datum],
+        any: bool,
+    ) -> Result<Datum> {
+        if rows.rows.is_empty() {
+            return Ok(Datum::Bool(!any));
+        }
+        let left_null = left.iter().any(Datum::is_null);
+        if left_null && left.len() == 1 && rows.set.is_some() {
+            return Ok(Datum::Null);
+        }
+        if !left_null && let Some(set) = &rows.set {
+            if set.contains(left) {
+                return Ok(Datum::Bool(any));
+            }
+            if !rows.has_null || left.len() == 1 {
+                return Ok(if rows.has_null { Datum::Null } else { Datum::Bool(!any) });
+            }
+        }
+
+        let mut unknown = false;
+        for row in &rows.rows {
+            match self.datum(&c.condition, Row::Pair(left, row))?.as_bool() {
+                Some(b) if b == any => return Ok(Datum::Bool(any)),
+                Some(_) => {}
+                None => unknown = true,
+            }
+        }
+        Ok(if unknown { Datum::Null } else { Datum::Bool(!any) })
+    }
+
+    /// Runs a subquery of a program, which reads no table.
+    fn computed_value(&self, s: &Subquery, row: Row<'_>) -> Result<Datum> {
+        let inputs = inputs_of(s).iter().map(|e| self.scalar(e, row)).collect::<Result<Vec<Datum>>>()?;
+        let (outer, left) = inputs.split_at(s.args.len());
+        let rows = Computer { scope: Scope { outer, ..*self }, work: &[] }.rows(&s.plan)?;
+        self.value_of(s, &SubqueryRows::new(s, rows), left)
+    }
+
+    /// The value that [`Ctx::resolve`] found. Programs have no such answers, and compute theirs.
     pub(super) fn subquery_value(&self, s: &Subquery, row: Row<'_>) -> Result<Datum> {
-        self.answer(address(s), row).unwrap_or_else(|| Err(SqlError::unsupported("a subquery in this place")))
+        self.answer(address(s), row).unwrap_or_else(|| self.computed_value(s, row))
     }
 
     /// What was answered for a row; `None` where nobody has asked.

@@ -144,7 +144,7 @@ impl KeyEvent {
             stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
         }
         if has_rows && event == TriggerEvent::Delete {
-            delete(stmt, &link, found.into_iter().flatten().collect()).await?;
+            delete_children(stmt, link.child(), found.into_iter().flatten().collect()).await?;
         } else if has_rows {
             update(stmt, &link, action, &keys, found, &changed).await?;
         }
@@ -162,8 +162,8 @@ impl KeyEvent {
 }
 
 /// Deletes rows whose parents are gone.
-async fn delete(stmt: &Statement, link: &Link, rows: Vec<TableRow>) -> Result<()> {
-    let nested = nested(stmt, link.child(), false)?;
+pub(crate) async fn delete_children(stmt: &Statement, child: &TableRef, rows: Vec<TableRow>) -> Result<()> {
+    let nested = nested(stmt, child, false)?;
     let target = Target::new(stmt.ctx(), &nested)?;
     if !target.has_before_triggers(TriggerEvent::Delete) {
         return dml::remove(&target, &rows).await;

@@ -41,7 +41,7 @@ pub use deferred::{Deferred, DeferredMark};
 pub(crate) use flag_check::check_flags;
 pub use flag_check::{FlagCheck, needed_flags};
 pub use flags::Children;
-pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
+pub(crate) use follow::{Cause, KeyChange, KeyEvent, delete_children, nested, with_context};
 pub(crate) use global::lock_all_children;
 pub(crate) use link::{Link, Side};
 pub(crate) use referenced::ReferencedEntries;

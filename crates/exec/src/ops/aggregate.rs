@@ -53,7 +53,12 @@ enum Rest<'a> {
 
 impl<'a> AggregateOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a Aggregate) -> Result<Self> {
-        let (mut input, partial) = (build(ctx, &plan.input)?, Partial::of(plan).map(Arc::new));
+        let partial = Partial::of(plan).map(Arc::new);
+        let args = plan.aggregates.iter().flat_map(|call| call.args.iter().chain(&call.filter));
+        let mut input = match partial {
+            Some(_) => build(ctx, &plan.input)?,
+            None => super::input_of_calls(ctx, &plan.input, args.chain(&plan.group_by))?,
+        };
         partial.iter().for_each(|partial| input.aggregate(partial));
         Ok(AggregateOp {
             ctx,

@@ -68,6 +68,13 @@ pub(crate) async fn passing(ctx: Ctx<'_>, condition: Option<&Expr>, batch: &Batc
         {
             in_stages(ctx, parts, matches!(whole, Expr::Or(_)), batch).await
         }
+        // Calls are made before the evaluation, and would not stop at a part that is NULL.
+        Some(Expr::And(parts))
+            if parts.iter().skip(1).any(crate::eval::calls)
+                && (batch.len() == 1 || !parts.iter().rev().skip(1).any(Expr::is_volatile)) =>
+        {
+            in_stages(ctx, parts, false, batch).await
+        }
         Some(condition) => {
             let resolved = ctx.resolve([condition], batch).await?;
             ctx.scope_with(&resolved).filter(condition, batch)

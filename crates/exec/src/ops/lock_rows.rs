@@ -9,7 +9,7 @@ use meridian_types::Key;
 
 use super::filter::project;
 use super::groups::columns_of;
-use super::locks::lock_found;
+use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::scan::only;
 use super::{BoxOperator, Next, Operator, build};
 use crate::context::Ctx;
@@ -32,6 +32,8 @@ pub(super) struct LockRowsOp<'a> {
     next: usize,
     /// Rows that a LIMIT above still takes.
     wanted: usize,
+    /// The rows that have come in the order of their keys, and the last of these keys. `None` after any other row.
+    ascending: Option<(usize, Option<Key>)>,
 }
 
 impl<'a> LockRowsOp<'a> {
@@ -49,6 +51,7 @@ impl<'a> LockRowsOp<'a> {
             candidates: Batch::default(),
             next: 0,
             wanted: usize::MAX,
+            ascending: matches!(&plan.tables[..], [table] if table.row_region.is_none()).then_some((0, None)),
         })
     }
 
@@ -76,6 +79,17 @@ impl<'a> LockRowsOp<'a> {
         Ok(keys.iter().map(|key| key.as_ref().is_none_or(|key| have[places[key]])).collect())
     }
 
+    /// `true` if a write has locked so many rows in the order of their keys that it goes on with ranges, as a scan does.
+    fn takes_range(&mut self, keys: &[Option<Key>], locking: Locking) -> bool {
+        let is_bulk =
+            self.wanted == usize::MAX && locking.wait == LockWait::Wait && !self.ctx.stmt.planned.locks_rows;
+        let Some((rows, last)) = self.ascending.take().filter(|_| is_bulk) else { return false };
+        let all = || last.iter().chain(keys.iter().flatten());
+        self.ascending =
+            all().is_sorted().then(|| (rows + keys.iter().flatten().count(), all().next_back().cloned()));
+        self.ascending.is_some() && rows >= ROWS_MAX
+    }
+
     /// Tries the next candidates, and returns those that are now locked.
     async fn lock_next(&mut self) -> Result<Batch> {
         let (first, others) = self.plan.marks.split_first().expect("the operator has something to lock");
@@ -87,7 +101,13 @@ impl<'a> LockRowsOp<'a> {
         let mut seen = HashSet::new();
         let distinct = keys.iter().take_while(|key| key.is_some() && seen.insert(*key)).count();
         keys.truncate(distinct.max(self.wanted));
-        let mut have = self.lock(&keys, first.locking, self.wanted).await?;
+        let mut have = if self.takes_range(&keys, first.locking) {
+            let found: Vec<Key> = keys.iter().flatten().cloned().collect();
+            lock_between(self.ctx.stmt, &found, first.locking).await?;
+            vec![true; keys.len()]
+        } else {
+            self.lock(&keys, first.locking, self.wanted).await?
+        };
         // Rows behind the last wanted one were not tried.
         let last = (0..have.len()).filter(|row| have[*row]).nth(self.wanted - 1);
         have.truncate(last.map_or(usize::MAX, |last| last + 1));

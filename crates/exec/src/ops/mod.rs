@@ -47,10 +47,12 @@ mod sequences;
 pub(crate) mod sessions;
 mod set_op;
 mod short_spans;
+mod single_rows;
 pub(crate) mod slots;
 mod sort;
 mod source;
 pub(crate) mod standby;
+mod stored_expressions;
 mod subscriptions;
 mod table_function;
 mod table_statistics;
@@ -79,7 +81,10 @@ pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
 pub(crate) use kept_rows::passing_kept;
 pub(crate) use recursive::SharedRecursions;
 pub(crate) use scan::index_of;
+use single_rows::input_of_calls;
+pub(crate) use single_rows::single_rows;
 pub(crate) use source::cte_rows;
+pub(crate) use table_function::computed_rows;
 pub(crate) use twins::TwinRows;
 pub(crate) use virtual_scan::CatalogRows;
 
@@ -175,10 +180,10 @@ pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> 
             Box::new(once::OnceOp::new(ctx, input, condition))
         }
         Op::Filter { input, condition } => {
-            Box::new(filter::FilterOp::new(read_before_calls(ctx, input, [condition])?, ctx, condition))
+            Box::new(filter::FilterOp::new(input_of_calls(ctx, input, [condition])?, ctx, condition))
         }
         Op::Project { input, exprs } => {
-            Box::new(filter::ProjectOp::new(read_before_calls(ctx, input, exprs)?, ctx, exprs))
+            Box::new(filter::ProjectOp::new(input_of_calls(ctx, input, exprs)?, ctx, exprs))
         }
         Op::Aggregate(aggregate) if aggregate.twins.are_several() => {
             Box::new(twins::TwinOp::new(ctx, aggregate))
@@ -242,29 +247,9 @@ fn below_projections(mut plan: &Plan) -> &Plan {
     plan
 }
 
-/// The input of an operator. Where its expressions call functions that may write, all of it is read before the first call: a
-/// statement does not see what it writes itself.
-fn read_before_calls<'a, 'e>(
-    ctx: Ctx<'a>,
-    input: &'a Plan,
-    exprs: impl IntoIterator<Item = &'e Expr>,
-) -> Result<BoxOperator<'a>> {
-    let built = build(ctx, input)?;
-    let writes = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
-    if !exprs.into_iter().any(|e| e.any(&mut |e| writes(e))) {
-        return Ok(built);
-    }
-    Ok(gathered(ctx, built))
-}
-
 /// Expressions over the rows of an operator.
 pub(crate) fn project_all<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>, exprs: &'a [Expr]) -> BoxOperator<'a> {
     Box::new(filter::ProjectOp::new(input, ctx, exprs))
-}
-
-/// The rows of an operator that meet a condition.
-pub(crate) fn filter_all<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>, condition: &'a Expr) -> BoxOperator<'a> {
-    Box::new(filter::FilterOp::new(input, ctx, condition))
 }
 
 /// The rows of an operator, all of which are read before the first is given.

@@ -24,7 +24,8 @@ impl<'a> ValuesOp<'a> {
 impl Operator for ValuesOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            let chunk = &self.rows[..self.rows.len().min(BATCH_ROWS)];
+            let most = if self.ctx.stmt.takes_single_rows() { 1 } else { BATCH_ROWS };
+            let chunk = &self.rows[..self.rows.len().min(most)];
             if chunk.is_empty() {
                 return Ok(None);
             }

@@ -2,7 +2,7 @@
 
 use meridian_catalog::{RoleId, explode};
 use meridian_datum::{
-    Batch, Column, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, json_records,
+    Batch, Column, DataType, Datum, EvalContext, ResolvedFunction, Result, SqlError, SqlState, json_records,
     lookup_operator,
 };
 use meridian_plan::physical::{SetFunction, TableFunction};
@@ -34,9 +34,9 @@ enum Rows {
 }
 
 impl Rows {
-    fn next(&mut self, ctx: Ctx<'_>) -> Result<Option<Vec<Datum>>> {
+    fn next(&mut self, eval: &EvalContext) -> Result<Option<Vec<Datum>>> {
         match self {
-            Rows::Series(series) => Ok(series.take(ctx)?.map(|d| vec![d])),
+            Rows::Series(series) => Ok(series.take(eval)?.map(|d| vec![d])),
             Rows::Moment(rows) => Ok(rows.take()),
             Rows::List(rows) => Ok(rows.next()),
             Rows::Elements(arrays, places) => Ok(places
@@ -106,18 +106,16 @@ impl Series {
         }))
     }
 
-    fn take(&mut self, ctx: Ctx<'_>) -> Result<Option<Datum>> {
+    fn take(&mut self, eval: &EvalContext) -> Result<Option<Datum>> {
         let Some(value) = self.next.take() else { return Ok(None) };
         let past = if self.descending { value < self.stop } else { value > self.stop };
         if past {
             return Ok(None);
         }
         self.next = match (&value, &self.step, &self.zone) {
-            (_, step, Some(zone)) => {
-                Some(self.add.call(&ctx.stmt.eval, &[value.clone(), step.clone(), zone.clone()])?)
-            }
+            (_, step, Some(zone)) => Some(self.add.call(eval, &[value.clone(), step.clone(), zone.clone()])?),
             (Datum::Int(v), Datum::Int(s), None) => v.checked_add(*s).map(Datum::Int),
-            _ => Some(self.add.call(&ctx.stmt.eval, &[value.clone(), self.step.clone()])?),
+            _ => Some(self.add.call(eval, &[value.clone(), self.step.clone()])?),
         };
         Ok(Some(value))
     }
@@ -171,6 +169,62 @@ fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
     (lower..lower + i64::from(d.len)).map(|i| vec![Datum::Int(i)]).collect()
 }
 
+/// Starts a function that needs nothing but its arguments.
+fn computed(eval: &EvalContext, function: &SetFunction, args: &[Datum], types: &[DataType]) -> Result<Rows> {
+    let rows = match function {
+        SetFunction::GenerateSeries(ty) => {
+            return Ok(match Series::new(ty, args)? {
+                Some(series) => Rows::Series(series),
+                None => Rows::List(Vec::new().into_iter()),
+            });
+        }
+        SetFunction::GenerateSubscripts => subscripts(&args[0], args[1].as_int()),
+        SetFunction::Unnest => return Ok(unnest(args)),
+        SetFunction::UnnestCall(function) => {
+            let array = eval.interruptible(|| function.call(eval, args))?;
+            return Ok(unnest(&[array]));
+        }
+        SetFunction::Rows(def) => eval.interruptible(|| def.call(eval, args))?,
+        SetFunction::JsonRecords { name, fields, is_set } => {
+            eval.interruptible(|| json_records(eval, name, &args[1], &args[0], fields, *is_set))?
+        }
+        SetFunction::Given(columns) => {
+            // A record is a row of its own.
+            let is_untyped = matches!(types, [_, DataType::Bool]);
+            let rows = args[..args.len() - usize::from(is_untyped)].iter().flat_map(|rows| match rows {
+                Datum::Record(_) => std::slice::from_ref(rows),
+                rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
+            });
+            let values = |row: &Datum| match row {
+                Datum::Record(values) if is_untyped => {
+                    check_fields(values, values.type_within(&DataType::Record), columns)
+                        .map(|()| values.to_vec())
+                }
+                Datum::Record(values) => Ok(values.to_vec()),
+                _ => Ok(vec![Datum::Null; columns.len()]),
+            };
+            rows.map(values).collect::<Result<_>>()?
+        }
+        _ => return Err(SqlError::internal("this set-returning function needs a statement")),
+    };
+    Ok(Rows::List(rows.into_iter()))
+}
+
+/// All rows of such a function.
+pub(crate) fn computed_rows(
+    eval: &EvalContext,
+    function: &SetFunction,
+    args: &[Datum],
+    types: &[DataType],
+) -> Result<Vec<Vec<Datum>>> {
+    let (mut source, mut rows) = (computed(eval, function, args, types)?, Vec::new());
+    while let Some(row) = source.next(eval)? {
+        meridian_datum::tick(16);
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
 impl<'a> TableFunctionOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a TableFunction, types: &'a [DataType]) -> Self {
         let mut widths = Vec::new();
@@ -204,22 +258,6 @@ impl<'a> TableFunctionOp<'a> {
             eval.note(meridian_datum::Input::VirtualTable);
         }
         let rows = match function {
-            SetFunction::GenerateSeries(ty) => {
-                return Ok(match Series::new(ty, args)? {
-                    Some(series) => Rows::Series(series),
-                    None => Rows::List(Vec::new().into_iter()),
-                });
-            }
-            SetFunction::GenerateSubscripts => subscripts(&args[0], args[1].as_int()),
-            SetFunction::Unnest => return Ok(unnest(args)),
-            SetFunction::UnnestCall(function) => {
-                let array = eval.interruptible(|| function.call(eval, args))?;
-                return Ok(unnest(&[array]));
-            }
-            SetFunction::Rows(def) => eval.interruptible(|| def.call(eval, args))?,
-            SetFunction::JsonRecords { name, fields, is_set } => {
-                eval.interruptible(|| json_records(eval, name, &args[1], &args[0], fields, *is_set))?
-            }
             SetFunction::Scalar(e) => {
                 let resolved = self.ctx.resolve_row([e], Row::None).await?;
                 vec![vec![self.ctx.scope_with(&resolved).datum(e, Row::None)?]]
@@ -235,23 +273,6 @@ impl<'a> TableFunctionOp<'a> {
                 Box::pin(super::slots::changes(self.ctx.stmt, args, *consumes)).await?
             }
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
-            SetFunction::Given(columns) => {
-                // A record is a row of its own.
-                let is_untyped = matches!(types, [_, DataType::Bool]);
-                let rows = args[..args.len() - usize::from(is_untyped)].iter().flat_map(|rows| match rows {
-                    Datum::Record(_) => std::slice::from_ref(rows),
-                    rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
-                });
-                let values = |row: &Datum| match row {
-                    Datum::Record(values) if is_untyped => {
-                        check_fields(values, values.type_within(&DataType::Record), columns)
-                            .map(|()| values.to_vec())
-                    }
-                    Datum::Record(values) => Ok(values.to_vec()),
-                    _ => Ok(vec![Datum::Null; columns.len()]),
-                };
-                rows.map(values).collect::<Result<_>>()?
-            }
             SetFunction::AccessItems => {
                 let roles = self.ctx.stmt.catalog.roles();
                 let items = args.iter().filter_map(Datum::as_array).flat_map(|list| list.elements());
@@ -274,22 +295,21 @@ impl<'a> TableFunctionOp<'a> {
             SetFunction::Cluster(function) => {
                 vec![vec![cluster_function(self.ctx.stmt, *function, args, types).await?]]
             }
-            SetFunction::Lockstep(_) => {
-                return Err(SqlError::internal("functions that step together stand side by side"));
-            }
+            SetFunction::StoredExpressions => super::stored_expressions::rows(self.ctx.stmt)?,
+            _ => return computed(eval, function, args, types),
         };
         Ok(Rows::List(rows.into_iter()))
     }
 
     fn take(&mut self) -> Result<Option<Vec<Datum>>> {
-        let ctx = self.ctx;
+        let eval = &self.ctx.stmt.eval;
         match self.rows.as_mut().expect("the function has started").as_mut_slice() {
-            [only] => only.next(ctx),
+            [only] => only.next(eval),
             several => {
                 let mut row = Vec::with_capacity(several.len());
                 let mut is_end = true;
                 for (rows, width) in several.iter_mut().zip(&self.widths) {
-                    match rows.next(ctx)? {
+                    match rows.next(eval)? {
                         Some(value) => {
                             is_end = false;
                             row.extend(value);

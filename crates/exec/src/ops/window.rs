@@ -14,7 +14,7 @@ use meridian_plan::physical::{
     FrameBound, FrameExclusion, FrameUnit, Window, WindowCall, WindowFrame, WindowFunction,
 };
 
-use super::filter::project;
+use super::filter::{passing, project};
 use super::{BoxOperator, Next, Operator, Pieces, build};
 use crate::context::Ctx;
 use crate::memory::Share;
@@ -325,19 +325,8 @@ impl<'a> WindowOp<'a> {
     }
 
     async fn call(&self, call: &WindowCall, batch: &Batch, partitions: &[Partition]) -> Result<Column> {
-        let mut args = project(self.ctx, &call.args, batch).await?.into_columns();
+        let (mut args, passes) = arguments(self.ctx, call, batch).await?;
         let values = args.split_off(args.len() - call.frame_args);
-        let passes = match &call.filter {
-            None => None,
-            Some(filter) => {
-                let resolved = self.ctx.resolve([filter], batch).await?;
-                let mut passes = vec![false; batch.len()];
-                for r in self.ctx.scope_with(&resolved).filter(filter, batch)? {
-                    passes[r as usize] = true;
-                }
-                Some(passes)
-            }
-        };
         let descending = self.plan.order_by.first().is_some_and(|k| k.descending);
         let frame = frame(self.ctx, &call.frame, &values, descending).await?;
         let mut out = Column::with_capacity(&call.ty, batch.len());
@@ -363,6 +352,31 @@ impl<'a> WindowOp<'a> {
         }
         Ok(out)
     }
+}
+
+/// The arguments of a call, and for each row whether it passes FILTER. The other rows get only the frame's arguments.
+async fn arguments(
+    ctx: Ctx<'_>,
+    call: &WindowCall,
+    batch: &Batch,
+) -> Result<(Vec<Column>, Option<Vec<bool>>)> {
+    if call.filter.is_none() {
+        return Ok((project(ctx, &call.args, batch).await?.into_columns(), None));
+    }
+    let (own, of_frame) = call.args.split_at(call.args.len() - call.frame_args);
+    let rows = passing(ctx, call.filter.as_ref(), batch).await?;
+    let mut places = vec![None; batch.len()];
+    for (place, row) in (0..).zip(&rows) {
+        places[*row as usize] = Some(place);
+    }
+    let mut args: Vec<Column> = if rows.is_empty() {
+        own.iter().map(|e| Column::constant(&e.ty(), &Datum::Null, batch.len())).collect()
+    } else {
+        let values = project(ctx, own, &batch.gather(&rows)).await?;
+        values.columns().iter().map(|column| column.gather_optional(&places)).collect()
+    };
+    args.extend(project(ctx, of_frame, batch).await?.into_columns());
+    Ok((args, Some(places.iter().map(Option::is_some).collect())))
 }
 
 fn positive(d: Datum, function: &str) -> Result<Option<i64>> {

@@ -3,14 +3,24 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, TableDesc};
-use meridian_datum::{Datum, Result};
-use meridian_plan::{Expr, generated_columns};
+use meridian_datum::{Datum, EvalContext, Result};
+use meridian_plan::{ContextReads, Expr, generated_columns, same_value};
 
 use crate::eval::{Row, Scope};
 
-/// The generated columns of a table: their ordinals, and their values over the row.
+/// `false` for a column that all sessions must compute alike: searches compute a region, and copies merge available rows.
+pub(crate) fn follows_writer(table: &TableDesc, ordinal: usize) -> bool {
+    !table.is_available() && table.region_ordinal() != Some(ordinal)
+}
+
+/// The generated columns of a table.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Generated(Option<Arc<[(usize, Expr)]>>);
+pub(super) struct Generated {
+    /// Their ordinals, and their values over the row.
+    columns: Option<Arc<[(usize, Expr)]>>,
+    /// The ordinals of those that read their writer's settings or clock. Their values cannot be computed again.
+    of_writer: Vec<usize>,
+}
 
 impl Generated {
     pub(super) fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Generated> {
@@ -31,17 +41,49 @@ impl Generated {
             columns
                 .extend(column.missing.clone().map(|value| (ordinal, Expr::Const(value, column.ty.clone()))));
         }
-        Ok(Generated((!columns.is_empty()).then(|| columns.into())))
+        let of_writer =
+            columns.iter().filter(|(at, e)| follows_writer(table, *at) && !ContextReads::of([e]).is_empty());
+        let of_writer = of_writer.map(|(at, _)| *at).collect();
+        Ok(Generated { columns: (!columns.is_empty()).then(|| columns.into()), of_writer })
     }
 
     fn columns(&self) -> &[(usize, Expr)] {
-        self.0.as_deref().unwrap_or_default()
+        self.columns.as_deref().unwrap_or_default()
     }
 
-    /// Gives a row its generated values. None of them reads another.
+    /// Gives a row the generated values that depend on it alone. None of them reads another.
     pub(super) fn complete(&self, row: &mut [Datum]) -> Result<()> {
-        for (ordinal, e) in self.columns() {
+        for (ordinal, e) in self.columns().iter().filter(|(at, _)| !self.of_writer.contains(at)) {
             row[*ordinal] = Scope::of_row().datum(e, Row::Values(row))?;
+        }
+        Ok(())
+    }
+
+    /// Gives a row the other values. An update keeps those whose inputs it leaves alone, as in PostgreSQL.
+    pub(super) fn complete_by_writer(
+        &self,
+        writer: &EvalContext,
+        old: Option<&[Datum]>,
+        new: &mut [Datum],
+        assigned: impl IntoIterator<Item = usize>,
+    ) -> Result<()> {
+        if self.of_writer.is_empty() {
+            return Ok(());
+        }
+        let assigned = Vec::from_iter(assigned);
+        let mut eval = EvalContext::with_formats(
+            writer.time_zone.clone(),
+            *writer.formats,
+            writer.statement_timestamp,
+            0,
+        );
+        (*eval.date_style, eval.transaction_timestamp) = (*writer.date_style, writer.transaction_timestamp);
+        for (ordinal, e) in self.columns().iter().filter(|(at, _)| self.of_writer.contains(at)) {
+            let differs = |at: usize| old.is_none_or(|old| !same_value(&old[at], &new[at]));
+            let mut is_changed = |e: &Expr| matches!(e, Expr::Column { index, .. } if assigned.contains(index) || differs(*index));
+            if differs(*ordinal) || e.any(&mut is_changed) {
+                new[*ordinal] = Scope::of_row_in(&eval).datum(e, Row::Values(new))?;
+            }
         }
         Ok(())
     }

@@ -44,6 +44,7 @@ pub use claims::{ClaimBug, Wanted, holders};
 pub(crate) use conflict::misfit;
 pub use conflict::{awaits_schema_change, check_writable, outdated_plan, unfinished_change};
 pub use entries::{Entries, all_entries};
+pub(crate) use generated::follows_writer;
 pub use homes::{Hit, Homes, Through, in_region};
 pub use key::{Prefix, pieces_span, push_datum};
 pub use numbers::lacks_numbers;

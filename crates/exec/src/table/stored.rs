@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
-use meridian_datum::{Datum, Result};
+use meridian_datum::{Datum, EvalContext, Result};
 use meridian_plan::{Expr, index_expressions, index_predicate};
 
 use crate::eval::{Row, Scope};
@@ -19,6 +19,8 @@ pub(super) struct Stored {
     expressions_read: Vec<usize>,
     /// Columns and expressions of the table, so many as a full row has values.
     width: usize,
+    /// The index's recorded settings; `None` for the defaults.
+    eval: Option<Arc<EvalContext>>,
 }
 
 impl Stored {
@@ -47,15 +49,20 @@ impl Stored {
             condition_reads: reads(&mut condition.iter()),
             expressions_read: reads(&mut expressions.iter().map(|(_, e)| e)),
             width: table.columns.len() + table.expressions().count(),
+            eval: (!index.settings.is_empty()).then(|| index.settings.context().map(Arc::new)).transpose()?,
             condition,
             expressions,
         })
     }
 
+    fn scope(&self) -> Scope<'_> {
+        self.eval.as_deref().map_or(Scope::of_row(), Scope::of_row_in)
+    }
+
     /// Whether the condition is true of a row (one datum per column of the table).
     pub(super) fn covers(&self, row: &[Datum]) -> Result<bool> {
         let Some(condition) = &self.condition else { return Ok(true) };
-        Ok(Scope::of_row().datum(condition, Row::Values(row))?.as_bool() == Some(true))
+        self.scope().holds(condition, Row::Values(row))
     }
 
     /// The row with the values of the index's expressions behind it, each at its ordinal.
@@ -66,7 +73,7 @@ impl Stored {
         let mut full = row.to_vec();
         full.resize(self.width, Datum::Null);
         for (ordinal, e) in &self.expressions {
-            full[*ordinal] = Scope::of_row().datum(e, Row::Values(row))?;
+            full[*ordinal] = self.scope().datum(e, Row::Values(row))?;
         }
         Ok(Cow::Owned(full))
     }

@@ -518,6 +518,8 @@ pub struct TableWriter {
     generated: Generated,
     /// Updated rows get a mark. Older nodes would compute `xmin` without it.
     marks_updates: bool,
+    /// Marks name their transaction, and inserted rows get one too.
+    marks_transactions: bool,
     /// `None` unless the table is available.
     pub(crate) stamping: Option<Arc<Stamping>>,
     /// `None` unless the table is published.
@@ -556,12 +558,13 @@ impl TableWriter {
             exclusions,
             generated,
             marks_updates: table.has_update_marks() && catalog.has(Gate::Sql4),
+            marks_transactions: table.has_update_marks() && catalog.has(Gate::Sql5),
             stamping: Stamping::of(table),
             log: None,
         })
     }
 
-    /// Computes the generated columns of a row before it is written.
+    /// Computes the generated columns that depend on the row alone.
     ///
     /// # Errors
     /// A generation expression raises an error.
@@ -569,7 +572,18 @@ impl TableWriter {
         self.generated.complete(row)
     }
 
-    /// Like `complete`, and stamps the row of an available table.
+    /// Computes the other generated columns, under the statement's settings.
+    pub(crate) fn complete_by_writer(
+        &self,
+        stmt: &Statement,
+        old: Option<&[Datum]>,
+        new: &mut [Datum],
+        assigned: impl IntoIterator<Item = usize>,
+    ) -> Result<()> {
+        self.generated.complete_by_writer(stmt.present_eval(), old, new, assigned)
+    }
+
+    /// Computes all generated columns, and stamps the row of an available table.
     pub(crate) fn complete_change(
         &self,
         stmt: &Statement,
@@ -579,6 +593,8 @@ impl TableWriter {
     ) -> Result<()> {
         if let Some(stamping) = &self.stamping {
             stamping.stamp(stmt, old, new, &Vec::from_iter(assigned))?;
+        } else {
+            self.complete_by_writer(stmt, old, new, assigned)?;
         }
         self.complete(new)
     }
@@ -608,11 +624,32 @@ impl TableWriter {
 
     /// Appends the writes that insert a row, and its claims. The caller has already encoded `primary_key`.
     pub fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+        self.insert_by(None, primary_key, row, out)
+    }
+
+    /// Like [`Self::insert`]. The row gets the mark of the statement's transaction.
+    pub(crate) fn insert_by(
+        &self,
+        stmt: Option<&Statement>,
+        primary_key: Key,
+        row: &[Datum],
+        out: &mut Vec<KvWrite>,
+    ) -> Result<()> {
+        let mark = stmt.filter(|_| self.marks_transactions).map(|stmt| Mark::of_insertion(&stmt.eval));
         out.extend(self.primary.claim_of(&primary_key)?);
         if self.primary.has_large(row) {
+            let first = out.len();
             self.primary.put_large(primary_key, row, None, out)?;
+            if let Some((mark, value)) = mark.zip(out[first].value.as_mut()) {
+                *value = mark.put_on(value)?.into();
+            }
         } else {
-            out.push(KvWrite { key: primary_key, value: Some(self.primary.value(row)) });
+            let mut value = Vec::with_capacity(22 + self.primary.value.len() * 10);
+            self.primary.push_value(&mut value, row);
+            if let Some(mark) = mark {
+                mark.add_to(&mut value);
+            }
+            out.push(KvWrite { key: primary_key, value: Some(value.into()) });
         }
         for index in self.secondary.iter().filter(|i| i.state != IndexState::DeleteOnly) {
             index.entries(row, out)?;
@@ -679,7 +716,11 @@ impl TableWriter {
         is_newcomer: bool,
     ) -> Result<()> {
         if let Some(row) = row.filter(|_| self.marks_updates) {
-            *row = Mark::at(stmt.eval.transaction_timestamp).for_newcomer(is_newcomer).put_on(row)?.into();
+            let mark = match self.marks_transactions {
+                true => Mark::of_transaction(&stmt.eval),
+                false => Mark::at(stmt.eval.transaction_timestamp),
+            };
+            *row = mark.for_newcomer(is_newcomer).put_on(row)?.into();
         }
         Ok(())
     }

@@ -29,6 +29,10 @@ impl Binder<'_> {
             let outputs = SetFunction::PARTITION_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
             return Ok((SetFunction::Partitions, vec![table], outputs));
         }
+        if name == "stored_expressions" && args.is_empty() {
+            let outputs = SetFunction::STORED_COLUMNS.map(|name| (name.into(), DataType::Text)).to_vec();
+            return Ok((SetFunction::StoredExpressions, Vec::new(), outputs));
+        }
         if name == "broken_statements" && args.len() <= 1 {
             self.effects.needs.push(crate::needs::Need::Member("all statements", &["pg_read_all_stats"]));
             let database =

@@ -13,6 +13,8 @@ pub(crate) struct PlanDraft {
     next_work_table: usize,
     /// Materialized common table expressions. The plan refers to them by index.
     pub(crate) ctes: Vec<Rel>,
+    /// The plan runs without a statement that could keep their rows.
+    pub(super) inlines_ctes: bool,
     pub(super) size: Size,
     /// The columns within inlined functions, which a locking clause does not reach.
     pub(super) never_locked: ColSet,

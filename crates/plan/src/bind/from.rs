@@ -450,6 +450,7 @@ impl Binder<'_> {
             scope.from = hide(left.clone());
             self.query(subquery, &scope)?
         };
+        let bound = self.with_distinct_ids(bound);
         let columns = bound
             .columns
             .iter()

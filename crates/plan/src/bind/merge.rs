@@ -287,7 +287,14 @@ impl Binder<'_> {
                 MergeAction::Insert(self.merge_insert(insert, rows, written)?)
             }
         };
-        Ok(LogicalMergeClause { kind: rows.are(kind), condition, allowed, action, checks })
+        Ok(LogicalMergeClause {
+            kind: rows.are(kind),
+            is_matched: kind == Kind::Matched,
+            condition,
+            allowed,
+            action,
+            checks,
+        })
     }
 
     /// `INSERT (columns) VALUES (...)`: one value for each column of the table.

@@ -3,22 +3,25 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, quote_ident};
+use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, Returns, RoutineDesc, quote_ident};
 use meridian_datum::{
-    CastContext, DataType, Datum, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
+    CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty,
+    Volatility,
 };
 use meridian_introspection::CatalogFunction;
+use meridian_types::Gate;
 
 use super::inline::{own_path, variables_of};
+use super::program_query::{each_node, is_computed};
 use super::{Binder, VariableType, plan_type};
-use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
-use crate::planner::{only_value, parameters_to_columns};
+use crate::planner::only_value;
 use crate::routine::program::{Op, Program};
 use crate::routine::syntax::{Action, Block, Declared, Level, Over, Raise, Source, Sql, Step, Target};
 use crate::routine::{Routine, Variable, Variables, parse_body};
+use crate::{ContextReads, PlanContext};
 
 /// How deep programs may call each other. A recursive function exceeds this.
 const CALLS_MAX: usize = 6;
@@ -36,6 +39,11 @@ impl Binder<'_> {
 /// Sets `depends_on_mark` if a program has cases that the mark for ASCII's changes.
 fn attach(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize, depends_on_mark: &Cell<bool>) {
     e.for_each_child_mut(&mut |child| attach(ctx, child, calls, depends_on_mark));
+    attach_own(ctx, e, calls, depends_on_mark);
+}
+
+/// Like [`attach`], without the operands.
+fn attach_own(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize, depends_on_mark: &Cell<bool>) {
     match e {
         Expr::Routine { routine, .. } if calls < CALLS_MAX => {
             let made = stacker::maybe_grow(1 << 20, 8 << 20, || compile(ctx, routine, calls + 1));
@@ -56,6 +64,26 @@ fn attach(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize, depends_on_mark: &C
 /// `true` if the expression calls a function that has no program.
 pub(super) fn lacks_program(e: &Expr) -> bool {
     e.any(&mut |e| matches!(e, Expr::Routine { routine, .. } if routine.program.is_none()))
+}
+
+/// `true` if the names in a function's body mean the same under other SET clauses.
+pub(super) fn is_same_under(
+    snapshot: &CatalogSnapshot,
+    desc: &RoutineDesc,
+    settings: &[(String, String)],
+) -> bool {
+    let eval = EvalContext::default();
+    // Programs have no equality of their own, but their printed form has every function, type and constant.
+    let printed = |settings: &[(String, String)]| {
+        let routine =
+            Routine::new(Arc::new(RoutineDesc { settings: settings.to_vec(), ..desc.clone() }), None);
+        let made = stacker::maybe_grow(1 << 20, 8 << 20, || {
+            compile(&PlanContext::fixed(snapshot, &eval), &routine, 1)
+        });
+        made.map(|(program, _)| format!("{program:?}"))
+    };
+    matches!(desc.returns, Returns::Value(_))
+        && printed(settings).is_some_and(|new| Some(new) == printed(&desc.settings))
 }
 
 /// A cast to `regrole`, which Supabase has in a generated column. Writers have no catalog, so the roles are an argument.
@@ -107,6 +135,8 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
     };
     let variables = variables_of(desc, routine.collation);
     let owner = Authority::of(ctx.snapshot, &desc.head.owner, ctx.database, true);
+    let may_query =
+        desc.volatility == meridian_catalog::RoutineVolatility::Immutable && ctx.snapshot.has(Gate::Sql5);
     let mut compiler = Compiler {
         ctx,
         owner,
@@ -117,13 +147,19 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
         blocks: Vec::new(),
         has_unicode_cases: routine.has_unicode_cases,
         depends_on_mark: Cell::new(false),
+        reads: Cell::default(),
+        may_query,
     };
     let op = match desc.language {
         Language::Sql => Op::Return(compiler.query(&desc.code(), Some(&routine.result))?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
         Language::C => return None,
     };
-    let program = Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] };
+    let program = Program {
+        variables: compiler.variables.0[0].values.len(),
+        ops: vec![op],
+        reads: compiler.reads.get(),
+    };
     Some((program, compiler.depends_on_mark.get()))
 }
 
@@ -148,10 +184,13 @@ struct Compiler<'a> {
     blocks: Vec<(Ends, Option<String>)>,
     has_unicode_cases: bool,
     depends_on_mark: Cell<bool>,
+    reads: Cell<ContextReads>,
+    /// `false` while older nodes, which run no queries in programs, may write rows.
+    may_query: bool,
 }
 
 impl Compiler<'_> {
-    /// The value of a SELECT without FROM.
+    /// The first value of a query that reads no table.
     fn query(&self, text: &str, to: Option<&DataType>) -> Option<Expr> {
         let statements = crate::parse::parse(text).ok()?;
         let [statement] = statements.as_slice() else { return None };
@@ -159,7 +198,14 @@ impl Compiler<'_> {
         let ctx = PlanContext { param_types: &types, variables: &self.variables, ..self.ctx.clone() };
         let mut binder = Binder::new(&ctx, text);
         binder.draft.collations.in_unmarked_body = self.has_unicode_cases;
-        let mut value = binder.value(only_value(statement)?, &self.variables).ok()?;
+        binder.draft.inlines_ctes = true;
+        let mut value = match only_value(statement) {
+            Some(value) => binder.value(value, &self.variables).ok()?,
+            None => binder.first_value(
+                statement.query().filter(|_| self.may_query && !statement.is_deep)?,
+                &self.variables,
+            )?,
+        };
         if let Some(to) = to {
             let assigned = binder.coerce(value.clone(), to, CastContext::Assignment, 0);
             // PL/pgSQL converts through text where there is no cast.
@@ -171,18 +217,32 @@ impl Compiler<'_> {
                 .ok()?;
         }
         let is_denied = binder.effects.needs.iter().any(|need| matches!(need, Need::On(id, wanted) if !self.owner.may(ctx.snapshot, *id, Part::Whole).has(*wanted)));
-        if is_denied || value.has_subquery() || value.is_volatile() || binder.effects.time_dependent {
+        let is_unfit = (value.has_subquery() && !self.may_query) || !binder.draft.ctes.is_empty();
+        if is_denied || is_unfit || value.calls_volatile() || binder.effects.time_dependent {
             return None;
         }
-        let mut value = Lowerer::new(ctx.snapshot).expr_alone(&value).ok()?;
         self.depends_on_mark.set(self.depends_on_mark.get() || binder.draft.collations.depends_on_mark.get());
-        attach(&self.ctx, &mut value, self.calls, &self.depends_on_mark);
-        let needs_more = value.any(&mut |e| match e {
-            Expr::Param { index, .. } => *index >= types.len(),
-            _ => matches!(e, Expr::Session { .. }),
+        let (cols, is_query) = (binder.draft.new_cols(types.len()), value.has_subquery());
+        let (mut reads, mut needs_more) = (self.reads.get(), false);
+        each_node(&mut value, &mut |e| {
+            attach_own(&self.ctx, e, self.calls, &self.depends_on_mark);
+            reads = reads.with(ContextReads::of_node(e));
+            // A literal was read in a zone. A series or an aggregate may use one too.
+            if e.as_const().map_or(is_query, |value| !value.is_null()) && e.ty() != DataType::Record {
+                reads = reads.with(ContextReads::zone_of(&e.ty()));
+            }
+            match e {
+                Expr::Param { index, ty } if *index < cols.len() => {
+                    *e = Expr::column(cols[*index], ty.clone())
+                }
+                Expr::Param { .. } | Expr::Session { .. } => needs_more = true,
+                Expr::Routine { routine, .. } => needs_more |= routine.program.is_none(),
+                Expr::Unplanned(u) => needs_more |= !is_computed(&u.rel),
+                _ => {}
+            }
         });
-        parameters_to_columns(&mut value);
-        (!needs_more && !lacks_program(&value)).then_some(value)
+        self.reads.set(reads);
+        if needs_more { None } else { Lowerer::new(ctx.snapshot).expr_over(&value, &cols).ok() }
     }
 
     fn value(&self, text: &str, to: &DataType) -> Option<Expr> {
@@ -289,7 +349,9 @@ impl Compiler<'_> {
             Action::Block(block) => self.block(block),
             Action::Assign(target, value) => self.assign(target, &format!("SELECT {}", value.text)),
             Action::Sql { source: Source::Text(sql), into: Some(into), .. } if into.targets.len() == 1 => {
+                // A query gives its first row, and STRICT would have to count them.
                 self.assign(&into.targets[0], &sql.text)
+                    .filter(|op| !(into.is_strict && matches!(op, Op::Set(_, value) if value.has_subquery())))
             }
             Action::If(branches, otherwise) => {
                 let otherwise = self.steps(otherwise)?;
@@ -348,6 +410,16 @@ impl Compiler<'_> {
                 let (end, next) =
                     (self.when(&format!("{next} {past} {last}"), leave)?, self.value(&next, &int)?);
                 vec![end, self.declare(variable, int, next), count]
+            }
+            Over::Elements { targets, slice: 0, array } => {
+                let ([target], array) = (&targets[..], self.helper(&array.text, None, ops)?) else {
+                    return None;
+                };
+                let refusal = fail(SqlState::NULL_VALUE_NOT_ALLOWED, "FOREACH expression must not be null");
+                ops.push(self.when(&format!("{array} IS NULL"), refusal)?);
+                let flat = self.helper(&format!("ARRAY(SELECT pg_catalog.unnest({array}))"), None, ops)?;
+                let end = self.when(&format!("{rounds} = pg_catalog.cardinality({flat})"), leave)?;
+                vec![end, count, self.assign(target, &format!("SELECT {flat}[{rounds}]"))?]
             }
             _ => return None,
         })

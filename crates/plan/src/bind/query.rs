@@ -11,7 +11,7 @@ use super::scope::{CteEntry, CteSource, Scope};
 use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
-use crate::logical::{ColId, LogicalSetOp, Order, Rel};
+use crate::logical::{ColId, ColSet, LogicalSetOp, Order, Rel};
 use crate::physical::SetOpKind;
 use crate::walk::{Step, walk};
 
@@ -376,6 +376,7 @@ impl Binder<'_> {
                 Some(_) => self.recursive_query(cte, &name, scope)?,
                 None => self.query(&cte.query, scope)?,
             };
+            let bound = self.with_distinct_ids(bound);
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);
             let origins = bound.columns.iter().map(|c| c.origin).collect();
@@ -400,7 +401,7 @@ impl Binder<'_> {
             _ => uses <= 1 && !volatile,
         };
         let cols: Vec<ColId> = bound.columns.iter().map(|c| c.col).collect();
-        if !writes && (correlated || inline) {
+        if !writes && (correlated || inline || self.draft.inlines_ctes) {
             return CteSource::Inline { rel: Box::new(bound.rel), cols };
         }
         if writes && bound.columns.is_empty() {
@@ -414,6 +415,22 @@ impl Binder<'_> {
         self.draft.ctes.push(Rel::Project { input: Box::new(bound.rel), exprs });
         self.copy_collations(&cols, &self.draft.ctes[index].cols());
         CteSource::Materialized { index }
+    }
+
+    /// Gives each output of a subquery an id of its own. A grouping set may have one of two equal columns, and not the other.
+    pub(super) fn with_distinct_ids(&mut self, BoundQuery { rel, mut columns }: BoundQuery) -> BoundQuery {
+        let (mut seen, mut copies) = (ColSet::new(), Vec::new());
+        for column in &mut columns {
+            if seen.contains(column.col) {
+                let (copy, value) = (self.draft.new_col(), Expr::column(column.col, column.ty.clone()));
+                self.draft.note_record(copy, &value);
+                self.copy_collations(&[column.col], &[copy]);
+                copies.push((copy, value));
+                column.col = copy;
+            }
+            seen.insert(column.col);
+        }
+        BoundQuery { rel: rel.extended(copies), columns }
     }
 
     /// Copies a relation with new ids for all columns that it produces, and maps `cols` to the new ids.

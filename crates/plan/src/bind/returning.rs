@@ -77,9 +77,7 @@ impl Binder<'_> {
             has_new: self.draft.new_col(),
             old_cols: self.draft.new_cols(rows.cols.len()),
         });
-        if let Some(change) = &change {
-            self.note_returned_marks(&rows, change)?;
-        }
+        self.note_returned_marks(&rows, change.as_ref())?;
         let mut own = self.written_scope(rows.table, rows.alias.clone(), rows.cols)?.0;
         if let Some(change) = change.as_ref().filter(|_| rows.changes == Changes::Upserts) {
             own.expose_existed(flag(change.has_old));
@@ -109,7 +107,7 @@ impl Binder<'_> {
             exprs.push((col, named.expr));
         }
         self.note_projection(&mut exprs)?;
-        if change.is_some() {
+        if rows.changes != Changes::Deletes {
             self.draft.marks.forget(rows.cols);
         }
         if self.only_defines

@@ -1,24 +1,25 @@
 //! Expressions that indexes keep as text.
 //!
-//! An entry that was made under one session must be found under any other, so such an expression may depend on nothing but
-//! the row: no function that is not immutable, no literal that reads differently under another time zone or date style.
-//! That is checked when the index is made, and from then on the text is bound with fixed settings.
+//! An entry that was made under one session must be found under any other. So the text has only functions that count as
+//! immutable, and no literal that reads differently under another time zone or date style. It is bound with fixed settings.
+//! The bodies of its functions may read settings all the same, and the index records those.
 //!
 //! The text is brought into one form: columns without their table's name, which may change, and parentheses where
 //! PostgreSQL prints them.
 
-use meridian_catalog::{CatalogSnapshot, IndexDesc, Sql, TableDesc, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, Sql, TableDesc, TableRef};
 use meridian_datum::{EvalContext, Result, SqlError, SqlState, TimeZone};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::definition::{Definition, definition_of};
 use super::expr::{Clause, Cx, position};
 use super::virtual_column::VirtualColumns;
 use super::{At, Binder};
-use crate::PlanContext;
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
+use crate::{ContextReads, PlanContext};
 
 impl Binder<'_> {
     /// Binds over all columns of a table, by their ordinals.
@@ -103,6 +104,45 @@ pub(super) fn bind_text(
     Binder::new(&ctx, text).bind_stored(&ast, d, clause)
 }
 
+/// Like [`bind_text`]. The literals in the bodies of functions are read under the index's settings.
+fn bind_indexed(
+    snapshot: &CatalogSnapshot,
+    d: &Definition,
+    index: &IndexDesc,
+    text: &str,
+    clause: Clause,
+) -> Result<Expr> {
+    let bound = bind_text(snapshot, d, text, clause)?;
+    if index.settings.is_empty() {
+        return Ok(bound);
+    }
+    let eval = index.settings.context()?;
+    Ok(Binder::new(&PlanContext::fixed(snapshot, &eval), text).with_programs(bound))
+}
+
+/// The inputs of an index's expressions and condition, besides the row.
+///
+/// # Errors
+/// Those of [`index_expressions`].
+pub fn index_reads(snapshot: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<ContextReads> {
+    if index.expressions.is_empty() && index.predicate.is_none() {
+        return Ok(ContextReads::default());
+    }
+    remembered(snapshot, table, index, || {
+        let predicate = index_predicate(snapshot, table, index)?;
+        Ok(ContextReads::of(index_expressions(snapshot, table, index)?.iter().chain(&predicate)))
+    })
+}
+
+/// The record of an index that a session builds. Older nodes compute all entries under the defaults.
+pub fn index_settings(
+    snapshot: &CatalogSnapshot,
+    reads: ContextReads,
+    session: &EvalContext,
+) -> IndexSettings {
+    IndexSettings::of(reads.settings().filter(|_| snapshot.has(Gate::Sql5)), session)
+}
+
 /// The condition of a partial index over the row: columns are ordinals. `None` for an index of all rows.
 ///
 /// # Errors
@@ -114,7 +154,7 @@ pub fn index_predicate(
 ) -> Result<Option<Expr>> {
     let Some(text) = &index.predicate else { return Ok(None) };
     remembered(snapshot, table, index, || {
-        bind_text(snapshot, &definition_of(snapshot, table), text, Clause::IndexPredicate).map(Some)
+        bind_indexed(snapshot, &definition_of(snapshot, table), index, text, Clause::IndexPredicate).map(Some)
     })
 }
 
@@ -146,7 +186,11 @@ pub fn index_expressions(
     }
     remembered(snapshot, table, index, || {
         let d = definition_of(snapshot, table);
-        index.expressions.iter().map(|e| bind_text(snapshot, &d, &e.text, Clause::IndexExpression)).collect()
+        index
+            .expressions
+            .iter()
+            .map(|e| bind_indexed(snapshot, &d, index, &e.text, Clause::IndexExpression))
+            .collect()
     })
 }
 
@@ -173,9 +217,21 @@ pub(super) fn generation_expressions(
     let value = |(ordinal, column): (usize, &NewColumn)| {
         let text = column.default.as_deref().unwrap_or("NULL");
         let ast = crate::parse::parse_expression(text)?;
-        Ok((ordinal, Binder::new(&ctx, text).generated_value(&ast, column, d)?))
+        let mut value = Binder::new(&ctx, text).generated_value(&ast, column, d)?;
+        if column.is_virtual {
+            drop_domain_checks(&mut value);
+        }
+        Ok((ordinal, value))
     };
     generated.map(value).collect()
+}
+
+/// A virtual column of release 0.4 may cast to a domain, whose checks must not run with each reader's rights.
+fn drop_domain_checks(e: &mut Expr) {
+    e.for_each_child_mut(&mut drop_domain_checks);
+    if let Expr::Domain { input, .. } = e {
+        *e = Expr::clone(input);
+    }
 }
 
 /// The rows of a table whose changes a publication sends: a condition over the row, in which columns are ordinals.

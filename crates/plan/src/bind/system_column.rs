@@ -3,7 +3,7 @@
 //! | column | use | what it is here |
 //! |---|---|---|
 //! | `ctid` | names a row: `DELETE ... WHERE ctid IN (SELECT ctid ... LIMIT 1000)` | made of the primary key or the row id |
-//! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the values and the update mark |
+//! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the update mark, or else of the values |
 //! | `xmax` | tells what `INSERT ... ON CONFLICT ... RETURNING xmax = 0` has inserted | not 0 for a row that was there |
 //!
 //! `xmin` is no transaction's number, so [some uses](super::xmin) of it are refused.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_catalog::TableRef;
-use meridian_datum::{DataType, Result, SqlError};
+use meridian_datum::row::update_mark::Mark;
+use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility};
 use meridian_types::Gate;
 
 use super::Binder;
@@ -73,6 +74,23 @@ pub(super) fn no_mark() -> Expr {
     Expr::null(DataType::Int4)
 }
 
+/// The mark that the running transaction gives to its rows.
+fn own_mark() -> Expr {
+    static OWN: FunctionDef = FunctionDef {
+        name: "meridian_transaction_mark",
+        args: &[],
+        variadic: false,
+        result: Ty::Int4,
+        strict: true,
+        volatility: Volatility::Stable,
+        eval: |eval, _| Ok(Mark::of_transaction(eval).into()),
+        kernel: None,
+        extension: "",
+    };
+    let function = ResolvedFunction { def: &OWN, arg_types: Default::default(), result_type: DataType::Int4 };
+    Expr::Call { function: Arc::new(function), args: Vec::new() }
+}
+
 /// The mark of a table in a scope; `None` if its rows have none.
 pub(super) fn mark_of(table: &ScopeTable) -> Result<Option<Expr>> {
     let named = |name: &str| table.columns.iter().find(|column| column.hidden && *column.name == *name);
@@ -125,20 +143,33 @@ impl Binder<'_> {
     }
 
     /// Notes the marks of the rows that RETURNING sees.
-    pub(super) fn note_returned_marks(&mut self, rows: &Returned<'_>, change: &ChangeCols) -> Result<()> {
+    pub(super) fn note_returned_marks(
+        &mut self,
+        rows: &Returned<'_>,
+        change: Option<&ChangeCols>,
+    ) -> Result<()> {
         if !self.reads_marks(rows.table) {
             return Ok(());
         }
-        let marks = &mut self.draft.marks;
+        let (marks, names_transaction) = (&mut self.draft.marks, self.ctx.snapshot.has(Gate::Sql5));
+        let Some(change) = change else {
+            if rows.changes == Changes::Inserts && names_transaction {
+                marks.note(rows.cols, MARK, own_mark());
+            }
+            return Ok(());
+        };
         let old = marks.column(rows.read).map(|column| column.expr);
-        let updated = call("meridian_update_mark", Vec::new())?;
+        let updated = if names_transaction { own_mark() } else { call("meridian_update_mark", Vec::new())? };
         let new = match rows.changes {
             Changes::Updates => updated,
             _ => {
-                let is_updated = Expr::And(vec![flag(change.has_old), flag(change.has_new)]);
-                // MERGE returns the old row if it deletes. An inserted row has no mark.
+                let is_marked = match names_transaction {
+                    true => flag(change.has_new),
+                    false => Expr::And(vec![flag(change.has_old), flag(change.has_new)]),
+                };
+                // MERGE returns the old row if it deletes.
                 let otherwise = Box::new(old.clone().unwrap_or_else(no_mark));
-                Expr::Case { branches: vec![(is_updated, updated)], otherwise, ty: DataType::Int4 }
+                Expr::Case { branches: vec![(is_marked, updated)], otherwise, ty: DataType::Int4 }
             }
         };
         marks.note(rows.cols, MARK, new);

@@ -53,7 +53,7 @@ impl Binder<'_> {
         let bound = self.as_view(view, |b| b.stored_query_as(&view.query, &types));
         let bound = bound.map_err(SqlError::without_position);
         self.nesting.leave_view();
-        let bound = bound.at(at)?;
+        let bound = self.with_distinct_ids(bound.at(at)?);
         assert_eq!(bound.columns.len(), view.columns.len(), "a view has the columns of its query");
         let column =
             |(i, (c, out)): (usize, (&meridian_catalog::ViewColumn, &super::query::OutCol))| ScopeColumn {

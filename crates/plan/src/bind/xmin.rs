@@ -1,6 +1,6 @@
 //! Refuses the uses of `xmin` that take it for the number of a transaction.
 //!
-//! A stored row's `xmin` is a hash of its values and its update mark. It tells whether the row has changed, but has
+//! A stored row's `xmin` is a hash that stands for its last writer. It tells whether the row has changed, but has
 //! no order and no age. A column that is computed from it keeps that property through subqueries, views and set
 //! operations.
 

@@ -82,6 +82,8 @@ pub struct NewIndex {
     pub storing: Vec<usize>,
     /// `WHERE`: the condition as SQL text.
     pub predicate: Option<String>,
+    /// The settings that the expressions and the condition read.
+    pub settings: meridian_catalog::IndexSettings,
     /// `USING HASH`: over how many buckets its entries are spread; 0 for none.
     pub buckets: u32,
     /// `EXCLUDE`

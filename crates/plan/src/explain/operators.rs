@@ -437,6 +437,7 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::SlotChanges { consumes: false } => "pg_logical_slot_peek_binary_changes".into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
+        SetFunction::StoredExpressions => "stored_expressions".into(),
         SetFunction::BrokenStatements => "broken_statements".into(),
         SetFunction::Partitions => "partitions".into(),
         SetFunction::AccessItems => "aclexplode".into(),

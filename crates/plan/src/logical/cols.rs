@@ -107,7 +107,7 @@ impl Expr {
     }
 
     /// The parts of a conjunction, or the expression itself.
-    pub(crate) fn conjuncts(&self) -> &[Expr] {
+    pub fn conjuncts(&self) -> &[Expr] {
         match self {
             Expr::And(parts) => parts,
             single => std::slice::from_ref(single),
@@ -119,18 +119,23 @@ impl Expr {
         if let Expr::Column { index, .. } = self { Some(*index) } else { None }
     }
 
+    /// `true` if the expression runs a routine or a subquery for each row.
+    pub(crate) fn runs_code(&self) -> bool {
+        self.any(&mut |e| match e {
+            Expr::Routine { .. } => true,
+            Expr::Unplanned(u) => !u.rel.free_cols().is_empty(),
+            Expr::Call { function, .. } => function.def.is_costly(),
+            _ => false,
+        })
+    }
+
     /// `true` if the expression takes far longer for a row than reading the row does.
     pub(crate) fn is_slow(&self) -> bool {
         const SLOW: [&str; 7] =
             ["to_tsvector", "ts_", "regexp_", "similarity", "word_similarity", "levenshtein", "sha"];
-        self.any(&mut |e| match e {
-            Expr::Routine { .. } => true,
-            Expr::Unplanned(u) => !u.rel.free_cols().is_empty(),
-            Expr::Call { function, .. } => {
-                function.def.is_costly() || SLOW.iter().any(|start| function.def.name.starts_with(start))
-            }
-            _ => false,
-        })
+        let is_listed = |name: &str| SLOW.iter().any(|start| name.starts_with(start));
+        self.runs_code()
+            || self.any(&mut |e| matches!(e, Expr::Call { function, .. } if is_listed(function.def.name)))
     }
 
     /// Replaces columns, in subqueries too.

@@ -5,6 +5,7 @@
 //! turns ids into positions and free columns into arguments.
 
 mod cols;
+mod risk;
 mod walk;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use meridian_datum::DataType;
 use meridian_kv_api::Locking;
 
 pub(crate) use self::cols::ColSet;
+pub(crate) use self::risk::guards_first;
 use crate::expr::Expr;
 use crate::optimize::Place;
 use crate::partition::Routing;
@@ -202,6 +204,8 @@ pub(crate) enum LogicalAction {
 pub(crate) struct LogicalMergeClause {
     /// True for the rows of the clause's kind: matched, not matched by target, or not matched by source.
     pub(crate) kind: Expr,
+    /// `WHEN MATCHED`
+    pub(crate) is_matched: bool,
     /// The condition after AND.
     pub(crate) condition: Option<Expr>,
     /// The policies' USING condition on the row that is updated or deleted.

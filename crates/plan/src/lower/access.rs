@@ -79,10 +79,10 @@ pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &[Expr], col: ColId
 
 impl Lowerer<'_> {
     pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
-        // Slow conditions come last, where they see the fewest rows.
+        // Routines and correlated subqueries come last, as in PostgreSQL. A slow built-in function may be a guard.
         let mut conds = std::borrow::Cow::Borrowed(conds);
-        if conds.iter().rev().skip(1).any(Expr::is_slow) {
-            conds.to_mut().sort_by_cached_key(Expr::is_slow);
+        if conds.iter().rev().skip(1).any(Expr::runs_code) {
+            conds.to_mut().sort_by_cached_key(Expr::runs_code);
         }
         match self.by_expected_arms(get, &conds, &demand)? {
             Some(lowered) => Ok(lowered),
@@ -158,7 +158,7 @@ impl Lowerer<'_> {
     /// Costs a path through each usable index.
     pub(super) fn paths<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
-        let virtuals = partial::virtuals(self.snapshot, get)?;
+        let virtuals = self.virtuals(get)?;
         let mut paths: Vec<Path<'t>> = Vec::new();
         let mut named = ColSet::default();
         conds.iter().for_each(|cond| cond.collect_cols(&mut named));
@@ -174,7 +174,7 @@ impl Lowerer<'_> {
                 continue;
             }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
-            if !self.implies(get, conds, &predicate) {
+            if !self.implies(get, conds, &predicate) || self.may_lack_rows(get, index)? {
                 continue;
             }
             let own = get.table.index_ordinals(index);
@@ -475,7 +475,13 @@ impl Lowerer<'_> {
             if is_unused && !(on_entry(&c) || c.has_subquery() || c.is_volatile()) {
                 entry_conds.extend(said_by_all_arms(&c, &stored_set));
             }
-            if on_entry(&c) && !c.has_subquery() { entry_conds.push(c) } else { row_conds.push(written) }
+            // An earlier condition that needs the row may be its guard.
+            let is_guarded = !row_conds.is_empty() && c.can_fail();
+            if on_entry(&c) && !c.has_subquery() && !is_guarded {
+                entry_conds.push(c)
+            } else {
+                row_conds.push(written)
+            }
         }
         let mut entry = get.table.locator_ordinals();
         for c in &entry_conds {

@@ -78,7 +78,7 @@ pub(super) fn key_col(get: &Get, expressions: &[(ColId, Expr)], e: &Expr) -> Opt
     };
     let at =
         get.table.collated_parts().position(|(ordinal, own)| own == collator && is_text(get.col(ordinal)))?;
-    get.virtuals.get(expressions.len() + at).copied()
+    get.virtuals.get(get.table.expressions().count() + at).copied()
 }
 
 /// The ordinal of the column or expression that an order names, and the collator of that order.

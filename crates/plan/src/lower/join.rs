@@ -2,13 +2,14 @@
 
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
+use meridian_kv_api::Locking;
 
 use super::access::{stored_columns, types_of};
 use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order, Rel};
+use crate::logical::{ColId, ColSet, Get, Order, Rel, guards_first};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
@@ -45,6 +46,7 @@ impl Lowerer<'_> {
         lateral: bool,
         demand: &Demand,
     ) -> Result<Lowered> {
+        let on = &guards_first(on.to_vec())[..];
         let mut needed = demand.needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut needed));
         // Rows that are looked up come in the order of those that look for them.
@@ -421,7 +423,9 @@ impl Lowerer<'_> {
         {
             hashed = hashed.min(4.0 * cost::BATCHED_RUN * of_left.likely.unwrap_or(left_rows).max(1.0));
         }
-        if looked_up >= hashed && !is_forced && !get.for_update {
+        // A write that scanned its target would conflict with all of that table's writers at SERIALIZABLE.
+        let is_target = get.for_update || (self.finds_target && get.locking != Locking::PLAIN);
+        if looked_up >= hashed && !is_forced && !is_target {
             return Ok(None);
         }
         let entry_filter = if covers { None } else { self.entry_filter(get, (index, key.len()), conds)? };
@@ -433,12 +437,14 @@ impl Lowerer<'_> {
         let has_order = !of_left.order.is_empty();
         let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
         // Conditions beyond the key are checked afterwards. The table's own may be policies, and come first.
-        let mut on: Vec<Expr> = [conds, rest].concat();
+        let mut on: Vec<Expr> = Vec::new();
         for (i, (a, b)) in pairs.iter().enumerate() {
             if !key.iter().any(|(_, p)| *p == Some(i)) {
                 on.push(equal(a, b)?);
             }
         }
+        on.extend_from_slice(rest);
+        let on = [conds, &guards_first(on)].concat();
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();
@@ -479,8 +485,12 @@ impl Lowerer<'_> {
     ) -> Result<Option<EntryFilter>> {
         let (stored, mut columns) = (stored_columns(&get.table, index), get.table.locator_ordinals());
         let mut chosen = Vec::new();
-        for cond in conds.iter().filter(|cond| !(get.for_update || cond.has_subquery() || cond.is_volatile()))
-        {
+        for (before, cond) in conds.iter().enumerate() {
+            // An earlier condition that is left to the row may be its guard.
+            let is_guarded = chosen.len() < before && cond.can_fail();
+            if get.for_update || cond.has_subquery() || cond.is_volatile() || is_guarded {
+                continue;
+            }
             let mut read: Vec<usize> = cond.cols().iter().filter_map(|col| get.ordinal(col)).collect();
             if read.iter().all(|at| stored.contains(at))
                 && read.iter().any(|at| !stored[..fixed].contains(at))
@@ -504,7 +514,7 @@ impl Lowerer<'_> {
         needed: &ColSet,
     ) -> Result<Option<(&'g IndexDesc, Vec<(Expr, Option<usize>)>)>> {
         let own = ColSet::from_cols(get.cols.iter().copied());
-        let virtuals = partial::virtuals(self.snapshot, get)?;
+        let virtuals = self.virtuals(get)?;
         let mut best: Option<(&IndexDesc, Vec<(Expr, Option<usize>)>, (bool, usize, bool))> = None;
         let indexes = get
             .table
@@ -550,7 +560,11 @@ impl Lowerer<'_> {
             }
             // Which bucket rows are in follows from all columns of the index.
             let is_found = index.buckets == 0 || key.len() == index.columns.len();
-            if !joined || !is_found || !self.has_all(get, index, pairs, conds)? {
+            if !joined
+                || !is_found
+                || !self.has_all(get, index, pairs, conds)?
+                || self.may_lack_rows(get, index)?
+            {
                 continue;
             }
             let whole = index.unique && key.len() == index.columns.len();

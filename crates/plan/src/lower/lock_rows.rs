@@ -26,7 +26,8 @@ impl Lowerer<'_> {
     pub(super) fn lock_rows(&mut self, input: &Rel, is_limited: bool, demand: Demand) -> Result<Lowered> {
         self.has_locks |= input.locks();
         let has_entries = input.any(&|rel| matches!(rel, Rel::Get(get) if locks_entries(self.snapshot, get)));
-        if !is_limited && !has_entries && returns_all_it_locks(input) {
+        let filters_late = self.isolates_effects && input.calls_volatile();
+        if !is_limited && !has_entries && !filters_late && returns_all_it_locks(input) {
             return self.rel(input, demand);
         }
         match self.lock_marked(input.clone(), &demand, has_entries)? {

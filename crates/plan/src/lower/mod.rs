@@ -31,6 +31,7 @@ mod regional;
 mod rel;
 mod spans;
 mod system;
+mod target;
 mod union;
 
 use std::sync::Arc;
@@ -106,8 +107,10 @@ pub(crate) struct Lowerer<'a> {
     retries: usize,
     /// The distinct expensive aggregates lowered so far.
     aggregates: Vec<Aggregate>,
-    /// The tables of the writes lowered so far.
-    written: Vec<meridian_catalog::TableId>,
+    /// Set while the input of a write is lowered below its lock.
+    finds_target: bool,
+    /// Conditions with effects stay out of scans, which filter whole pages.
+    pub(crate) isolates_effects: bool,
     /// `true` once an expression was lowered that may read from the store, such as a subquery.
     pub(crate) expressions_read: bool,
     /// `true` once a query with a locking clause was lowered.
@@ -128,7 +131,8 @@ impl<'a> Lowerer<'a> {
             hoisted: ColSet::new(),
             retries: RETRIES_MAX,
             aggregates: Vec::new(),
-            written: Vec::new(),
+            finds_target: false,
+            isolates_effects: false,
             expressions_read: false,
             has_locks: false,
         }

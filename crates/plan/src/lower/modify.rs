@@ -3,7 +3,7 @@
 use meridian_catalog::TableRef;
 use meridian_datum::Result;
 
-use super::{Demand, Lowered, Lowerer, arrange, plan};
+use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::foreign_keys::concerned;
 use crate::logical::{
@@ -12,11 +12,10 @@ use crate::logical::{
 };
 use crate::modify::{Check, ConflictAction, InsertSource, MergeClause, Modify, ModifyAction, OnConflict};
 use crate::partition::{Leaf, Routing};
-use crate::physical::{Operator, Plan};
+use crate::physical::Operator;
 
 impl Lowerer<'_> {
     pub(super) fn modify(&mut self, m: &LogicalModify) -> Result<Lowered> {
-        self.written.push(m.table.id);
         let mut checks = self.checks(&m.checks, &m.new_cols, false)?;
         if !matches!(m.action, LogicalAction::Insert { on_conflict: Some(_), .. }) {
             checks.extend(self.checks(&m.view_checks, &m.new_cols, true)?);
@@ -57,6 +56,9 @@ impl Lowerer<'_> {
                 ModifyAction::Delete { input }
             }
             LogicalAction::Merge { input, old_cols, clauses } => {
+                let chosen = super::target::choose_in_input(m, input, clauses);
+                let (input, clauses) =
+                    chosen.as_ref().map_or((input, clauses), |(input, clauses)| (input, clauses));
                 let mut used = ColSet::new();
                 clauses.iter().flat_map(LogicalMergeClause::exprs).for_each(|e| e.collect_cols(&mut used));
                 let mut extra = self.extra_cols(m, input, old_cols);
@@ -263,13 +265,6 @@ impl Lowerer<'_> {
         let mut extra = Vec::new();
         add_used(input, old_cols, &used, &mut extra);
         extra
-    }
-
-    /// Lowers the input of a write. It outputs all columns of the table, then `extra`.
-    fn write_input(&mut self, input: &Rel, old_cols: &[ColId], extra: &[ColId]) -> Result<Plan> {
-        let cols: Vec<ColId> = old_cols.iter().chain(extra).copied().collect();
-        let lowered = self.rel(input, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
-        arrange(lowered, &cols)
     }
 }
 

@@ -83,7 +83,7 @@ impl Lowerer<'_> {
     ) -> Result<Option<Lowered>> {
         let Some(near) = demand.near.as_deref().filter(|_| !get.for_update) else { return Ok(None) };
         for index in &get.table.indexes {
-            if !near.is_found_by(self.snapshot, get, index)? {
+            if !near.is_found_by(self.snapshot, get, index)? || !self.agrees_with(get, index)? {
                 continue;
             }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;

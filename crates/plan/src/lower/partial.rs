@@ -56,6 +56,31 @@ pub(crate) fn virtuals(snapshot: &CatalogSnapshot, get: &Get) -> Result<Vec<(Col
     Ok(get.virtuals.iter().copied().zip(out).collect())
 }
 
+impl super::Lowerer<'_> {
+    /// `true` if the index's expressions and condition have the values that this session would compute.
+    pub(super) fn agrees_with(&self, get: &Get, index: &IndexDesc) -> Result<bool> {
+        Ok(self.est.guide.agrees_with(index, crate::index_reads(self.snapshot, &get.table, index)?))
+    }
+
+    /// `true` for a partial index that may lack rows which meet its condition in this session.
+    pub(super) fn may_lack_rows(&self, get: &Get, index: &IndexDesc) -> Result<bool> {
+        Ok(index.predicate.is_some() && !self.agrees_with(get, index)?)
+    }
+
+    /// The [`virtuals`] whose stored values this session may use.
+    pub(super) fn virtuals(&self, get: &Get) -> Result<Vec<(ColId, Expr)>> {
+        let mut known = virtuals(self.snapshot, get)?;
+        for index in &get.table.indexes {
+            if !self.agrees_with(get, index)? {
+                known.retain(|(col, _)| {
+                    index.expressions.iter().all(|e| get.col(get.table.ordinal(e.id)) != *col)
+                });
+            }
+        }
+        Ok(known)
+    }
+}
+
 /// Puts columns in the places of expressions that an index has among its columns.
 pub(super) fn substitute(e: &mut Expr, virtuals: &[(ColId, Expr)]) {
     if let Some((col, known)) = virtuals.iter().find(|(_, known)| same_expr(e, known)) {

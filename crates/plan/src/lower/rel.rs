@@ -92,19 +92,11 @@ impl Lowerer<'_> {
     fn filter(&mut self, input: &Rel, conds: &[Expr], demand: Demand) -> Result<Lowered> {
         if let Rel::Get(g) = input {
             // A scan filters whole pages, so calls would have effects for rows beyond the LIMIT.
-            let is_call =
-                |e: &Expr| matches!(e, Expr::Session { .. } | Expr::Routine { .. }) && e.is_volatile();
-            let has_effects = |cond: &Expr| cond.any(&mut |e| is_call(e));
-            // They would also miss the rows that the statement writes between two rows of a page.
-            let sees_writes = |e: &Expr| {
-                matches!(e, Expr::Routine { routine, .. } if !self.written.is_empty() && is_call(e)
-                    && self.snapshot.reach(routine.desc.head.id).includes_any(self.written.iter().copied()))
-            };
-            let is_late = demand.limit.is_some() && !g.for_update && conds.iter().any(has_effects);
-            if !is_late && !conds.iter().any(|cond| cond.any(&mut |e| sees_writes(e))) {
+            let is_late = self.isolates_effects || (demand.limit.is_some() && !g.for_update);
+            if !is_late || !conds.iter().any(Expr::has_effects) {
                 return self.table(g, conds, demand);
             }
-            let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(has_effects);
+            let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(Expr::has_effects);
             if !plain.is_empty() {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
             }
@@ -238,7 +230,7 @@ impl Lowerer<'_> {
             }
             _ => return Ok(None),
         };
-        let known = super::partial::virtuals(self.snapshot, get)?;
+        let known = self.virtuals(get)?;
         let found = known.iter().find(|(_, known)| same_expr(known, e)).map(|(col, _)| *col);
         Ok(found.or_else(|| super::collated::key_col(get, &known, e)))
     }

@@ -37,7 +37,9 @@ impl Flat {
                 if kind == JoinKind::Inner
                     || (kind == JoinKind::Left && is_deep && self.needs_match(&right)) =>
             {
-                self.conds.extend(on.into_iter().flat_map(split));
+                // An inner condition may protect an outer one.
+                let at = if on.iter().any(Expr::can_fail) { 0 } else { self.conds.len() };
+                self.conds.splice(at..at, on.into_iter().flat_map(split));
                 self.add(*left, is_deep);
                 self.add(*right, is_deep);
             }
@@ -48,7 +50,7 @@ impl Flat {
                 self.add(*left, is_deep);
             }
             Rel::Filter { input, conds } if !matches!(*input, Rel::Modify(_)) => {
-                self.conds.extend(conds.into_iter().flat_map(split));
+                self.conds.splice(..0, conds.into_iter().flat_map(split));
                 self.add(*input, is_deep);
             }
             Rel::Project { input, mut exprs } if is_deep && self.can_compute_later(&input, &exprs) => {

@@ -7,6 +7,7 @@ use meridian_datum::{Datum, EvalContext};
 
 use super::hints::Hints;
 use super::probe::Probe;
+use crate::ContextReads;
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::steering::{CustomSetting, EnabledMethods, PlanMethod, Steering};
@@ -20,7 +21,7 @@ pub(crate) struct Guide {
     pub(crate) walked: Vec<meridian_catalog::TableId>,
     pub(super) values: Vec<Datum>,
     pub(super) settings: Vec<CustomSetting>,
-    /// The time and the time zone, for estimates only.
+    /// The time and the session's settings, for estimates and for [`Guide::agrees_with`].
     pub(super) eval: Arc<EvalContext>,
     /// `None` where the guide serves more than one statement.
     notes: Option<Mutex<Notes>>,
@@ -42,6 +43,8 @@ pub(super) struct Notes {
     new_cols: std::ops::Range<ColId>,
     /// A policy or a security barrier was met, whose conditions may now be in any filter.
     pub(super) has_barrier: bool,
+    /// The settings that have decided whether an index serves.
+    compared: ContextReads,
 }
 
 /// For what is planned alike in every session.
@@ -55,18 +58,34 @@ impl Guide {
         next_col: ColId,
     ) -> Self {
         let hints = hints.map(Hints::parse).unwrap_or_default();
+        let (zone, formats) = (eval.time_zone.for_estimates().clone(), *eval.formats.for_estimates());
+        let mut own = EvalContext::with_formats(zone, formats, eval.transaction_timestamp, 0);
+        *own.date_style = *eval.date_style.for_estimates();
         Guide {
             enabled: steering.enabled,
             hints,
             walked: Vec::new(),
             values: steering.values.to_vec(),
             settings: steering.settings.to_vec(),
-            eval: Arc::new(EvalContext::new(
-                eval.time_zone.for_estimates().clone(),
-                eval.transaction_timestamp,
-                0,
-            )),
+            eval: Arc::new(own),
             notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
+        }
+    }
+
+    /// `true` if the session computes an index's expressions as its writers do.
+    pub(crate) fn agrees_with(&self, index: &IndexDesc, reads: ContextReads) -> bool {
+        if reads.is_empty() {
+            return true;
+        }
+        let Some(mut notes) = self.notes().filter(|_| !reads.is_unrepeatable()) else { return false };
+        notes.compared = notes.compared.with(reads);
+        reads.settings().all(|setting| setting.get(&self.eval) == index.settings.get(setting))
+    }
+
+    /// Reads the compared settings from the session's own context, so that the plan is kept only for equal ones.
+    pub(crate) fn depend_on_settings(&self, eval: &EvalContext) {
+        for setting in self.notes().map(|notes| notes.compared).unwrap_or_default().settings() {
+            setting.get(eval);
         }
     }
 

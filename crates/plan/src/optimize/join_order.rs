@@ -64,7 +64,7 @@ pub(crate) fn said_by_all_arms(c: &Expr, cols: &ColSet) -> Option<Expr> {
             .iter()
             .filter(|p| {
                 let used = p.cols();
-                !used.is_empty() && used.is_subset(cols)
+                !used.is_empty() && used.is_subset(cols) && !p.can_fail()
             })
             .cloned()
             .collect();

@@ -5,13 +5,14 @@
 //! orders inner joins by cost ([`join_order`], [`search`], [`cost`]). [`crate::lower`] then chooses indexes and join
 //! algorithms.
 //!
-//! Rewrites preserve results. They may change the order in which conditions are evaluated, as SQL allows.
+//! Rewrites preserve results. Inner conditions stay before outer ones, except for those that are less able to fail.
 
 mod barrier;
 mod combinations;
 pub(crate) mod cost;
 pub(crate) mod estimate;
 mod flatten;
+mod grouped;
 mod guide;
 mod hints;
 mod join_order;

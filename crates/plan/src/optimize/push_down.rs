@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use meridian_datum::Datum;
 
 use super::estimate::Estimator;
+use super::grouped::Inexact;
 use super::{join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, LogicalAction, Rel};
+use crate::logical::{ColId, ColSet, LogicalAction, Rel, guards_first};
 use crate::physical::{JoinKind, SetOpKind};
 
 /// The same rows as `rel` filtered by `conds`, which are over its output.
@@ -15,9 +16,9 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
     meridian_datum::tick(64);
     match rel {
         Rel::Filter { input, conds: more } => {
-            let mut conds = conds;
-            conds.extend(simplify::conditions(more, est));
-            push_down(*input, conds, est)
+            let mut all = simplify::conditions(more, est);
+            all.extend(conds);
+            push_down(*input, all, est)
         }
         Rel::Project { input, exprs } => project(*input, exprs, conds, est),
         Rel::Join { kind: JoinKind::Inner, left, right, on, lateral: false } => {
@@ -39,13 +40,16 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         Rel::Aggregate(mut a) => {
             let keys: HashMap<ColId, Expr> = a.keys.iter().cloned().collect();
             let key_cols = ColSet::from_cols(keys.keys().copied());
-            let own = ColSet::from_cols(a.aggs.iter().map(|(c, _)| *c));
+            let mut own = ColSet::from_cols(a.aggs.iter().map(|(c, _)| *c));
+            own.extend(a.keys.iter().filter(|(_, key)| key.calls_volatile()).map(|(c, _)| *c));
+            let inexact = Inexact::among(a.keys.iter().map(|(c, key)| (*c, key.ty())));
             let movable = |c: &Expr| {
                 a.sets.is_none()
                     && !keys.is_empty()
                     && !c.is_volatile()
                     && !c.cols().intersects(&own)
                     && c.cols().intersects(&key_cols)
+                    && inexact.are_alike_to(c)
             };
             let (mut below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
             below.iter_mut().for_each(|c| c.substitute(&keys));
@@ -54,7 +58,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             filter_above(Rel::Aggregate(a), above, est)
         }
         Rel::Distinct { input } => {
-            let (below, above) = split_volatile(conds);
+            let (below, above) = split_at_groups(conds, &input, |_| true);
             filter_above(Rel::Distinct { input: Box::new(push_down(*input, below, est)) }, above, est)
         }
         Rel::Guard { input } => super::barrier::cross(*input, conds, est),
@@ -62,8 +66,8 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let key_cols = ColSet::from_cols(keys.iter().copied());
             let others = ColSet::from_cols(input.cols().into_iter().filter(|col| !key_cols.contains(*col)));
             let is_on = est.guide.enabled.has(crate::PlanMethod::WindowFilter);
-            let movable = |c: &Expr| is_on && !c.calls_volatile() && !c.cols().intersects(&others);
-            let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
+            let movable = |c: &Expr| is_on && !c.cols().intersects(&others);
+            let (below, above) = split_at_groups(conds, &input, movable);
             let input = Box::new(push_down(*input, below, est));
             filter_above(Rel::DistinctOn { input, keys, order }, above, est)
         }
@@ -80,11 +84,19 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                 let (left, right) = (Box::new(row), Box::new(push_down(Rel::SetOp(s), conds, est)));
                 return Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: true };
             }
-            let (below, above): (Vec<_>, Vec<_>) = match s.kind {
-                SetOpKind::Except => conds.into_iter().partition(passes_except),
-                SetOpKind::Union | SetOpKind::Intersect => split_volatile(conds),
-            };
             let types: HashMap<ColId, meridian_datum::DataType> = s.left.typed_cols().into_iter().collect();
+            let (below, above): (Vec<_>, Vec<_>) = if s.kind == SetOpKind::Union && s.all {
+                split_volatile(conds)
+            } else {
+                // The operands may have different modifiers.
+                let types = s.left_cols.iter().map(|left| types[left].without_modifier());
+                let inexact = Inexact::among(s.cols.iter().copied().zip(types));
+                // A condition must not fail on a row that EXCEPT removes.
+                let is_harmless = |c: &Expr| s.kind != SetOpKind::Except || !c.can_fail();
+                conds
+                    .into_iter()
+                    .partition(|c| !c.calls_volatile() && inexact.are_alike_to(c) && is_harmless(c))
+            };
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
                 s.cols
                     .iter()
@@ -132,13 +144,13 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         {
             let mut varying = varying_within(&input, &partition);
             varying.extend(functions.iter().map(|(col, _)| *col));
-            let movable = |c: &Expr| !c.calls_volatile() && !c.cols().intersects(&varying);
-            let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
+            let movable = |c: &Expr| !c.cols().intersects(&varying);
+            let (below, above) = split_at_groups(conds, &input, movable);
             let input = Box::new(push_down(*input, below, est));
             filter_above(Rel::Window { input, partition, order, functions }, above, est)
         }
         Rel::Get(get) => {
-            let conds = simplify::of_table(&get, conds, est);
+            let conds = guards_first(simplify::of_table(&get, conds, est));
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
                 && est.guide.enabled.has(crate::PlanMethod::ImpliedConditions)
@@ -182,23 +194,22 @@ fn varying_within(input: &Rel, partition: &[ColId]) -> ColSet {
     ColSet::from_cols(input.cols().into_iter().filter(|col| !fixed.contains(*col)))
 }
 
-/// `true` if a condition may move into both operands of EXCEPT. It must not fail on an excluded row, and must treat equal
-/// rows alike, or it would remove the row that excludes another.
-fn passes_except(cond: &Expr) -> bool {
-    use meridian_datum::DataType as T;
-    // No comparison tells equal values of these types apart. A `citext` can be compared as `text`.
-    let is_exact = |ty: &T| {
-        ty.is_integer()
-            || matches!(ty, T::Bool | T::Text | T::Varchar(_) | T::Numeric(_) | T::Uuid)
-            || matches!(ty, T::Date | T::Timestamp | T::TimestampTz)
-    };
-    crate::bind::is_leakproof(cond, &|_| false)
-        && !cond.any(&mut |e| matches!(e, Expr::Column { ty, .. } if !is_exact(ty)))
+/// The conditions that may move below an operator that groups the rows of `input`, and the others.
+fn split_at_groups(
+    conds: Vec<Expr>,
+    input: &Rel,
+    is_on_keys: impl Fn(&Expr) -> bool,
+) -> (Vec<Expr>, Vec<Expr>) {
+    if conds.is_empty() {
+        return Default::default();
+    }
+    let inexact = Inexact::among(input.typed_cols());
+    conds.into_iter().partition(|c| is_on_keys(c) && !c.calls_volatile() && inexact.are_alike_to(c))
 }
 
 /// A filter with what can become a join taken out of it.
 pub(super) fn filter_above(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
-    let conds: Vec<Expr> = conds.into_iter().flat_map(split).collect();
+    let conds = guards_first(conds.into_iter().flat_map(split).collect());
     if conds.is_empty() {
         return rel;
     }
@@ -273,8 +284,10 @@ fn project(input: Rel, exprs: Vec<(ColId, Expr)>, conds: Vec<Expr>, est: &Estima
     let map: HashMap<ColId, Expr> = exprs.iter().cloned().collect();
     let fixed =
         ColSet::from_cols(exprs.iter().filter(|(_, e)| e.is_volatile() || e.has_subquery()).map(|(c, _)| *c));
+    // As in PostgreSQL, a row that a volatile condition drops has none of the select list's effects.
+    let has_effects = exprs.iter().any(|(_, e)| e.has_effects());
     let (mut below, above): (Vec<_>, Vec<_>) =
-        conds.into_iter().partition(|c| !c.is_volatile() && !c.cols().intersects(&fixed));
+        conds.into_iter().partition(|c| (has_effects || !c.is_volatile()) && !c.cols().intersects(&fixed));
     below.iter_mut().for_each(|c| c.substitute(&map));
     let input = push_down(input, below, est);
     let mut exprs = exprs;
@@ -321,8 +334,8 @@ fn join(
     match kind {
         JoinKind::Inner => {
             // Lateral: the right side depends on the left, so that the order stands.
-            let mut all = conds;
-            all.extend(on);
+            let mut all = on;
+            all.extend(conds);
             let (to_left, rest): (Vec<_>, Vec<_>) = all.into_iter().partition(|c| only(c, &lcols, &rcols));
             let (to_right, rest): (Vec<_>, Vec<_>) = rest.into_iter().partition(|c| only(c, &rcols, &lcols));
             let (on, above) = subqueries_apart(rest);

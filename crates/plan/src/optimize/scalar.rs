@@ -132,7 +132,7 @@ impl Grouped {
                 _ => return None,
             }
             let exprs = || call.args.iter().chain(&call.order_args).chain(&call.filter);
-            if exprs().any(|e| e.cols().intersects(outer) || can_fail(e)) {
+            if exprs().any(|e| e.cols().intersects(outer) || e.can_fail()) {
                 return None;
             }
             exprs().for_each(|e| e.collect_cols(&mut read));
@@ -153,7 +153,7 @@ impl Grouped {
             return None;
         }
         let (input, on) = unnest::decorrelate(u.rel.clone(), &[], true)?;
-        if may_fail(&input) || on.iter().any(can_fail) {
+        if may_fail(&input) || on.iter().any(Expr::can_fail) {
             return None;
         }
         let keys = keys_of(&input, &on, outer)?;
@@ -244,35 +244,6 @@ fn or_zero(e: &mut Expr, col: ColId) {
 
 fn may_fail(rel: &Rel) -> bool {
     let mut fails = false;
-    rel.for_each_expr(&mut |e| fails = fails || can_fail(e));
-    fails
-}
-
-/// Whether evaluating an expression on some row may be an error.
-fn can_fail(e: &Expr) -> bool {
-    // The same for all rows: it fails in any case.
-    if e.cols().is_empty() && !e.has_subquery() {
-        return false;
-    }
-    let is_safe = match e {
-        Expr::Call { function, .. } => match function.def.name {
-            "=" | "<>" | "<" | "<=" | ">" | ">=" | "~~" | "!~~" | "~~*" | "!~~*" => true,
-            "+" | "-" | "*" => matches!(function.result_type, DataType::Numeric(_)),
-            _ => false,
-        },
-        Expr::Cast { .. } => !std::ptr::eq(strip_relabel(e), e),
-        Expr::Column { .. }
-        | Expr::And(_)
-        | Expr::Or(_)
-        | Expr::Not(_)
-        | Expr::IsNull { .. }
-        | Expr::IsBool { .. }
-        | Expr::IsDistinct { .. }
-        | Expr::InSet { .. }
-        | Expr::Coalesce { .. } => true,
-        _ => false,
-    };
-    let mut fails = !is_safe;
-    e.for_each_child(&mut |c| fails = fails || can_fail(c));
+    rel.for_each_expr(&mut |e| fails = fails || e.can_fail());
     fails
 }

@@ -41,7 +41,14 @@ pub(super) fn of_table(get: &Get, conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<
 pub(crate) fn condition(e: Expr) -> Expr {
     meridian_datum::tick(16);
     match chosen(e) {
-        Expr::And(parts) => conjunction(parts.into_iter().map(condition).collect()),
+        Expr::And(parts) => {
+            // Within an OR, only a false part stops a conjunction. So a guard keeps the IS TRUE that makes NULL false.
+            let guards = parts.iter().rposition(Expr::can_fail).unwrap_or(0);
+            let simplified = |(at, part): (usize, Expr)| {
+                if at < guards && matches!(part, Expr::IsBool { .. }) { part } else { condition(part) }
+            };
+            conjunction(parts.into_iter().enumerate().map(simplified).collect())
+        }
         Expr::Or(arms) => disjunction(arms.into_iter().map(condition).collect()),
         Expr::Const(Datum::Null, _) => Expr::bool(false),
         Expr::IsBool { input, value: true, negated: false } => condition(*input),

@@ -68,6 +68,8 @@ pub enum SetFunction {
     Partitions,
     /// `meridian.broken_statements([database])`
     BrokenStatements,
+    /// `meridian.stored_expressions()`
+    StoredExpressions,
     /// `meridian.truetime()` and the like: a virtual table in the guise of a function.
     Virtual(Arc<VirtualTable>),
     /// `meridian.split_at`, `merge_at`, `move_replica`, `transfer_leader`.
@@ -100,6 +102,10 @@ impl SetFunction {
         ("sqlstate", DataType::Text),
         ("message", DataType::Text),
     ];
+
+    /// The columns of `meridian.stored_expressions`, which are all texts.
+    pub(crate) const STORED_COLUMNS: [&'static str; 6] =
+        ["relation", "kind", "name", "setting", "stored_value", "session_value"];
 
     /// The columns of `meridian.partitions`.
     pub(crate) const PARTITION_COLUMNS: [(&'static str, DataType); 8] = [
@@ -156,6 +162,7 @@ impl SetFunction {
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Partitions => Self::PARTITION_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::BrokenStatements => Self::BROKEN_COLUMNS.map(|(_, ty)| ty).to_vec(),
+            SetFunction::StoredExpressions => vec![DataType::Text; Self::STORED_COLUMNS.len()],
             SetFunction::Virtual(v) => v.columns.iter().map(|c| c.ty.clone()).collect(),
             SetFunction::Cluster(function) => vec![function.result_type()],
             SetFunction::Lockstep(_) => {

@@ -8,13 +8,15 @@ use meridian_datum::SqlState;
 use super::syntax::Condition;
 use crate::expr::Expr;
 
-/// A body that reads nothing but its arguments.
+/// A body that reads no table.
 #[derive(Debug)]
 pub struct Program {
     /// The width of its row.
     pub variables: usize,
     /// The program's steps.
     pub ops: Vec<Op>,
+    /// The inputs of the steps, besides the arguments.
+    pub reads: crate::ContextReads,
 }
 
 /// A program follows from its routine's descriptor, so it adds nothing to a comparison of routines.

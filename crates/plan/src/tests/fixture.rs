@@ -61,6 +61,7 @@ fn index(id: u32, name: &str, columns: &[u32], unique: bool) -> IndexDesc {
         excluded: None,
         near: None,
         nulls_equal: false,
+        settings: Default::default(),
         is_global: false,
         is_internal: false,
         state: IndexState::Public,

@@ -189,6 +189,8 @@ struct IndexRecord {
     lists: Option<Bytes>,
     #[prost(uint32, optional, tag = "17")]
     said_lists: Option<u32>,
+    #[prost(btree_map = "string, string", tag = "60")]
+    settings: std::collections::BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -404,6 +406,7 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             IndexState::DeleteOnly => 3,
         },
         predicate: i.predicate.clone(),
+        settings: i.settings.0.clone(),
         expressions: i.expressions.iter().map(expression_record).collect(),
         is_internal: i.is_internal,
         method: match i.method {
@@ -606,6 +609,7 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         columns: i.columns.into_iter().map(column).collect::<Result<_, _>>()?,
         storing: i.storing.into_iter().map(ColumnId).collect(),
         predicate: i.predicate,
+        settings: crate::IndexSettings(i.settings),
         expressions: i.expressions.into_iter().map(expression_desc).collect::<Result<_, _>>()?,
         is_internal: i.is_internal,
         buckets: i.buckets,

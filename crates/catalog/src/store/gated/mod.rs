@@ -62,6 +62,20 @@ pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogE
     changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
 }
 
+/// Refuses indexes with settings, whose entries nodes below version 5 would compute without them. Only a backup can have them.
+pub(super) fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let has_settings = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.indexes.iter().any(|index| !index.settings.is_empty())
+        }
+        _ => false,
+    };
+    match changes.iter().any(has_settings) {
+        true => Err(CatalogError::Gated { feature: "an index that depends on settings" }),
+        false => Ok(()),
+    }
+}
+
 /// Refuses tables with regional indexes, whose keys nodes below version 4 would misread. Only a backup can have them.
 pub(super) fn refuse_regional_layout(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let is_regional = |change: &CatalogChange| match change {

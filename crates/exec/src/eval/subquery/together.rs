@@ -52,7 +52,7 @@ impl Ctx<'_> {
             bytes += found.rows.heap_size();
             for (owner, key) in keys.into_iter().enumerate().filter(|(owner, _)| !found.is_cut[*owner]) {
                 let rows = found.rows_of(owner..owner + 1).map(|row| found.rows.row(row)).collect();
-                let value = self.value_of(s, &SubqueryRows::new(s, rows), &key[s.args.len()..]);
+                let value = self.scope().value_of(s, &SubqueryRows::new(s, rows), &key[s.args.len()..]);
                 self.keep_answer(s, key, &value);
                 answers[numbers[owner]] = Some(value);
             }

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use meridian_datum::{AggState, AggregateFn, Batch, Column, Datum, Result};
 use meridian_plan::physical::{FrameBound, FrameExclusion, FrameUnit, Window, WindowCall, WindowFunction};
 
-use super::{Place, first_row, of_place};
+use super::{Place, arguments, first_row, of_place};
 use crate::context::Ctx;
-use crate::ops::filter::{passing, project};
 use crate::ops::{BoxOperator, Nothing};
 use crate::spill::{RowStore, Spent, StoredRows};
 
@@ -125,12 +124,10 @@ pub(super) fn can_stream(plan: &Window) -> bool {
 async fn with_args(ctx: Ctx<'_>, plan: &Window, batch: Batch) -> Result<Batch> {
     let mut added = Vec::new();
     for call in &plan.functions {
-        added.extend(project(ctx, &call.args, &batch).await?.into_columns());
-        if call.filter.is_some() {
-            let mut passes = vec![Datum::Bool(false); batch.len()];
-            for row in passing(ctx, call.filter.as_ref(), &batch).await? {
-                passes[row as usize] = Datum::Bool(true);
-            }
+        let (args, passes) = arguments(ctx, call, &batch).await?;
+        added.extend(args);
+        if let Some(passes) = passes {
+            let passes = passes.into_iter().map(Datum::Bool);
             added.push(Column::from_datums(&meridian_datum::DataType::Bool, passes));
         }
     }

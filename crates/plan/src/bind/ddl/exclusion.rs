@@ -96,6 +96,7 @@ impl DdlBinder<'_> {
         names.extend(storing.iter().map(|o| d.columns[*o].name.clone()));
         let name = self.constraint_name(name, &names, "excl", d)?;
         let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, d)).transpose()?;
+        let settings = self.index_settings(&expressions, predicate.as_deref(), d)?;
         d.indexes.push(NewIndex {
             name,
             method,
@@ -108,6 +109,7 @@ impl DdlBinder<'_> {
             expressions,
             storing,
             predicate,
+            settings,
             buckets: 0,
             near: None,
             parameters: index_parameters(method, &c.parameters, &elements)?,

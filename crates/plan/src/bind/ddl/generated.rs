@@ -76,6 +76,8 @@ impl DdlBinder<'_> {
         } else if bound.any(&mut |e| match e {
             // An expression has a column's values, and not its domain.
             Expr::Column { index, .. } => d.columns[*index].ty.user_type().is_some(),
+            Expr::Domain { .. } => true,
+            Expr::Cast { to, .. } => to.user_type().is_some(),
             _ => e.ty().user_type().is_some(),
         }) {
             "type"

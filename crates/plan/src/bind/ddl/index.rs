@@ -77,6 +77,7 @@ impl DdlBinder<'_> {
             return self.already_exists(&name, c.if_not_exists);
         }
         let predicate = c.predicate.as_ref().map(|e| self.index_predicate(e, &d)).transpose()?;
+        let settings = self.index_settings(&expressions, predicate.as_deref(), &d)?;
         let index = NewIndex {
             name,
             method,
@@ -89,6 +90,7 @@ impl DdlBinder<'_> {
             expressions,
             storing,
             predicate,
+            settings,
             buckets: c.buckets,
             excluded: None,
             parameters: if near.is_some() {

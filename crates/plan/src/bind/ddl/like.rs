@@ -237,6 +237,7 @@ impl DdlBinder<'_> {
             method: index.method,
             unique: index.unique,
             nulls_equal: index.nulls_equal,
+            settings: index.settings.clone(),
             is_global: index.is_global,
             is_constraint,
             columns,

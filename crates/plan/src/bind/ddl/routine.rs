@@ -35,11 +35,15 @@ impl DdlBinder<'_> {
             true => r.code().into_owned(),
             false => r.body.split_whitespace().collect::<Vec<_>>().join(" "),
         };
-        let meaning = |r: &RoutineDesc| {
-            (words(r), r.language, r.volatility, r.is_strict, r.is_definer, r.settings.clone())
+        let meaning = |r: &RoutineDesc| (words(r), r.language, r.is_strict, r.is_definer);
+        let is_same = || {
+            meaning(old) == meaning(new)
+                && [old.volatility, meridian_catalog::RoutineVolatility::Immutable].contains(&new.volatility)
+                && (old.settings == new.settings
+                    || crate::bind::program::is_same_under(snapshot, old, &new.settings))
         };
         match snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept) {
-            Some(user) if meaning(old) != meaning(new) => {
+            Some(user) if !is_same() => {
                 let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));
                 let message = format!("cannot change {function} because {user} holds its values");
                 Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)

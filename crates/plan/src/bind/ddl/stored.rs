@@ -1,7 +1,7 @@
 //! Validates the expressions of indexes and generated columns, and produces the text that the catalog stores.
 
 use meridian_catalog::collation::ASCII_CASES;
-use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc, quote_ident};
+use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, TableDesc, quote_ident};
 use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
 use meridian_types::Gate;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -58,6 +58,20 @@ impl<'a> DdlBinder<'a> {
         Ok(NewExpression { name, text, ty, is_call })
     }
 
+    /// The session's settings that a new index reads.
+    pub(super) fn index_settings(
+        &self,
+        expressions: &[NewExpression],
+        predicate: Option<&str>,
+        d: &Definition,
+    ) -> Result<IndexSettings> {
+        let keys = expressions.iter().map(|e| (e.text.as_str(), Clause::IndexExpression));
+        let texts = keys.chain(predicate.map(|text| (text, Clause::IndexPredicate)));
+        let bound = texts.map(|(text, clause)| bind_text(self.ctx.snapshot, d, text, clause));
+        let reads = crate::ContextReads::of(&bound.collect::<Result<Vec<_>>>()?);
+        Ok(crate::index_settings(self.ctx.snapshot, reads, self.ctx.eval))
+    }
+
     pub(super) fn stored_text(
         &mut self,
         e: &ast::Expr,
@@ -71,7 +85,10 @@ impl<'a> DdlBinder<'a> {
             b.verbatim = b.effects.calls_routine;
             b.bind_stored(e, d, clause)
         });
-        check_stored(&declared?, clause).at(at)?;
+        // As in PostgreSQL, a function in SQL needs no label if it is replaced by an immutable body.
+        let declared = declared?;
+        let has_routine = declared.any(&mut |e| matches!(e, Expr::Routine { .. }));
+        check_stored(if has_routine && is_immutable(&bound) { &bound } else { &declared }, clause).at(at)?;
         // Nodes of the last release know no programs.
         let is_too_new =
             !self.ctx.snapshot.has(Gate::Catalog3) && bound.any(&mut |e| matches!(e, Expr::Routine { .. }));
@@ -82,7 +99,7 @@ impl<'a> DdlBinder<'a> {
                 noun(clause)
             );
             return Err(SqlError::unsupported(what)
-                .with_hint("Its body may have variables, branches, loops and handlers, but no query.")
+                .with_hint("Its body may have variables, branches, loops, handlers and simple queries, but may read no table.")
                 .at(at));
         }
         let text = match self.verbatim_text(e, d, clause) {

@@ -361,6 +361,7 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         near: None,
         parameters: Vec::new(),
         nulls_equal: false,
+        settings: Default::default(),
         is_global: false,
     }
 }

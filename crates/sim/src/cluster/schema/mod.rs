@@ -141,6 +141,7 @@ impl Record {
             excluded: None,
             near: None,
             nulls_equal: false,
+            settings: Default::default(),
             is_global: false,
             is_internal: false,
             state,

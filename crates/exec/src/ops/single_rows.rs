@@ -1,0 +1,80 @@
+//! Passes rows one by one around calls with effects, so that each call sees what those of earlier rows have done.
+
+use std::sync::atomic::Ordering;
+
+use meridian_catalog::{Object, ObjectId, RoutineVolatility, TableId};
+use meridian_datum::Result;
+use meridian_plan::{Expr, Plan, Stride};
+
+use super::{BoxOperator, Next, Operator, Pieces, build, gathered};
+use crate::context::{Ctx, Statement};
+
+impl Statement {
+    /// `true` if the planner or a write has found calls that may depend on the statement's other work.
+    pub(crate) fn takes_single_rows(&self) -> bool {
+        self.planned.stride != Stride::Batches || self.has_single_rows.load(Ordering::Relaxed)
+    }
+
+    /// Holds for the operators that are built from now on.
+    pub(crate) fn take_single_rows(&self) {
+        self.has_single_rows.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The input of an operator with these expressions. The statement must not see what their routines write.
+pub(super) fn input_of_calls<'a, 'e>(
+    ctx: Ctx<'a>,
+    input: &'a Plan,
+    exprs: impl IntoIterator<Item = &'e Expr>,
+) -> Result<BoxOperator<'a>> {
+    let mut exprs = exprs.into_iter();
+    if ctx.stmt.takes_single_rows() {
+        return if exprs.any(Expr::has_effects) { single_rows(ctx, input) } else { build(ctx, input) };
+    }
+    let (built, mut writes) =
+        (build(ctx, input)?, |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile());
+    Ok(if exprs.any(|e| e.any(&mut writes)) { gathered(ctx, built) } else { built })
+}
+
+/// The rows of a plan in batches of one.
+pub(crate) fn single_rows<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
+    let (catalog, uses) = (&ctx.stmt.catalog, &ctx.stmt.planned.uses);
+    let is_volatile = |id: &ObjectId| matches!(catalog.object(*id), Some(Object::Routine(r)) if r.volatility == RoutineVolatility::Volatile);
+    let tables = || uses.iter().map(|id| TableId(id.0)).filter(|id| catalog.table(*id).is_some());
+    if tables().next().is_some()
+        && uses.iter().any(|id| is_volatile(id) && catalog.reach_with_writes(*id).includes_any(tables()))
+    {
+        ctx.stmt.hide_nested_writes();
+    }
+    let mut input = build(ctx, plan)?;
+    // Before-images have a limit, so rows are read ahead where that has no effect.
+    if (uses.iter().any(is_volatile) || ctx.stmt.has_single_rows.load(Ordering::Relaxed))
+        && !plan.has_effects()
+    {
+        input = gathered(ctx, input);
+    }
+    Ok(Box::new(SingleRows { input, rest: Pieces::default() }))
+}
+
+struct SingleRows<'a> {
+    input: BoxOperator<'a>,
+    rest: Pieces,
+}
+
+impl Operator for SingleRows<'_> {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(row) = self.rest.take(1) {
+                    return Ok(Some(row));
+                }
+                let Some(batch) = self.input.next().await? else { return Ok(None) };
+                self.rest = Pieces::of(batch);
+            }
+        })
+    }
+
+    fn limit(&mut self, rows: usize) {
+        self.input.limit(rows);
+    }
+}

@@ -1,0 +1,205 @@
+//! Decides whether a statement's calls with effects may run batch by batch (docs/decisions/0170).
+//!
+//! One operator makes its calls row by row anyway. Calls in two *places* of a plan may depend on each other, so each
+//! row must then pass both before the next one begins.
+
+use meridian_catalog::{CatalogSnapshot, RoutineVolatility};
+use meridian_datum::{DataType, Datum};
+use meridian_introspection::CatalogFunction;
+
+use crate::expr::Expr;
+use crate::logical::{LogicalAction, LogicalMergeClause, LogicalModify, Rel};
+use crate::physical::{Operator, Plan, SetFunction};
+
+/// How many rows the operators around calls with effects pass at a time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Stride {
+    /// Any number.
+    #[default]
+    Batches,
+    /// One, but writes may still collect rows.
+    Rows,
+    /// One, which is also written before the next is computed.
+    WrittenRows,
+}
+
+fn is_volatile_routine(function: &SetFunction) -> bool {
+    function
+        .any(&|f| matches!(f, SetFunction::Routine(r) if r.desc.volatility == RoutineVolatility::Volatile))
+}
+
+impl Expr {
+    /// `true` if the expression may change or observe state between two rows. Random numbers do neither.
+    pub fn has_effects(&self) -> bool {
+        self.any(&mut |e| match e {
+            Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
+            Expr::Session { function, .. } => function.is_volatile(),
+            Expr::Subquery(s) => s.is_volatile && !s.args.is_empty(),
+            Expr::Unplanned(u) => u.rel.calls_volatile() && !u.rel.free_cols().is_empty(),
+            _ => false,
+        })
+    }
+}
+
+impl Plan {
+    /// `true` if asking for a row may have effects.
+    pub fn has_effects(&self) -> bool {
+        !crate::writes::all(self, &|op| !match op {
+            Operator::Filter { condition, .. } => condition.has_effects(),
+            Operator::Project { exprs, .. } => exprs.iter().any(Expr::has_effects),
+            Operator::Values { rows } => rows.iter().flatten().any(Expr::has_effects),
+            Operator::TableFunction(f) => {
+                is_volatile_routine(&f.function)
+                    || f.args.iter().any(Expr::has_effects)
+                    || matches!(&f.function, SetFunction::Scalar(e) if e.has_effects())
+            }
+            _ => false,
+        })
+    }
+}
+
+/// Counts the places of a statement that have effects.
+struct Places<'a> {
+    snapshot: &'a CatalogSnapshot,
+    count: usize,
+    /// Further places that only draw keys. They matter if the statement also looks at a sequence.
+    draws: usize,
+    observes_draws: bool,
+    calls_routine: bool,
+    /// A LIMIT may leave rows unasked.
+    has_limit: bool,
+    /// One of the places is evaluated while rows are written.
+    is_in_write: bool,
+}
+
+impl Places<'_> {
+    /// Notes expressions that are evaluated together for each row. Returns `true` if they count.
+    fn note<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>, may_be_defaults: bool) -> bool {
+        let (mut counts, mut draws) = (false, false);
+        let mut look = |e: &Expr| {
+            match e {
+                Expr::Session { function: CatalogFunction::NextValue, .. } => draws = true,
+                Expr::Session { function, .. } if function.is_volatile() => {
+                    self.observes_draws |= function.is_about_sequences();
+                    counts = true;
+                }
+                Expr::Routine { routine, args } if routine.desc.volatility == RoutineVolatility::Volatile => {
+                    let makes_key = may_be_defaults
+                        && args.iter().all(Expr::is_row_independent)
+                        && self.snapshot.reach(routine.desc.head.id).only_reads();
+                    self.calls_routine |= !makes_key;
+                    (counts, draws) = (counts || !makes_key, draws || makes_key);
+                }
+                Expr::Unplanned(u) => self.visit(&u.rel),
+                _ => {}
+            }
+            false
+        };
+        for e in exprs {
+            e.any(&mut look);
+        }
+        self.count += usize::from(counts);
+        self.draws += usize::from(draws && !counts);
+        counts
+    }
+
+    fn visit(&mut self, rel: &Rel) {
+        match rel {
+            Rel::Modify(m) => self.write(m),
+            Rel::Project { exprs, .. } => _ = self.note(exprs.iter().map(|(_, e)| e), false),
+            Rel::Values { rows, .. } => _ = self.note(rows.iter().flatten(), false),
+            Rel::Limit { limit, .. } => self.has_limit |= limit.is_some(),
+            Rel::Function { function, .. } if is_volatile_routine(function) => {
+                (self.count, self.calls_routine) = (self.count + 1, true);
+            }
+            _ => rel.for_each_own_expr(&mut |e| _ = self.note([e], false)),
+        }
+        rel.for_each_input(&mut |input| self.visit(input));
+    }
+
+    fn write(&mut self, m: &LogicalModify) {
+        let mut late: Vec<&Expr> = m.checks.iter().chain(&m.view_checks).map(|(_, e)| e).collect();
+        match &m.action {
+            LogicalAction::Insert { row, on_conflict, .. } => {
+                self.note(row, true);
+                if let Some(update) = on_conflict.as_ref().and_then(|conflict| conflict.update.as_ref()) {
+                    late.extend(update.assignments.iter().map(|(_, e)| e).chain(&update.filter));
+                }
+            }
+            LogicalAction::Update { assignments, .. } => {
+                _ = self.note(assignments.iter().map(|(_, e)| e), false)
+            }
+            LogicalAction::Merge { clauses, .. } => {
+                clauses.iter().flat_map(LogicalMergeClause::exprs).for_each(|e| _ = self.note([e], false));
+            }
+            LogicalAction::Delete { .. } => {}
+        }
+        self.is_in_write |= self.note(late, false);
+        self.is_in_write |= self.note(m.returning.iter().flatten().map(|(_, e)| e), false);
+    }
+}
+
+impl Stride {
+    pub(crate) fn of(snapshot: &CatalogSnapshot, rel: &Rel, ctes: &[Rel]) -> Stride {
+        let mut places = Places {
+            snapshot,
+            count: 0,
+            draws: 0,
+            observes_draws: false,
+            calls_routine: false,
+            has_limit: false,
+            is_in_write: false,
+        };
+        ctes.iter().chain([rel]).for_each(|rel| places.visit(rel));
+        let draws = if places.observes_draws { places.draws } else { 0 };
+        match places.count + draws {
+            2.. if places.is_in_write => Stride::WrittenRows,
+            2.. => Stride::Rows,
+            _ if places.has_limit && places.calls_routine => Stride::Rows,
+            _ => Stride::Batches,
+        }
+    }
+}
+
+/// Moves each volatile WITH query into its only reader, if that runs once. Its rows are then made as they are asked for.
+pub(crate) fn stream_ctes(rel: &mut Rel, ctes: &mut [Rel]) {
+    for index in 0..ctes.len() {
+        let cte = &ctes[index];
+        if !cte.calls_volatile() || cte.has_modify() || cte.locks() {
+            continue;
+        }
+        if ctes.iter().chain([&*rel]).map(|rel| readers(rel, index)).sum::<usize>() == 1 {
+            let (earlier, later) = ctes.split_at_mut(index + 1);
+            later.iter_mut().chain([&mut *rel]).for_each(|rel| move_into(rel, index, &mut earlier[index]));
+        }
+    }
+}
+
+fn readers(rel: &Rel, cte: usize) -> usize {
+    let mut count = usize::from(matches!(rel, Rel::Cte { index, .. } if *index == cte));
+    rel.for_each_own_expr(&mut |e| {
+        e.any(&mut |e| {
+            if let Expr::Unplanned(u) = e {
+                count += readers(&u.rel, cte);
+            }
+            false
+        });
+    });
+    rel.for_each_input(&mut |input| count += readers(input, cte));
+    count
+}
+
+fn move_into(rel: &mut Rel, cte: usize, query: &mut Rel) {
+    match rel {
+        Rel::Cte { index, cols, .. } if *index == cte => {
+            let exprs = cols.iter().copied().zip(query.identity().into_iter().map(|(_, e)| e)).collect();
+            // OFFSET 0 keeps the reader's conditions out of the query.
+            let offset = Some(Expr::Const(Datum::Int(0), DataType::Int8));
+            let input = Box::new(std::mem::replace(query, Rel::single_row()));
+            *rel = Rel::Project { input: Box::new(Rel::Limit { input, limit: None, offset }), exprs };
+        }
+        Rel::Join { left, lateral: true, .. } => move_into(left, cte, query),
+        Rel::Recursive(_) => {}
+        _ => rel.for_each_input_mut(&mut |input| move_into(input, cte, query)),
+    }
+}
