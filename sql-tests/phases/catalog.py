@@ -124,6 +124,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("random statements of fixed seeds", "300 1 20", 0.8)
     yield compare("random statements from the cache", "cache 10000 1", 0.8)
     yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
+    yield compare("errors, effects and locked rows", "evaluation 1 6", 0.8)
     yield compare("every setting by every route", "scripts 1 1 settings", 0.8)
     files = "instead_of.slt composites.slt time_zones.slt"
     yield compare("statements in other surroundings", f"surroundings 1 3 {files}", 0.8)
