@@ -132,6 +132,7 @@ impl Draft {
         }
         if !self.catalog.has(Gate::Sql5) {
             super::gated::refuse_search_and_closing(&changes)?;
+            super::gated::refuse_index_settings(&changes)?;
         }
         if !self.catalog.has(Gate::Regions4) {
             super::gated::refuse_regional_layout(&changes)?;

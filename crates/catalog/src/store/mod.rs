@@ -459,6 +459,7 @@ impl CatalogStore {
         }
         if stored.cluster < meridian_types::Gate::Sql5.version() {
             gated::refuse_search_and_closing(&changes)?;
+            gated::refuse_index_settings(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;
