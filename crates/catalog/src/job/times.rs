@@ -6,6 +6,9 @@ use croner::parser::{CronParser, Seconds};
 use meridian_datum::{Result, SqlError};
 use meridian_types::{Duration, Timestamp};
 
+/// The parser can't be stopped. A schedule that lists every value of every field has less than half of this.
+const BYTES_MAX: usize = 1_000;
+
 /// When a schedule runs.
 #[derive(Clone, Debug)]
 pub enum Times {
@@ -21,6 +24,10 @@ impl Times {
     /// # Errors
     /// 22023, and 0A000 for `@reboot`.
     pub fn parse(text: &str) -> Result<Times> {
+        if text.len() > BYTES_MAX {
+            return Err(SqlError::invalid_parameter("invalid schedule: it is too long")
+                .with_hint(format!("A schedule may have {BYTES_MAX} bytes.")));
+        }
         let invalid = || {
             SqlError::invalid_parameter(format!("invalid schedule: {text}"))
                 .with_hint("Use cron format (e.g. 5 4 * * *), or interval format '[1-59] seconds'")
@@ -42,10 +49,18 @@ impl Times {
                 format!("{minute} {hour} {} {month} {weekday}", day.replace('$', "L")),
                 day.starts_with('*') || weekday.starts_with('*'),
             ),
+            [_, _, _, _, _, _, ..] => {
+                return Err(
+                    invalid().with_detail("pg_cron ignores all behind the fifth field. Leave that out.")
+                );
+            }
             _ => return Err(invalid()),
         };
         let parser = CronParser::builder().seconds(Seconds::Disallowed).dom_and_dow(is_both_days).build();
-        parser.parse(&pattern).map(|cron| Times::Calendar(Box::new(cron))).map_err(|_| invalid())
+        parser
+            .parse(&pattern)
+            .map(|cron| Times::Calendar(Box::new(cron)))
+            .map_err(|error| invalid().with_detail(error.to_string()))
     }
 
     /// The first time after `now`; `None` if there is none, as for February 30. Intervals count from `due`.
@@ -91,6 +106,7 @@ mod tests {
             assert_eq!(Times::parse(times).unwrap().next(due, now), Some(at(next)), "{times}");
         }
         assert_eq!(Times::parse("0 0 30 2 *").unwrap().next(due, now), None);
+        assert!(Times::parse(&format!("{}1 * * * *", "1,".repeat(BYTES_MAX))).is_err());
         for times in
             ["", "often", "60 * * * *", "* * * *", "* * * * * *", "0 seconds", "60 seconds", "@never"]
         {

@@ -9,6 +9,8 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 
 fn normalized(value: &str, form: &str) -> Result<String> {
+    // A character may become eighteen, so the statement's limits are checked on the way.
+    let value = value.chars().inspect(|_| meridian_budget::tick(32));
     Ok(match form.to_ascii_uppercase().as_str() {
         "NFC" => value.nfc().collect(),
         "NFD" => value.nfd().collect(),

@@ -1,12 +1,13 @@
 //! The functions of the type `xml`.
 //!
 //! A value is its text. A function that looks inside reads it into a [`tree::Tree`], from the tokens of `xmlparser`, and
-//! `xpath-eval` runs paths over that tree. Nothing here opens a file or an address: an external entity is empty.
+//! [`evaluate`] runs paths over that tree. Nothing here opens a file or an address: an external entity is empty.
 //!
 //! The constructs of SQL/XML have clauses, so the planner calls their functions itself, and they are not in the registry.
 
 mod build;
 mod declaration;
+mod evaluate;
 mod path;
 mod read;
 mod tree;

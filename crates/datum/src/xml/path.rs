@@ -1,11 +1,10 @@
 //! XPath 1.0: `xpath`, `xpath_exists` and the rows of `XMLTABLE`.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
-use xpath_eval::{EvaluationContext, Expr, Node as _, Value};
+use xpath_eval::{Expr, Node as _, Value};
 
-use super::tree::{Node, Tree, XML_NAMESPACE};
+use super::tree::{Node, Tree};
 use super::write::{IN_VALUE, escaped, node_text};
 use super::{Form, data_type, flag, read, text, value};
 use crate::array::ArrayValue;
@@ -23,6 +22,12 @@ use crate::types::{DataType, TypeCategory};
 /// recursion.
 const NESTING_MAX: usize = 32;
 const OPERATORS_MAX: usize = 256;
+
+/// The parser can't be stopped, so a path's length bounds its time, and its memory is reserved ahead.
+const PATH_BYTES_MAX: usize = 1 << 20;
+/// The parser's memory for a byte of a path, and the further memory for a byte outside quotes.
+const MEMORY_PER_BYTE: usize = 32;
+const MEMORY_PER_CODE_BYTE: usize = 160;
 
 /// The rows of `XMLTABLE` as an array of records. The arguments are a record whose type has the columns and whose values
 /// say FOR ORDINALITY, the document, the path of the rows, the path of each column, and prefixes and URIs in turn.
@@ -46,8 +51,12 @@ fn invalid(detail: String) -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_XQUERY, "invalid XPath expression").with_detail(detail)
 }
 
-/// Refuses a path that would exhaust the stack. Hyphens and stars in names count as operators, too.
+/// Refuses a path that would exhaust the stack or the memory. Hyphens and stars in names count as operators, too.
 fn check_size(path: &str) -> Result<()> {
+    if path.len() > PATH_BYTES_MAX {
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "XPath expression is too long")
+            .with_hint(format!("A path may have {PATH_BYTES_MAX} bytes.")));
+    }
     let (mut depth, mut deepest, mut quote, mut code) = (0usize, 0usize, None::<char>, String::new());
     for c in path.chars() {
         match (quote, c) {
@@ -62,6 +71,7 @@ fn check_size(path: &str) -> Result<()> {
     let symbols = code.matches(['+', '-', '*', '|', '=', '<', '>']).count();
     let words: usize = ["and", "or", "div", "mod"].iter().map(|word| code.matches(word).count()).sum();
     if deepest <= NESTING_MAX && symbols + words <= OPERATORS_MAX {
+        meridian_budget::reserve(path.len() * MEMORY_PER_BYTE + code.len() * MEMORY_PER_CODE_BYTE);
         return Ok(());
     }
     Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "XPath expression is too complex")
@@ -94,21 +104,7 @@ fn document(xml: &Datum) -> Result<Tree> {
 }
 
 fn evaluate<'t>(path: &Expr, node: Node<'t>, namespaces: &[(&str, &str)]) -> Result<Value<Node<'t>>> {
-    let unknown = Cell::new(None);
-    let resolve = |prefix: &str| {
-        let declared = namespaces.iter().rfind(|(own, _)| *own == prefix).map(|(_, uri)| *uri);
-        let uri = declared.or((prefix == "xml").then_some(XML_NAMESPACE));
-        if uri.is_none() {
-            unknown.set(Some(prefix.to_owned()));
-        }
-        uri.map(str::to_owned)
-    };
-    let mut context = EvaluationContext::new(node);
-    context.namespaces = Some(&resolve);
-    let found = xpath_eval::evaluate(path, &context).map_err(|error| invalid(error.to_string()))?;
-    unknown
-        .take()
-        .map_or(Ok(found), |prefix| Err(invalid(format!("The prefix \"{prefix}\" has no namespace."))))
+    super::evaluate::evaluate(path, node, namespaces).map_err(invalid)
 }
 
 /// The third argument of `xpath`.

@@ -100,8 +100,9 @@ impl<'t> Node<'t> {
     }
 
     /// Its namespace and its local name.
-    fn name(self) -> Option<(Option<&'t str>, &'t str)> {
+    pub(super) fn name(self) -> Option<(Option<&'t str>, &'t str)> {
         let record = self.record();
+        meridian_budget::tick(record.name.len());
         match record.kind {
             Kind::Element | Kind::Attribute => {
                 let local = record.name.split_once(':').map_or(record.name.as_str(), |(_, local)| local);
@@ -183,6 +184,7 @@ impl<'t> xpath_eval::Node<'t> for Node<'t> {
 
     fn string_value(self) -> String {
         let record = self.record();
+        meridian_budget::tick(32);
         if !matches!(record.kind, Kind::Root | Kind::Element) {
             meridian_budget::reserve(record.value.len());
             return record.value.clone();
@@ -194,6 +196,7 @@ impl<'t> xpath_eval::Node<'t> for Node<'t> {
     }
 
     fn document_order(self, other: Self) -> Ordering {
+        meridian_budget::tick(8);
         (self.index, self.declaration).cmp(&(other.index, other.declaration))
     }
 
