@@ -15,14 +15,14 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use hyper::{Request, Response, Uri, header};
 use hyper_util::rt::TokioIo;
+use meridian_tls::Trust;
 use object_store::client::{HttpRequest, HttpRequestBody};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::Environment;
 use crate::proxy::Proxies;
@@ -33,13 +33,8 @@ const CONNECT: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_secs(30);
 /// At most so many bytes are reserved for an answer before they arrive.
 const RESERVED_MAX: u64 = 64 << 20;
-/// Where systems keep the certificates that they trust.
-const ROOTS: &[&str] = &[
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
+/// Web firewalls block requests that name no agent.
+const AGENT: &str = concat!("meridian/", env!("CARGO_PKG_VERSION"));
 
 /// Why a request got no answer. The text has neither the request's path nor its headers.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -85,11 +80,9 @@ impl Client {
     /// # Errors
     /// The file can't be read, or has no certificate.
     pub fn trusting(&self, ca_file: &Path) -> Result<Client, HttpError> {
-        let roots = roots_of(ca_file);
-        if roots.is_empty() {
-            return Err(HttpError::Refused(format!("no certificate can be read from {}", ca_file.display())));
-        }
-        Ok(Client { tls: Arc::new(OnceLock::from(tls_config(roots))), proxies: self.proxies.clone() })
+        let trust =
+            Trust::of_file(ca_file).map_err(|error| refused(format!("{}: {error}", ca_file.display())))?;
+        Ok(Client { tls: Arc::new(OnceLock::from(trust.client())), proxies: self.proxies.clone() })
     }
 
     /// Checks that the way to a server is configured well. Nothing is sent.
@@ -143,6 +136,7 @@ impl Client {
             let host = header::HeaderValue::from_str(authority.as_str()).map_err(refused)?;
             parts.headers.insert(header::HOST, host);
         }
+        parts.headers.entry(header::USER_AGENT).or_insert(header::HeaderValue::from_static(AGENT));
         let request = HttpRequest::from_parts(parts, body);
         let connect = async {
             let stream = match &proxy {
@@ -154,7 +148,7 @@ impl Client {
                 return Ok((Some(stream), None));
             }
             let name = ServerName::try_from(host.clone()).map_err(std::io::Error::other)?;
-            let config = self.tls.get_or_init(trusted).clone();
+            let config = self.tls.get_or_init(|| Trust::of_system().client()).clone();
             Ok::<_, std::io::Error>((None, Some(TlsConnector::from(config).connect(name, stream).await?)))
         };
         let connected = tokio::time::timeout(CONNECT, connect).await;
@@ -186,29 +180,6 @@ fn interrupted(error: hyper::Error) -> HttpError {
 
 fn late(what: &str, limit: Duration) -> String {
     format!("no {what} within {} seconds", limit.as_secs())
-}
-
-/// The certificates of `SSL_CERT_FILE`, or those that the system trusts.
-fn trusted() -> Arc<ClientConfig> {
-    let own = std::env::var_os("SSL_CERT_FILE");
-    let known = ROOTS.iter().map(Path::new).find(|path| path.exists());
-    tls_config(own.as_deref().map(Path::new).or(known).map_or_else(RootCertStore::empty, roots_of))
-}
-
-fn roots_of(file: &Path) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    if let Ok(found) = CertificateDer::pem_file_iter(file) {
-        // A failed read would repeat forever, so the first error ends the list.
-        roots.add_parsable_certificates(found.map_while(Result::ok));
-    }
-    roots
-}
-
-fn tls_config(roots: RootCertStore) -> Arc<ClientConfig> {
-    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let config = config.expect("ring speaks all versions of TLS").with_root_certificates(roots);
-    Arc::new(config.with_no_client_auth())
 }
 
 /// Sends a request and gets its whole answer, so that a server that falls silent in the middle is noticed.
@@ -326,6 +297,7 @@ mod tests {
                 while !head.ends_with(b"\r\n\r\n") {
                     head.push(stream.read_u8().await.unwrap());
                 }
+                assert!(String::from_utf8_lossy(&head).contains("user-agent: meridian/"));
                 stream.write_all(b"HTTP/1.1 404 No\r\nContent-Length: 4\r\n\r\nnone").await.unwrap();
             }
         });

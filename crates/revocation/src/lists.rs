@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use meridian_tls::{has_signed, pem};
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 /// Why a file of lists is of no use.
@@ -19,6 +18,9 @@ pub enum ListError {
     /// A list names a trusted authority as its issuer, but that authority's key has not signed it.
     #[error("the list of \"{0}\" is not signed by the trusted authority of that name")]
     NotAuthentic(String),
+    /// The authorities that would have signed the lists can't be read.
+    #[error("a file of authorities is of no use: {0}")]
+    Authorities(pem::PemError),
 }
 
 #[derive(Debug)]
@@ -35,7 +37,11 @@ struct List {
 
 /// The lists of one file. An authority without a list has revoked nothing. An expired list still counts.
 #[derive(Debug, Default)]
-pub struct Lists(Vec<List>);
+pub struct Lists {
+    lists: Vec<List>,
+    /// Trusted authorities that are revoked. A handshake ends its chain at any trusted one, so a peer need not show them.
+    revoked_authorities: Vec<CertificateDer<'static>>,
+}
 
 impl Lists {
     /// Reads any number of lists in PEM, or one in DER. `authorities` has the trusted authorities in PEM.
@@ -43,28 +49,30 @@ impl Lists {
     /// # Errors
     /// Any part of the file is malformed or not authentic.
     pub fn parse(file: &[u8], authorities: &[u8]) -> Result<Lists, ListError> {
-        let authorities: Vec<_> = CertificateDer::pem_slice_iter(authorities).flatten().collect();
-        let sections = CertificateRevocationListDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>();
-        let sections = sections.map_err(|_| ListError::Malformed)?;
-        if sections.is_empty() {
-            return Ok(Lists(vec![List::parse(file, &authorities)?]));
+        let mut authorities = pem::certificates(authorities).map_err(ListError::Authorities)?;
+        let sections = pem::revocation_lists(file).map_err(|_| ListError::Malformed)?;
+        let lists = sections.iter().map(|der| List::parse(der, &authorities)).collect::<Result<_, _>>()?;
+        let mut all = Lists { lists, revoked_authorities: Vec::new() };
+        // A revoked authority takes those below it along, in whichever order the file has them.
+        while let Some(at) = authorities.iter().position(|authority| all.has(authority)) {
+            all.revoked_authorities.push(authorities.swap_remove(at));
         }
-        sections.iter().map(|der| List::parse(der, &authorities)).collect::<Result<_, _>>().map(Lists)
+        Ok(all)
     }
 
     /// `true` if there is no list.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.lists.is_empty()
     }
 
     /// When the first list expires, in seconds since 1970.
     pub fn next_update(&self) -> Option<i64> {
-        self.0.iter().filter_map(|list| list.next_update).min()
+        self.lists.iter().filter_map(|list| list.next_update).min()
     }
 
     /// The issuers of lists that are no trusted authority.
     pub fn unknown_issuers(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|list| list.signer.is_none()).map(|list| list.issuer_name.as_str())
+        self.lists.iter().filter(|list| list.signer.is_none()).map(|list| list.issuer_name.as_str())
     }
 
     /// `true` if any certificate of a chain is revoked. A certificate that can't be looked up counts as revoked.
@@ -76,11 +84,14 @@ impl Lists {
         let Ok((_, certificate)) = parse_x509_certificate(der) else { return true };
         let body = &certificate.tbs_certificate;
         let is_from = |key: &Vec<u8>| has_signed(key, body.as_ref(), &certificate.signature_value.data);
-        self.0.iter().any(|list| {
-            list.issuer == body.issuer().as_raw()
-                && list.serials.contains(significant(body.raw_serial()))
-                && list.signer.as_ref().is_none_or(is_from)
-        })
+        let mut revoked_keys =
+            self.revoked_authorities.iter().filter_map(|der| key_of(der, body.issuer().as_raw()));
+        revoked_keys.any(|key| is_from(&key))
+            || self.lists.iter().any(|list| {
+                list.issuer == body.issuer().as_raw()
+                    && list.serials.contains(significant(body.raw_serial()))
+                    && list.signer.as_ref().is_none_or(is_from)
+            })
     }
 }
 
@@ -111,12 +122,6 @@ fn key_of(der: &[u8], subject: &[u8]) -> Option<Vec<u8>> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
     let body = &certificate.tbs_certificate;
     (body.subject().as_raw() == subject).then(|| body.public_key().subject_public_key.data.to_vec())
-}
-
-/// Tries the algorithms that handshakes accept.
-fn has_signed(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    algorithms.iter().any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
 /// A serial number without leading zeros.

@@ -69,6 +69,25 @@ fn a_damaged_file_is_never_taken_for_a_shorter_list() {
     }
 }
 
+#[test]
+fn a_revoked_authority_takes_along_all_below_it_although_they_are_trusted() {
+    let root = Authority::new("issuing");
+    let script = "new() { openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=$1 \
+                      -keyout $1.key -out $1.crt -CA $2.crt -CAkey $2.key; }
+                  new upper ca; new lower upper; new client.eve lower
+                  $CARGO_MANIFEST_DIR/../../deploy/certs . revoke upper.crt";
+    let before = root.read("ca.crl");
+    let made = Command::new("bash").args(["-ec", script]).current_dir(&root.0).output().unwrap();
+    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    let trusted = ["lower.crt", "upper.crt", "ca.crt"].map(|name| root.read(name)).concat();
+    let revoked = |file: &[u8]| {
+        ["eve", "bob"].map(|user| Lists::parse(file, &trusted).unwrap().revoke(&root.chain(user)))
+    };
+    assert_eq!(revoked(&before), [false, false]);
+    assert_eq!(revoked(&root.read("ca.crl")), [true, false]);
+    assert_eq!(revoked(&[before.trim_ascii(), &root.read("ca.crl")].concat()), [true, false]);
+}
+
 #[tokio::test]
 async fn a_new_list_ends_the_connections_of_its_certificates_and_no_others() {
     let (authority, revocations) = (Authority::new("open"), Revocations::default());

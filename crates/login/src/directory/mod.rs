@@ -51,7 +51,7 @@ pub(crate) struct Directory {
     /// URLs without a path; at least one.
     servers: Vec<String>,
     starts_tls: bool,
-    /// `None` trusts the system's authorities.
+    /// `None` in clear text.
     tls: Option<Arc<ClientConfig>>,
     entry: Entry,
     connections: Semaphore,

@@ -2,14 +2,11 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use ldap3::Scope;
+use meridian_tls::Trust;
 use tokio::sync::Semaphore;
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 use super::{CONNECTIONS_MAX, Directory, Entry, Search, USER};
 use crate::address::{is_host_name, is_loopback};
@@ -90,14 +87,18 @@ impl Directory {
         if servers.is_empty() {
             return Err(Flaw::Unsupported("it names no server, and none is looked up in DNS".to_owned()));
         }
-        let tls = options.take("cafile").map(|named| trusting(&beside(file, &named))).transpose()?;
-        if tls.is_some() && scheme == "ldap" && !starts_tls {
-            return Err("option \"cafile\" needs ldaps or ldaptls=1".into());
-        }
+        let is_encrypted = scheme == "ldaps" || starts_tls;
+        let trust = match options.take("cafile").map(|named| beside(file, &named)) {
+            Some(_) if !is_encrypted => return Err("option \"cafile\" needs ldaps or ldaptls=1".into()),
+            Some(path) => Some(
+                Trust::of_file(&path).map_err(|error| format!("cafile \"{}\": {error}", path.display()))?,
+            ),
+            None => is_encrypted.then(Trust::of_system),
+        };
         Ok(Directory {
             servers,
             starts_tls,
-            tls,
+            tls: trust.map(Trust::client),
             entry,
             connections: Semaphore::new(CONNECTIONS_MAX),
             preferred: AtomicUsize::new(0),
@@ -150,19 +151,4 @@ fn entry(options: &mut Options, url: Url) -> Result<Entry, String> {
         (None, Some(_)) => return Err("option \"ldapbindpasswd\" needs ldapbinddn".to_owned()),
     };
     Ok(Entry::Searched(Search { base, scope: url.scope.unwrap_or(Scope::Subtree), filter, account }))
-}
-
-/// A client that trusts the authorities of one file, and no others.
-fn trusting(file: &Path) -> Result<Arc<ClientConfig>, String> {
-    let unusable = |detail: String| format!("cafile \"{}\": {detail}", file.display());
-    let pem = std::fs::read(file).map_err(|error| unusable(error.to_string()))?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
-    if roots.is_empty() {
-        return Err(unusable("there is no certificate in PEM form in it".to_owned()));
-    }
-    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
-    let builder =
-        builder.with_safe_default_protocol_versions().map_err(|error| unusable(error.to_string()))?;
-    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }

@@ -1,0 +1,13 @@
+//! PEM files, and the verifier of servers outside the cluster: directories, issuers, key services, object stores and
+//! publishers (docs/decisions/0169).
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod pem;
+mod signatures;
+#[cfg(test)]
+mod tests;
+mod trust;
+
+pub use signatures::has_signed;
+pub use trust::Trust;
