@@ -1,6 +1,7 @@
 //! The syntax that `pg_hba.conf` and `pg_ident.conf` share: lines, fields, lists, quotes and included files.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -52,7 +53,7 @@ impl<T> Listed<T> {
 }
 
 /// An item of a list. Quotes take away the special meaning of a keyword.
-#[derive(Clone)]
+#[derive(Clone, Hash)]
 pub(crate) struct Word {
     pub(crate) text: String,
     pub(crate) is_quoted: bool,
@@ -87,6 +88,28 @@ pub(crate) fn single<'a>(field: Option<&'a Field>, what: &str) -> Result<&'a Wor
 /// A path that `file` names.
 pub(crate) fn beside(file: &Path, named: &str) -> PathBuf {
     file.parent().unwrap_or(Path::new("")).join(named)
+}
+
+/// Feeds `state` with all that a reading of `file` depends on, through included files and those that options name.
+pub(crate) fn hash_contents(file: &Path, state: &mut impl Hasher) {
+    let entries = Lines::read(file).ok().map(|lines| lines.entries);
+    entries.is_some().hash(state);
+    for Listed { place, entry } in entries.into_iter().flatten() {
+        (place.line, &entry).hash(state);
+        for word in entry.iter().flatten().flatten() {
+            if let Some(("cafile" | "jwks_file", named)) = word.text.split_once('=') {
+                read_text(&beside(&place.file, named)).ok().hash(state);
+            }
+        }
+    }
+}
+
+/// The text of a file that an option names. A pipe or a device could block, or never end.
+pub(crate) fn read_text(file: &Path) -> io::Result<String> {
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    Ok(decode(&std::fs::read(file)?))
 }
 
 /// The entries of a file and of those that it includes.

@@ -34,7 +34,7 @@ pub(crate) struct Mapping {
 }
 
 impl Mapping {
-    pub(crate) fn parse(fields: &[Field], warnings: &mut Vec<String>) -> Result<Mapping, String> {
+    pub(crate) fn parse(fields: &[Field]) -> Result<Mapping, String> {
         let map = single(fields.first(), "map")?.text.clone();
         let system_name = single(fields.get(1), "system name")?.text.clone();
         let word = single(fields.get(2), "role")?;
@@ -42,7 +42,7 @@ impl Mapping {
             return Err("a line has a map, a system name and a role; quote a name with blanks".to_owned());
         }
         let pattern = system_name.strip_prefix('/').map(pattern).transpose()?;
-        let role = Name::of_role(word, warnings)?;
+        let role = Name::of_role(word)?;
         if matches!(&role, Name::Exact(name) if name.contains(GROUP))
             && pattern.as_ref().is_some_and(|pattern| pattern.captures_len() < 2)
         {

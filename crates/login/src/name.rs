@@ -5,8 +5,8 @@ use regex::{Regex, RegexBuilder};
 use crate::client::Client;
 use crate::file::Word;
 
-/// A quoted word that begins with a slash is a regular expression only if it has one of these. Otherwise it is a name,
-/// as in PostgreSQL 15 and in the releases without regular expressions.
+/// A quoted word that begins with a slash is a name in PostgreSQL 15, and a regular expression from 16 on. Without one
+/// of these it may mean either, and the wrong reading would send clients to a later line.
 const OPERATORS: [char; 13] = ['^', '$', '*', '+', '?', '|', '\\', '(', ')', '[', ']', '{', '}'];
 
 /// An item of a list of databases or of roles.
@@ -23,30 +23,30 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    pub(crate) fn of_database(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+    pub(crate) fn of_database(word: &Word) -> Result<Name, String> {
         if word.is("sameuser") {
             Ok(Name::SameUser)
         } else if word.is("samerole") || word.is("samegroup") {
             Ok(Name::SameRole)
         } else {
-            Name::of_either(word, warnings)
+            Name::of_either(word)
         }
     }
 
-    pub(crate) fn of_role(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+    pub(crate) fn of_role(word: &Word) -> Result<Name, String> {
         match word.text.strip_prefix('+').filter(|_| !word.is_quoted) {
             Some(role) => Ok(Name::MemberOf(role.to_owned())),
-            None => Name::of_either(word, warnings),
+            None => Name::of_either(word),
         }
     }
 
-    fn of_either(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+    fn of_either(word: &Word) -> Result<Name, String> {
         match word.text.strip_prefix('/') {
             Some(rest) if !word.is_quoted || rest.contains(OPERATORS) => pattern(rest).map(Name::Pattern),
-            Some(_) => {
-                warnings.push(format!("{} is read as a name, not as a regular expression", word.shown()));
-                Ok(Name::Exact(word.text.clone()))
-            }
+            Some(_) => Err(format!(
+                "{} is a name in PostgreSQL 15 and a regular expression from 16 on; write \"/^/NAME$\" or \"/(PATTERN)\"",
+                word.shown()
+            )),
             None if word.is("all") => Ok(Name::All),
             None => Ok(Name::Exact(word.text.clone())),
         }

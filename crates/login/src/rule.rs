@@ -99,10 +99,9 @@ impl Rule {
             reading.warnings.push(format!("the line is skipped, since there are no {lacking}"));
             return Ok((None, listed));
         }
-        let warnings = &mut reading.warnings;
         let named = databases.iter().filter(|word| !word.is("replication"));
-        let databases = named.map(|word| Name::of_database(word, warnings)).collect::<Result<Vec<_>, _>>()?;
-        let users = users.iter().map(|word| Name::of_role(word, warnings)).collect::<Result<Vec<_>, _>>()?;
+        let databases = named.map(Name::of_database).collect::<Result<Vec<_>, _>>()?;
+        let users = users.iter().map(Name::of_role).collect::<Result<Vec<_>, _>>()?;
         let parsed = match address {
             Address::Domain => Err(Flaw::Unsupported("no address is matched against a domain".to_owned())),
             _ => Authentication::parse(&method.text, options, &place.file, reading),

@@ -1,18 +1,19 @@
 //! The rules that are in force on a node.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::boxed;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::examiner::Examiner;
-use crate::file::{Lines, Listed, Place, RuleError};
+use crate::file::{Lines, Listed, Place, RuleError, hash_contents};
 use crate::guesses::Guesses;
 use crate::ident::{self, ListedMapping, Mapping};
 use crate::method::{ClientCertificate, Method, Reading, Service};
@@ -82,14 +83,29 @@ struct RuleSet {
 pub struct AccessRules {
     /// The files, and their last valid contents.
     source: Option<(RuleFiles, RwLock<Arc<RuleSet>>)>,
+    /// Held during a reload, so that an older reading never replaces a newer one.
+    seen: Mutex<Seen>,
     is_stale: AtomicBool,
     guesses: Guesses,
     refused: AtomicU64,
 }
 
+/// The fingerprints of the files at their last reading, and at the last look for changes.
+#[derive(Default)]
+struct Seen {
+    read: u64,
+    last: u64,
+}
+
 type Warnings = Vec<(Place, String)>;
 
 impl RuleFiles {
+    fn fingerprint(&self) -> u64 {
+        let mut state = DefaultHasher::new();
+        std::iter::once(&self.hba).chain(&self.ident).for_each(|file| hash_contents(file, &mut state));
+        state.finish()
+    }
+
     fn rules(
         &self,
         reading: &mut Reading,
@@ -106,13 +122,11 @@ impl RuleFiles {
         Ok(rules)
     }
 
-    fn mappings(&self, warnings: &mut Warnings) -> Result<Vec<Listed<Mapping>>, RuleError> {
+    fn mappings(&self) -> Result<Vec<Listed<Mapping>>, RuleError> {
         let Some(file) = &self.ident else { return Ok(Vec::new()) };
         let mut mappings = Vec::new();
         for Listed { place, entry } in Lines::read(file)?.entries {
-            let mut own = Vec::new();
-            let entry = entry.and_then(|fields| Mapping::parse(&fields, &mut own));
-            warnings.extend(own.into_iter().map(|warning| (place.clone(), warning)));
+            let entry = entry.and_then(|fields| Mapping::parse(&fields));
             mappings.push(Listed { place, entry });
         }
         Ok(mappings)
@@ -125,7 +139,12 @@ impl RuleFiles {
         for listed in self.rules(&mut reading, &mut warnings)? {
             rules.extend(listed.into_entry()?.0);
         }
-        let mappings = self.mappings(&mut warnings)?.into_iter().map(Listed::into_entry);
+        // A write to a full disk leaves such a file.
+        if rules.is_empty() {
+            let detail = "it has no rule for any client; to admit none, write \"host all all all reject\"";
+            return Err(RuleError { file: self.hba.clone(), detail: detail.to_owned() });
+        }
+        let mappings = self.mappings()?.into_iter().map(Listed::into_entry);
         let mappings = mappings.collect::<Result<Vec<Mapping>, _>>()?;
         for rule in &rules {
             if let Some(map) = &rule.authentication.map
@@ -160,20 +179,51 @@ impl AccessRules {
     /// # Errors
     /// One of them is invalid.
     pub fn open(files: RuleFiles) -> Result<AccessRules, RuleError> {
+        let read = files.fingerprint();
         let set = RwLock::new(files.load()?);
-        Ok(AccessRules { source: Some((files, set)), ..AccessRules::default() })
+        Ok(AccessRules {
+            source: Some((files, set)),
+            seen: Mutex::new(Seen { read, last: read }),
+            ..AccessRules::default()
+        })
     }
 
-    /// Reads the files again, for the logins from now on. The cached signing keys are dropped with the old rules.
+    /// Reads the files again, for the logins from now on. An issuer's keys stay until they are fetched again.
     ///
     /// # Errors
     /// One of them is invalid. The old rules and the old maps then stay in force.
     pub fn reload(&self) -> Result<(), RuleError> {
         let Some((files, set)) = &self.source else { return Ok(()) };
-        let loaded = files.load();
+        let mut seen = self.seen.lock();
+        seen.read = files.fingerprint();
+        let loaded = files.load().map(|new| {
+            let mut set = set.write();
+            new.reading.issuers.iter().for_each(|issuer| issuer.inherit_keys(&set.reading.issuers));
+            *set = new;
+        });
         self.is_stale.store(loaded.is_err(), Ordering::Relaxed);
-        *set.write() = loaded?;
-        Ok(())
+        loaded
+    }
+
+    /// Reloads files that have changed. They may be half written, so a change must have lasted since the last call.
+    ///
+    /// # Errors
+    /// As of [`Self::reload`], once for each change.
+    pub fn reload_if_changed(&self) -> Result<(), RuleError> {
+        let Some(files) = self.files() else { return Ok(()) };
+        let mut seen = self.seen.lock();
+        let now = files.fingerprint();
+        let has_changed = std::mem::replace(&mut seen.last, now) == now && now != seen.read;
+        drop(seen);
+        if has_changed { self.reload() } else { Ok(()) }
+    }
+
+    /// Starts the fetches of signing keys that are due, so that no login has to wait for one.
+    pub fn fetch_keys_ahead(&self) {
+        let Some(set) = self.in_force() else { return };
+        for issuer in set.reading.issuers.iter().map(Arc::clone) {
+            set.runtime.spawn(async move { issuer.fetch_ahead().await });
+        }
     }
 
     /// `None` on a node without rules.
@@ -194,7 +244,7 @@ impl AccessRules {
     /// The maps as the files have them now.
     pub fn listed_mappings(&self) -> Vec<Listed<ListedMapping>> {
         let Some(files) = self.files() else { return Vec::new() };
-        listing(files.mappings(&mut Vec::new()), |mapping| mapping.listed)
+        listing(files.mappings(), |mapping| mapping.listed)
     }
 
     /// Finds the first rule that fits a client, and checks the client's certificate against it.

@@ -20,7 +20,7 @@ impl Folder {
         folder
     }
 
-    fn write(&self, name: &str, text: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, text: impl AsRef<[u8]>) {
         let path = self.0.join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
@@ -130,14 +130,37 @@ async fn refusals_have_postgresqls_words() {
 async fn without_rules_a_certificate_or_a_password_serves() {
     check(&AccessRules::default(), &["10.0.0.7 ann shop ann -> cert", "10.0.0.7 ann shop bob -> password"])
         .await;
-    check_text("# nothing\n", &["10.0.0.7 ann shop ann -> no rule"]).await;
+}
+
+#[tokio::test]
+async fn a_file_without_rules_is_invalid() {
+    let folder = Folder::new("host all all all cert", "");
+    let rules = folder.open(true).unwrap();
+    for text in ["", "# nothing\n", "include ident", "local all all peer"] {
+        folder.write("hba", text);
+        assert!(rules.reload().is_err() && rules.gauges()[1].1 == 1 && folder.open(true).is_err(), "{text}");
+        check(&rules, &["10.0.0.7 ann shop ann -> cert"]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_change_counts_once_it_has_lasted_for_two_looks() {
+    let folder = Folder::new("include_if_exists more\nhost all all all md5", "");
+    let rules = folder.open(true).unwrap();
+    folder.write("more", "host all ann all reject");
+    for right in ["10.0.0.7 ann shop -> password", "10.0.0.7 ann shop -> refused by reject"] {
+        rules.reload_if_changed().unwrap();
+        check(&rules, &[right]).await;
+    }
+    folder.write("ident", "nonsense");
+    assert_eq!([(); 3].map(|()| rules.reload_if_changed().is_ok()), [true, false, true]);
 }
 
 #[tokio::test]
 async fn files_of_earlier_releases_mean_what_they_meant() {
     let hba = "# the comment ends with a backslash \\\n\
                host all mallory all reject\n\
-               \"host\" shop ,stock \"+clerks\",\"@staff\",\"/data\" 10.0.0.7 \"cert\"\n\
+               \"host\" shop ,stock \"+clerks\",\"@staff\",\"/^/data$\" 10.0.0.7 \"cert\"\n\
                host \"replication\" all \"all\" scram-sha-256\n\
                host all mallory all scram-sha-256\n";
     let cases = [
@@ -256,6 +279,8 @@ async fn a_mistake_names_its_line_and_changes_nothing() {
         ("host all all all md5 clientcert=yes".to_owned(), "option \"clientcert\" is"),
         ("host all @none all md5".to_owned(), "could not read"),
         ("include none".to_owned(), "could not read"),
+        ("host all \"/_admin\" all reject".to_owned(), "\"/_admin\" is a name in PostgreSQL 15"),
+        ("host \"/shop\" all all cert".to_owned(), "\"/shop\" is a name in PostgreSQL 15"),
         ("host all /(a all md5".to_owned(), "invalid regular expression"),
         ("host all \"ann all md5".to_owned(), "a quote has no end"),
         ("ldapbindpasswd=hush".to_owned(), "type \"ldapbindpasswd=...\" is not"),

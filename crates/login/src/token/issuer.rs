@@ -1,6 +1,7 @@
 //! An issuer of tokens, and the way to its signing keys (OpenID Connect Discovery, RFC 8414).
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use meridian_http::{Client, Limits, Uri};
 use serde_json::Value;
@@ -8,6 +9,7 @@ use serde_json::Value;
 use super::keys::{KeyCache, SigningKey};
 use crate::SILENCE;
 use crate::address::is_loopback;
+use crate::file::read_text;
 
 /// The places of an issuer's description. The first is the default.
 const WELL_KNOWN: [&str; 2] =
@@ -21,6 +23,8 @@ pub(crate) struct Issuer {
     /// The URL of its description.
     pub(super) discovery: String,
     ca_file: Option<PathBuf>,
+    /// The key set of `jwks_file`. With it, the issuer is never asked.
+    given_keys: Option<Value>,
     client: Client,
     pub(super) keys: KeyCache,
 }
@@ -52,11 +56,42 @@ impl Issuer {
         if let Some(file) = &ca_file {
             client = client.trusting(file).map_err(|error| format!("cafile: {error}"))?;
         }
-        Ok(Issuer { name, discovery, ca_file, client, keys: KeyCache::default() })
+        Ok(Issuer { name, discovery, ca_file, given_keys: None, client, keys: KeyCache::default() })
     }
 
     pub(super) fn is_same(&self, other: &Issuer) -> bool {
-        self.name == other.name && self.discovery == other.discovery && self.ca_file == other.ca_file
+        self.name == other.name
+            && self.discovery == other.discovery
+            && self.ca_file == other.ca_file
+            && self.given_keys == other.given_keys
+    }
+
+    pub(super) fn with_keys_of(self, file: &Path) -> Result<Issuer, String> {
+        let unusable = |detail: &str| format!("jwks_file \"{}\": {detail}", file.display());
+        let text = read_text(file).map_err(|error| unusable(&error.to_string()))?;
+        let set: Value = serde_json::from_str(&text).map_err(|_| unusable("it is not JSON"))?;
+        if SigningKey::all_in(&set).is_empty() {
+            return Err(unusable("there is no usable signing key"));
+        }
+        Ok(Issuer { given_keys: Some(set), ..self })
+    }
+
+    /// Takes over the keys that the same issuer had before a reload.
+    pub(crate) fn inherit_keys(&self, before: &[Arc<Issuer>]) {
+        if let Some(old) = before.iter().find(|old| old.is_same(self)) {
+            self.keys.inherit(&old.keys);
+        }
+    }
+
+    /// Fetches the keys if they are due, and logs the first failure of a series.
+    pub(crate) async fn fetch_ahead(&self) {
+        let had_failed = self.has_failed();
+        if self.keys.is_due_ahead()
+            && let Err(error) = self.keys.renew(self.fetch()).await
+            && !had_failed
+        {
+            tracing::warn!(issuer = self.name, %error, "the signing keys can't be fetched");
+        }
     }
 
     /// `true` if the last fetch of its keys has failed.
@@ -65,6 +100,9 @@ impl Issuer {
     }
 
     pub(super) async fn fetch(&self) -> Result<Vec<SigningKey>, String> {
+        if let Some(set) = &self.given_keys {
+            return Ok(SigningKey::all_in(set));
+        }
         let description = self.get(&self.discovery).await?;
         let url = self.url_of_keys(&description).map_err(|detail| format!("{}: {detail}", self.discovery))?;
         let keys = SigningKey::all_in(&self.get(url).await?);

@@ -15,7 +15,13 @@ use crate::SILENCE;
 const FRESH_FOR: Duration = Duration::from_secs(3_600);
 
 /// Any client can send a token of an unknown key, and the issuer must not be flooded for that.
-const FETCH_EVERY: Duration = Duration::from_secs(60);
+const FETCH_EVERY: Duration = Duration::from_secs(5);
+
+/// The pause after a failed fetch.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Keys of this age are fetched again without a login, so they outlast an outage of nearly [`FRESH_FOR`].
+const AHEAD_AFTER: Duration = Duration::from_secs(300);
 
 pub(super) struct SigningKey {
     id: Option<String>,
@@ -73,14 +79,30 @@ impl KeyCache {
         self.state.lock().failure.is_some()
     }
 
+    /// Takes over another cache's keys with their age. A fetch stays due.
+    pub(super) fn inherit(&self, old: &KeyCache) {
+        let keys = old.state.lock().keys.clone();
+        self.state.lock().keys = keys;
+    }
+
+    /// `true` if no fetch runs, and one should although no login asks for it.
+    pub(super) fn is_due_ahead(&self) -> bool {
+        self.fetching.try_lock().is_ok() && self.is_due(AHEAD_AFTER)
+    }
+
+    fn is_due(&self, after_success: Duration) -> bool {
+        let state = self.state.lock();
+        let pause = if state.failure.is_some() { RETRY_AFTER } else { after_success };
+        state.last_fetch.is_none_or(|last| last.elapsed() >= pause)
+    }
+
     /// Runs `fetch` if one is due, and returns the outcome of the last fetch.
     pub(super) async fn renew(
         &self,
         fetch: impl Future<Output = Result<Vec<SigningKey>, String>>,
     ) -> Result<Keys, String> {
         let _turn = self.fetching.lock().await;
-        let is_due = self.state.lock().last_fetch.is_none_or(|last| last.elapsed() >= FETCH_EVERY);
-        if is_due {
+        if self.is_due(FETCH_EVERY) {
             let fetched = tokio::time::timeout(SILENCE, fetch).await;
             let silence = || format!("the issuer has not answered within {} s", SILENCE.as_secs());
             self.record(fetched.unwrap_or_else(|_| Err(silence())));

@@ -4,6 +4,7 @@
 
 mod issuer;
 mod keys;
+mod scopes;
 mod signatures;
 #[cfg(test)]
 mod tests;
@@ -20,12 +21,10 @@ use crate::options::{Flaw, Options};
 use crate::refusal::Denial;
 pub(crate) use issuer::Issuer;
 use keys::SigningKey;
+use scopes::Scopes;
 
 /// The issuer's clock and this machine's may differ by so many seconds.
 const LEEWAY: u64 = 5;
-
-/// The scopes of OpenID Connect. They choose claims and grant nothing, so issuers leave them out of access tokens.
-const IDENTITY_SCOPES: [&str; 6] = ["openid", "profile", "email", "address", "phone", "offline_access"];
 
 /// The tokens that one rule accepts.
 pub(crate) struct Tokens {
@@ -33,8 +32,9 @@ pub(crate) struct Tokens {
     audience: String,
     /// The claim that names the client.
     claim: String,
-    /// Separated by blanks.
-    scope: String,
+    scopes: Scopes,
+    /// An address counts as verified unless the token denies that.
+    trusts_email: bool,
 }
 
 impl Tokens {
@@ -56,18 +56,25 @@ impl Tokens {
             None if method == "oauth" => return Err(Flaw::Unsupported(needs("audience"))),
             None => return Err(needs("audience").into()),
         };
-        let issuer = Issuer::new(&url, options.take("cafile").map(|named| beside(file, &named)))?;
+        let mut issuer = Issuer::new(&url, options.take("cafile").map(|named| beside(file, &named)))?;
+        if let Some(named) = options.take("jwks_file") {
+            issuer = issuer.with_keys_of(&beside(file, &named))?;
+        }
         let issuer = issuers.iter().find(|known| known.is_same(&issuer)).cloned().unwrap_or_else(|| {
             let issuer = Arc::new(issuer);
             issuers.push(issuer.clone());
             issuer
         });
         let claim = options.take("claim").unwrap_or_else(|| "sub".to_owned());
-        Ok(Tokens { issuer, audience, claim, scope: options.take("scope").unwrap_or_default() })
+        let scopes = Scopes {
+            asked: options.take("scope").unwrap_or_default(),
+            required: options.take("required_scope"),
+        };
+        Ok(Tokens { issuer, audience, claim, scopes, trusts_email: options.take_flag("trust_email")? })
     }
 
     pub(crate) fn challenge(&self) -> String {
-        json!({"status": "invalid_token", "openid-configuration": self.issuer.discovery, "scope": self.scope})
+        json!({"status": "invalid_token", "openid-configuration": self.issuer.discovery, "scope": self.scopes.asked})
             .to_string()
     }
 
@@ -106,18 +113,32 @@ impl Tokens {
         Ok(None)
     }
 
+    /// Many issuers let a user enter any address. OpenID Connect and Entra ID each have a claim for a verified one.
+    fn check_email(&self, claims: &Value) -> Result<(), Denial> {
+        let flags: Vec<&Value> =
+            ["email_verified", "xms_edov"].iter().filter_map(|name| claims.get(name)).collect();
+        if !flags
+            .iter()
+            .all(|flag| flag.as_bool() == Some(true) || matches!(flag.as_str(), Some("true" | "1")))
+        {
+            return Err(Denial::wrong("the issuer has not verified the token's email address"));
+        }
+        if flags.is_empty() && !self.trusts_email {
+            return Err(Denial::wrong("the token has no email_verified, and the rule no trust_email=1"));
+        }
+        Ok(())
+    }
+
     fn name_in(&self, claims: &Value) -> Result<String, Denial> {
         // The library also accepts a list of issuers.
         if !claims["iss"].is_string() {
             return Err(Denial::Wrong(reason(&ErrorKind::InvalidIssuer)));
         }
-        let mut needed = self.scope.split_whitespace().filter(|scope| !IDENTITY_SCOPES.contains(scope));
-        if let Some(scope) = needed.find(|scope| !grants(claims, scope)) {
+        if let Some(scope) = self.scopes.lacking(claims) {
             return Err(Denial::Wrong(format!("the token lacks the scope \"{scope}\"")));
         }
-        let is_verified = |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
-        if self.claim == "email" && !claims.get("email_verified").is_none_or(is_verified) {
-            return Err(Denial::wrong("the issuer has not verified the token's email address"));
+        if self.claim == "email" {
+            self.check_email(claims)?;
         }
         match claims.get(self.claim.as_str()).and_then(Value::as_str) {
             Some(name) if !name.is_empty() && !name.contains('\0') => Ok(name.to_owned()),
@@ -136,15 +157,6 @@ fn header_of(token: &str) -> Result<Header, Denial> {
         return Err(Denial::wrong("the token has critical extensions"));
     }
     Ok(header)
-}
-
-/// Issuers list scopes in `scope` or `scp`, as a string or as an array.
-fn grants(claims: &Value, scope: &str) -> bool {
-    [&claims["scope"], &claims["scp"]].into_iter().any(|granted| match granted {
-        Value::String(list) => list.split(' ').any(|one| one == scope),
-        Value::Array(list) => list.iter().any(|one| one.as_str() == Some(scope)),
-        _ => false,
-    })
 }
 
 fn reason(error: &ErrorKind) -> String {

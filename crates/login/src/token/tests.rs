@@ -37,6 +37,7 @@ fn signed(seed: u8, header: &Value, claims: &Value) -> String {
 
 /// An issuer with key 1, and rules that trust it.
 struct World {
+    folder: Folder,
     rules: AccessRules,
     issuer: String,
     requests: Arc<AtomicUsize>,
@@ -63,7 +64,9 @@ impl World {
             }
         });
         let hba = format!("host all all all jwt issuer={issuer} audience=meridian {options}");
-        World { rules: Folder::new(hba, ident).open(true).unwrap(), issuer, requests }
+        let folder = Folder::new(hba, ident);
+        folder.write("keys", json!({"keys": [jwk(2)]}).to_string());
+        World { rules: folder.open(true).unwrap(), folder, issuer, requests }
     }
 
     /// Valid claims for `ann`, with changes. A null removes a claim.
@@ -157,8 +160,11 @@ async fn only_the_issuers_public_keys_count() {
 
 #[tokio::test]
 async fn claims_are_mapped_and_scopes_demanded() {
-    let world =
-        World::new("claim=email map=people scope=\"openid db\"", "people /^(.*)@example\\.com$ \\1").await;
+    let world = World::new(
+        "claim=email trust_email=1 map=people scope=\"openid db\"",
+        "people /^(.*)@example\\.com$ \\1",
+    )
+    .await;
     let email = "ann@example.com";
     let cases = vec![
         (json!({"email": email, "scope": "read db"}), "jwt:ann@example.com"),
@@ -171,6 +177,53 @@ async fn claims_are_mapped_and_scopes_demanded() {
         ),
     ];
     world.check_claims(cases).await;
+}
+
+#[tokio::test]
+async fn an_address_counts_only_if_the_token_calls_it_verified() {
+    let unverified = "the issuer has not verified the token's email address";
+    let cases = vec![
+        (json!({"email": "ann", "xms_edov": true}), "jwt:ann"),
+        (json!({"email": "ann", "xms_edov": false}), unverified),
+        (json!({"email": "ann", "xms_edov": "0", "email_verified": true}), unverified),
+        (json!({"email": "ann"}), "the token has no email_verified, and the rule no trust_email=1"),
+    ];
+    World::new("claim=email", "").await.check_claims(cases).await;
+}
+
+#[tokio::test]
+async fn a_token_need_not_repeat_the_scope_that_was_asked_for() {
+    for (options, good, bad, lacking) in [
+        ("scope=api://db/login", json!({"scp": "a login"}), json!({"scp": "a"}), "api://db/login"),
+        ("scope=api://db/.default", json!({"roles": ["a"]}), json!({"roles": []}), "api://db/.default"),
+        ("scope=db/login", json!({"scp": "db/login"}), json!({"scp": "login"}), "db/login"),
+        ("scope=a required_scope=b", json!({"scope": "b"}), json!({"scope": "a"}), "b"),
+    ] {
+        let refusal = format!("the token lacks the scope \"{lacking}\"");
+        World::new(options, "").await.check_claims(vec![(good, "jwt:ann"), (bad, &refusal)]).await;
+    }
+}
+
+#[tokio::test]
+async fn keys_outlast_a_reload() {
+    let world = World::new("", "").await;
+    for _ in 0..2 {
+        world.check_claims(vec![(json!({}), "jwt:ann")]).await;
+        world.rules.reload().unwrap();
+    }
+    assert_eq!(world.requests.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
+async fn a_file_of_keys_replaces_the_issuer_and_is_watched() {
+    let (world, foreign) =
+        (World::new("jwks_file=keys", "").await, "no key of the issuer has signed the token");
+    for (seed, right) in [(2, foreign), (1, "jwt:ann"), (2, foreign)] {
+        world.folder.write("keys", json!({"keys": [jwk(seed)]}).to_string());
+        (0..2).for_each(|_| world.rules.reload_if_changed().unwrap());
+        world.check_claims(vec![(json!({}), right)]).await;
+    }
+    assert_eq!(world.requests.load(Ordering::Relaxed), 0);
 }
 
 #[test]
@@ -188,7 +241,7 @@ fn a_description_must_be_the_issuers_own_and_lead_to_https() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_last_an_hour_and_are_fetched_once_a_minute() {
+async fn keys_last_an_hour_and_fetches_have_pauses() {
     let (cache, fetches) = (KeyCache::default(), Cell::new(0));
     let fetches = &fetches;
     let fetch = |answers: bool| async move {
@@ -200,7 +253,7 @@ async fn keys_last_an_hour_and_are_fetched_once_a_minute() {
     };
     let pass = |seconds: u64| tokio::time::advance(Duration::from_secs(seconds));
     assert!(cache.renew(fetch(true)).await.is_ok());
-    pass(59).await;
+    pass(4).await;
     assert!(cache.renew(fetch(true)).await.is_ok() && fetches.get() == 1);
     pass(1).await;
     let (silent, meanwhile) = tokio::join!(cache.renew(fetch(false)), async { cache.fresh() });
@@ -209,6 +262,11 @@ async fn keys_last_an_hour_and_are_fetched_once_a_minute() {
     assert!(cache.renew(fetch(true)).await.is_err() && fetches.get() == 2);
     pass(3_600).await;
     assert!(cache.renew(fetch(false)).await.is_err() && cache.fresh().is_none());
-    pass(60).await;
+    pass(1).await;
+    assert!(cache.is_due_ahead());
     assert!(cache.renew(fetch(true)).await.is_ok() && !cache.has_failed());
+    pass(299).await;
+    assert!(!cache.is_due_ahead());
+    pass(1).await;
+    assert!(cache.is_due_ahead());
 }
