@@ -275,12 +275,15 @@ pub(crate) struct StartArgs {
     #[arg(long, env = "MERIDIAN_INSECURE")]
     insecure: bool,
     /// A file of rules, as in PostgreSQL's pg_hba.conf, for which users may connect from where, and how they show who they
-    /// are. It is read again at SIGHUP.
+    /// are. It is read again when it changes, and at SIGHUP.
     #[arg(long, env = "MERIDIAN_HBA")]
     hba: Option<PathBuf>,
     /// A file of maps, as in PostgreSQL's pg_ident.conf, from the names in certificates and tokens to roles.
     #[arg(long, env = "MERIDIAN_IDENT", requires = "hba")]
     ident: Option<PathBuf>,
+    /// Append the audit log to this file instead of standard error. A file that is moved away is begun anew.
+    #[arg(long, env = "MERIDIAN_AUDIT_FILE", value_name = "FILE")]
+    pub(crate) audit_file: Option<PathBuf>,
     /// With `--certs`: HTTP tells of nodes and shards only to SQL users who log in. Health and metrics stay open.
     #[arg(long, env = "MERIDIAN_HTTP_LOGIN")]
     http_login: bool,

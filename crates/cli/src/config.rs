@@ -56,10 +56,7 @@ fn expand_with(
     };
     let table: toml::Table = match text.parse() {
         Ok(table) => table,
-        Err(error) => {
-            let error: toml::de::Error = error;
-            return Err(ConfigError::Malformed { path, error: error.message().to_string() });
-        }
+        Err(error) => return Err(ConfigError::Malformed { path, error: placed(&text, &error) }),
     };
     let is_variable = |flag: &str| {
         let name = format!("MERIDIAN_{}", flag.to_uppercase().replace('-', "_"));
@@ -88,6 +85,17 @@ fn expand_with(
     expanded.extend(flags);
     expanded.extend_from_slice(own);
     Ok(expanded)
+}
+
+/// An error with its line, and that line's key. The value is left out, since it may be a secret.
+fn placed(text: &str, error: &toml::de::Error) -> String {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return error.message().to_owned();
+    };
+    let at = before.matches('\n').count();
+    let key = text.lines().nth(at).and_then(|line| line.split_once('='));
+    let key = key.map(|(key, _)| format!(" ({})", key.trim())).unwrap_or_default();
+    format!("line {}{key}: {}", at + 1, error.message())
 }
 
 /// Where the command stands: flags that all commands have may come before it.
@@ -152,6 +160,15 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         let texts: Vec<_> = expanded.iter().map(|a| a.to_str().unwrap()).collect();
         texts.join(" ").replace(path.to_str().unwrap(), "FILE")
+    }
+
+    #[test]
+    fn a_mistake_names_its_line_and_its_key() {
+        let text = "old_key = 'a'\n\nold_key = 'b'\n";
+        assert_eq!(
+            placed(text, &text.parse::<toml::Table>().unwrap_err()),
+            "line 3 (old_key): duplicate key"
+        );
     }
 
     #[test]

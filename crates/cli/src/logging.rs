@@ -12,7 +12,9 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
-use crate::args::Cli;
+use crate::args::{Cli, Command, StartArgs};
+use crate::audit_file::AuditFile;
+use crate::log_line::{Form, Lines, escape_panics};
 use crate::log_queue::LogQueue;
 
 /// Writes the time of a log line as `2026-06-29T23:59:59.000005Z`.
@@ -47,16 +49,29 @@ impl Drop for Log {
 /// and is in JSON whatever the rest is in. It must lose no line, so it has a queue of its own.
 pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     let queue = LogQueue::start(io::stderr())?;
-    let audit = AuditLog::install(io::stderr())?;
+    let audit = match &cli.command {
+        Command::Start(StartArgs { audit_file: Some(path), .. }) => {
+            AuditLog::install(AuditFile::open(path)?)?
+        }
+        _ => AuditLog::install(io::stderr())?,
+    };
+    if matches!(cli.command, Command::Start(_) | Command::Demo(_)) {
+        escape_panics();
+    }
     let filter = EnvFilter::try_new(&cli.log).unwrap_or_else(|error| {
         eprintln!("meridian: log filter '{}' is ignored: {error}", cli.log);
         EnvFilter::new("warn")
     });
     // Colour codes in a file would hide `ERROR node=1` from a search for it.
-    let is_terminal = io::stderr().is_terminal();
-    let log = fmt::layer().with_timer(UtcTime).with_writer(queue.clone()).with_ansi(is_terminal);
-    let log = match cli.log_format.as_str() {
-        "json" => log.json().and_then(Recent).with_filter(filter).boxed(),
+    let form = match cli.log_format.as_str() {
+        "json" => Form::Json,
+        _ if io::stderr().is_terminal() => Form::Coloured,
+        _ => Form::Text,
+    };
+    let lines = Arc::new(Lines(queue.clone(), form));
+    let log = fmt::layer().with_timer(UtcTime).with_writer(lines).with_ansi(form == Form::Coloured);
+    let log = match form {
+        Form::Json => log.json().and_then(Recent).with_filter(filter).boxed(),
         _ => log.and_then(Recent).with_filter(filter).boxed(),
     };
     tracing_subscriber::registry().with(log).init();

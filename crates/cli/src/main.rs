@@ -2,10 +2,12 @@
 
 mod advertise;
 mod args;
+mod audit_file;
 mod config;
 #[cfg(test)]
 mod deployed;
 mod layout;
+mod log_line;
 mod log_queue;
 mod logging;
 mod pages;
@@ -43,7 +45,7 @@ fn main() -> ExitCode {
     let cli = Cli::parse_from(args);
     let _log = match logging::start(&cli) {
         Ok(log) => log,
-        Err(error) => return fail(&format!("cannot start threads: {error}")),
+        Err(error) => return fail(&format!("cannot start the log: {error}")),
     };
     if let Some(megabytes) = cli.memory_mb {
         meridian_server::limit_memory((megabytes as usize) << 20);

@@ -34,7 +34,8 @@ pub fn create_key_file(path: &Path) -> std::io::Result<()> {
     })
 }
 
-/// The content of a short file. Only a regular file is opened, since a pipe or a device could block for ever.
+/// The content of a short file, without a byte order mark.
+/// Only a regular file is opened, since a pipe or a device could block for ever.
 pub(crate) async fn read_secret(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
     let path = path.to_owned();
     let read = move || -> std::io::Result<Zeroizing<Vec<u8>>> {
@@ -44,6 +45,13 @@ pub(crate) async fn read_secret(path: &Path) -> std::io::Result<Zeroizing<Vec<u8
         // With room to spare the vector never moves, which would leave a copy behind.
         let mut bytes = Zeroizing::new(Vec::with_capacity(2 * SECRET_BYTES_MAX));
         File::open(&path)?.take(SECRET_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+        match bytes[..] {
+            [0xEF, 0xBB, 0xBF, ..] => drop(bytes.drain(..3)),
+            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
+                return Err(std::io::Error::other("it is in UTF-16: save it as ASCII"));
+            }
+            _ => {}
+        }
         Ok(bytes)
     };
     tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)?

@@ -20,6 +20,7 @@ use meridian_http::{percent_decoded, process_environment};
 pub use file::create_key_file;
 use kms::Kms;
 use vault::Vault;
+pub use vault::keep_vault_token;
 
 /// Why a key was not wrapped or unwrapped. No text holds a secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -139,6 +140,11 @@ impl MasterKey {
             }
             Ok(wrapped)
         })
+    }
+
+    /// Checks that the key exists, and that this node may wrap and unwrap with it.
+    pub fn check(&self) -> Pending<'_, ()> {
+        Box::pin(async move { self.wrap(&Key::random()).await.map(drop) })
     }
 
     /// Decrypts a result of [`MasterKey::wrap`].

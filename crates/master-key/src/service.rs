@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use meridian_encryption::{Key, Zeroizing};
-use meridian_http::{Bytes, Client, HttpError, Limits, Request, StatusCode};
+use meridian_http::{Bytes, Client, HttpError, Limits, Request, StatusCode, Uri, header};
 use serde_json::Value;
 
 use crate::Failure;
@@ -21,6 +21,8 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     /// `Null` if the body is no JSON.
     pub(crate) body: Value,
+    /// The target of a redirect.
+    pub(crate) location: Option<Uri>,
 }
 
 impl Answer {
@@ -46,6 +48,7 @@ pub(crate) async fn ask(client: &Client, request: Request<Bytes>) -> Result<Answ
     loop {
         let answer = client.send(request.clone(), LIMITS).await.map(|answer| Answer {
             status: answer.status(),
+            location: answer.headers().get(header::LOCATION).and_then(|to| to.to_str().ok()?.parse().ok()),
             body: serde_json::from_slice(answer.body()).unwrap_or_default(),
         });
         let is_repeated = match &answer {

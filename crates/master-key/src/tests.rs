@@ -46,6 +46,9 @@ async fn a_key_file_is_private_never_replaced_and_opens_only_its_own() {
     assert_eq!(create_key_file(&folder.join("a")).unwrap_err().kind(), std::io::ErrorKind::AlreadyExists);
     assert_eq!(named("a").unwrap(&wrapped).await.unwrap().expose(), key.expose());
     assert!(matches!(named("b").unwrap(&wrapped).await, Err(KeyError::Wrong { .. })));
+    let marked = format!("\u{FEFF}{}", std::fs::read_to_string(folder.join("a")).unwrap());
+    std::fs::write(folder.join("marked"), marked).unwrap();
+    assert_eq!(named("marked").unwrap(&wrapped).await.unwrap().expose(), key.expose());
     std::fs::write(folder.join("text"), "s3cr3t").unwrap();
     for name in ["none", "text", "."] {
         let error = named(name).unwrap(&wrapped).await.unwrap_err();
@@ -57,7 +60,7 @@ async fn a_key_file_is_private_never_replaced_and_opens_only_its_own() {
     std::fs::remove_dir_all(&folder).unwrap();
 }
 
-/// Serves these statuses and bodies, one for each request.
+/// Serves these statuses and bodies, one for each request. The body of a redirect is also its target.
 async fn serve(answers: Vec<(u16, String)>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -66,7 +69,9 @@ async fn serve(answers: Vec<(u16, String)>) -> String {
             let (mut stream, _) = listener.accept().await.unwrap();
             // No header has a brace, and the body is one flat object.
             while stream.read_u8().await.unwrap() != b'}' {}
-            let answer = format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            let target = if status == 307 { format!("Location: {body}\r\n") } else { String::new() };
+            let answer =
+                format!("HTTP/1.1 {status} X\r\n{target}Content-Length: {}\r\n\r\n{body}", body.len());
             stream.write_all(answer.as_bytes()).await.unwrap();
         }
     });
@@ -85,6 +90,8 @@ async fn vault_tells_a_wrong_key_from_a_missing_one_and_from_its_own_trouble() {
         sealed.clone(),
         sealed.clone(),
         sealed,
+        (307, serve(vec![(200, r#"{"auth":{"lease_duration":90}}"#.to_owned())]).await),
+        (307, "/nowhere".to_owned()),
     ])
     .await;
     let token = std::env::temp_dir().join(format!("meridian-vault-token-{}", std::process::id()));
@@ -101,6 +108,8 @@ async fn vault_tells_a_wrong_key_from_a_missing_one_and_from_its_own_trouble() {
     let denied = Failure::Unusable("1 error occurred: * permission denied".to_owned());
     assert_eq!(vault.decrypt(b"x").await.unwrap_err(), denied);
     assert_eq!(vault.decrypt(b"x").await.unwrap_err(), Failure::Silent("Vault is sealed".to_owned()));
+    assert_eq!(vault::Server::new(&environment).unwrap().renew_token().await.unwrap().as_secs(), 90);
+    assert!(matches!(vault.decrypt(b"x").await, Err(Failure::Silent(_))));
     std::fs::remove_file(&token).unwrap();
     assert!(matches!(vault.decrypt(b"x").await, Err(Failure::Environment(_))));
 }

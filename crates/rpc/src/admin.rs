@@ -325,7 +325,7 @@ pub enum AdminError {
 }
 
 /// The progress of a node that rewrites its files under its newest data key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rotation {
     /// The number of that key.
     pub key: u32,
@@ -333,6 +333,8 @@ pub struct Rotation {
     pub files_left: u64,
     /// Their size.
     pub bytes_left: u64,
+    /// The URL of the master key. Empty from a node that can't change it while it runs.
+    pub master_key: String,
 }
 
 /// How far a node that leaves for good is.
@@ -437,8 +439,9 @@ pub trait AdminHandler: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Begins a data key if `begins`. Otherwise it rewrites some files of earlier keys.
-    async fn rotate_key(&self, _begins: bool) -> Result<Rotation, AdminError> {
+    /// Begins a data key if `begins`, under the master key `new_key` or else the present one.
+    /// Otherwise it rewrites some files of earlier keys.
+    async fn rotate_key(&self, _begins: bool, _new_key: Option<String>) -> Result<Rotation, AdminError> {
         Err(AdminError::Failed { detail: "this node has no data folder".into() })
     }
 

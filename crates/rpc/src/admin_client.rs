@@ -276,10 +276,15 @@ impl AdminClient {
 
     /// See [`crate::admin::AdminHandler::rotate_key`].
     #[boxed]
-    pub async fn rotate_key(&self, begins: bool) -> Result<crate::admin::Rotation, AdminError> {
-        let reply = self.ask(self.client.get().rotate_key(proto::RotateKeyRequest { begins })).await?;
-        let proto::RotateKeyReply { key, files_left, bytes_left } = reply;
-        Ok(crate::admin::Rotation { key, files_left, bytes_left })
+    pub async fn rotate_key(
+        &self,
+        begins: bool,
+        new_key: Option<String>,
+    ) -> Result<crate::admin::Rotation, AdminError> {
+        let request = proto::RotateKeyRequest { begins, new_key: new_key.unwrap_or_default() };
+        let reply = self.ask(self.client.get().rotate_key(request)).await?;
+        let proto::RotateKeyReply { key, files_left, bytes_left, master_key } = reply;
+        Ok(crate::admin::Rotation { key, files_left, bytes_left, master_key })
     }
 
     /// Asks the node to cancel what one of its sessions runs.

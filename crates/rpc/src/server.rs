@@ -285,9 +285,11 @@ impl Admin for AdminService {
             ..Command::changing("RotateKey", request.get_ref())
         };
         report(&*self.0, &request, command).await?;
-        let rotation = self.0.rotate_key(request.into_inner().begins).await.map_err(status_of)?;
-        let crate::admin::Rotation { key, files_left, bytes_left } = rotation;
-        Ok(Response::new(proto::RotateKeyReply { key, files_left, bytes_left }))
+        let proto::RotateKeyRequest { begins, new_key } = request.into_inner();
+        let new_key = Some(new_key).filter(|url| !url.is_empty());
+        let rotation = self.0.rotate_key(begins, new_key).await.map_err(status_of)?;
+        let crate::admin::Rotation { key, files_left, bytes_left, master_key } = rotation;
+        Ok(Response::new(proto::RotateKeyReply { key, files_left, bytes_left, master_key }))
     }
 
     async fn cancel(&self, request: Request<proto::CancelRequest>) -> Answer<proto::CancelReply> {

@@ -76,7 +76,7 @@ mod truncate;
 mod upkeep;
 mod violations;
 
-pub use backup::{BackupPlace, LostParts, Names, parse_backup_key};
+pub use backup::{BackupPlace, LostParts, Names, check_backup_key, parse_backup_key};
 pub use history::trim_history;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};

@@ -361,6 +361,8 @@ impl AdminHandler for Admin {
     }
 
     async fn shift_back(&self, total: Duration) -> Result<ShiftStatus, AdminError> {
+        // A shift restarts the process.
+        self.folder.check_master().await.map_err(|detail| AdminError::Failed { detail })?;
         crate::shift::order(&self.folder, total).map_err(failed)
     }
 
@@ -368,8 +370,8 @@ impl AdminHandler for Admin {
         encryption::in_background(&self.folder, encryption::list).await
     }
 
-    async fn rotate_key(&self, begins: bool) -> Result<Rotation, AdminError> {
-        encryption::in_background(&self.folder, move |folder| encryption::rotate(folder, begins)).await
+    async fn rotate_key(&self, begins: bool, new_key: Option<String>) -> Result<Rotation, AdminError> {
+        encryption::rotate(&self.folder, begins, new_key).await
     }
 
     async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {

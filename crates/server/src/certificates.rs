@@ -16,6 +16,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
@@ -34,16 +35,20 @@ const STANDBY_AUTHORITIES: &str = "standby-ca.crt";
 const ARBITER_AUTHORITIES: &str = "arbiter-ca.crt";
 const LISTS: &str = "ca.crl";
 
-/// How often a node looks whether the folder has changed.
-const WATCH_EVERY: Duration = Duration::from_secs(3);
+/// How often a node looks whether its certificates or its rules for clients have changed.
+pub(crate) const WATCH_EVERY: Duration = Duration::from_secs(3);
+
+/// The last reload has failed. A process has one folder of certificates.
+pub(crate) static IS_STALE: AtomicBool = AtomicBool::new(false);
 
 fn unusable(path: &Path, detail: impl ToString) -> ServerError {
     ServerError::Certificate { path: path.to_owned(), detail: detail.to_string() }
 }
 
+/// The ports' libraries get PEM only from here, so none of them passes over a section.
 fn read(dir: &Path, name: &str) -> Result<Vec<u8>, ServerError> {
     let path = dir.join(name);
-    fs::read(&path).map_err(|error| unusable(&path, error))
+    meridian_tls::pem::read(&path).map_err(|error| unusable(&path, error))
 }
 
 /// A key that root owns may be readable by a group, such as one of services that share certificates.
@@ -85,9 +90,13 @@ fn read_lists(dir: &Path) -> Result<Lists, ServerError> {
     if fs::symlink_metadata(&path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
         return Ok(Lists::default());
     }
-    let others = [STANDBY_AUTHORITIES, ARBITER_AUTHORITIES].map(|name| read(dir, name).unwrap_or_default());
-    let authorities = [read(dir, AUTHORITIES)?, others.join(&b'\n')].join(&b'\n');
-    let lists = Lists::parse(&read(dir, LISTS)?, &authorities).map_err(|error| unusable(&path, error))?;
+    let mut authorities = read(dir, AUTHORITIES)?;
+    for name in [STANDBY_AUTHORITIES, ARBITER_AUTHORITIES].into_iter().filter(|name| dir.join(name).exists())
+    {
+        authorities.extend(read(dir, name)?);
+    }
+    let file = fs::read(&path).map_err(|error| unusable(&path, error))?;
+    let lists = Lists::parse(&file, &authorities).map_err(|error| unusable(&path, error))?;
     if lists.next_update().is_some_and(|end| end < Utc::now().timestamp()) {
         tracing::warn!(path = %path.display(), "the revocation list has expired, and stays in force: renew it");
     }
@@ -130,6 +139,12 @@ impl NodeSecurity {
     /// # Errors
     /// As of [`of_node`]; the old certificates, or the old lists, then stay. Neither holds up the other.
     pub(crate) fn reload(&self, dir: Option<&Path>) -> Result<(), ServerError> {
+        let reloaded = self.read_again(dir);
+        IS_STALE.store(reloaded.is_err(), Ordering::Relaxed);
+        reloaded
+    }
+
+    fn read_again(&self, dir: Option<&Path>) -> Result<(), ServerError> {
         let (Some(dir), Some(clients)) = (dir, &self.clients) else { return Ok(()) };
         let revocations = self.peers.revocations();
         let listed = read_lists(dir).map(|lists| {

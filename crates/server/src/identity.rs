@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ServerError;
 use crate::data_engine::{self, DATA};
-use crate::encryption::{Unlocked, Usage};
+use crate::encryption::{Master, Unlocked, Usage};
 use crate::open_files::OpenFiles;
 
 /// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory, a large one more.
@@ -337,6 +337,24 @@ impl Folder {
     /// The keys of an encrypted folder.
     pub(crate) fn keys(&self) -> Option<&Arc<Keyring>> {
         self.unlocked.keys.as_ref()
+    }
+
+    /// `None` for a plain folder.
+    pub(crate) fn master(&self) -> Option<&Arc<Master>> {
+        self.unlocked.master.as_ref()
+    }
+
+    /// Why the next start would not open the folder, as of the last check.
+    pub(crate) fn master_fault(&self) -> Option<String> {
+        self.master()?.fault()
+    }
+
+    /// Checks now that the next start would open the folder.
+    pub(crate) async fn check_master(&self) -> Result<(), String> {
+        match self.master() {
+            Some(master) => master.check().await,
+            None => Ok(()),
+        }
     }
 
     /// Where the folder is: the machine's name and the path. Empty where the machine has no name.

@@ -28,6 +28,7 @@ mod history;
 mod http;
 mod identity;
 mod latency;
+mod login_rules;
 mod memory;
 mod nodes;
 mod open_files;

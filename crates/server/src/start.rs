@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_login::{AccessRules, RuleError, RuleFiles};
+use meridian_login::AccessRules;
 use meridian_loops::listener::Listener;
 use meridian_member::{Decommissioned, Refused};
 use meridian_pgwire_server::{PgSecurity, PgServer, PgServerOptions};
@@ -26,7 +26,9 @@ use crate::identity::{Folder, Identity};
 use crate::open_files::{OpenFiles, SESSIONS_MAX, ports};
 use crate::peers::Peers;
 use crate::site::SiteHost;
-use crate::{Runtimes, ServerError, StartOptions, assembly, certificates, clocks, http, shift, shutdown};
+use crate::{
+    Runtimes, ServerError, StartOptions, assembly, certificates, clocks, http, login_rules, shift, shutdown,
+};
 
 /// How often a node that is no member yet makes itself known.
 const JOIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -107,8 +109,9 @@ fn restore_name() -> Option<()> {
 }
 
 /// Replaces a process whose clock has run ahead, once its source is corrected. The clock has logged why.
-async fn begin_anew_for_clock(clock: Arc<meridian_node::NodeClock>) {
-    while !clock.needs_restart() {
+async fn begin_anew_for_clock(clock: Arc<meridian_node::NodeClock>, folder: Arc<Folder>) {
+    // While the master key fails, this process has the only keys of the data.
+    while !clock.needs_restart() || folder.check_master().await.is_err() {
         tokio::time::sleep(LOOK_AT_CLOCK_EVERY).await;
     }
     // The log is written by another thread.
@@ -148,7 +151,8 @@ async fn run(
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
     crate::otlp::start(options.otlp.as_ref());
-    let rules = Arc::new(read_rules(&options)?);
+    let rules = Arc::new(login_rules::read(&options)?);
+    tokio::spawn(login_rules::watch(rules.clone()));
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
     let peers = Peers::new(security.peers.clone());
     let certificates = security.clone();
@@ -156,7 +160,7 @@ async fn run(
     let renew = move || certificates.reload(dir.as_deref());
     tokio::spawn(certificates::renew_on_change(options.certs.clone(), renew.clone()));
     let logins = Logins::new(security.clients.clone(), rules.clone(), options.http_login);
-    shutdown::reload_on_hangup(move || [renew(), rules.reload().map_err(invalid_rules)]);
+    shutdown::reload_on_hangup(move || [renew(), login_rules::reload(&rules)]);
     let security = security.peers;
     let http = http::bind(options.http).await?;
     let address = options.listen;
@@ -192,7 +196,9 @@ async fn run(
         let _entered = replication.enter();
         clocks::start(&options.clock, options.follows_clock_jumps, &security)
     };
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(begin_anew_for_clock(clock.clone())));
+    tokio::spawn(
+        shutdown.clone().run_until_cancelled_owned(begin_anew_for_clock(clock.clone(), folder.clone())),
+    );
 
     if let Some(identity) = folder.identity()? {
         admin.resume(identity, folder.peers()?)?;
@@ -299,18 +305,6 @@ async fn finish_init(admin: Arc<Admin>) {
         tracing::warn!(%error, "an interrupted init is not finished yet");
         tokio::time::sleep(JOIN_TIMEOUT).await;
     }
-}
-
-/// The rules of the files that the options name, if any.
-fn read_rules(options: &StartOptions) -> Result<AccessRules, ServerError> {
-    let Some(hba) = options.hba.clone() else { return Ok(AccessRules::default()) };
-    let (has_certificates, runtime) = (options.certs.is_some(), tokio::runtime::Handle::current());
-    let files = RuleFiles { hba, ident: options.ident.clone(), has_certificates, runtime };
-    AccessRules::open(files).map_err(invalid_rules)
-}
-
-fn invalid_rules(error: RuleError) -> ServerError {
-    ServerError::Rules { path: error.file, detail: error.detail }
 }
 
 /// Binds the SQL port.

@@ -75,6 +75,11 @@ impl SessionFactory {
         Authority::of(&self.shared.known_catalog(), user, DATABASE, false).is(WATCHERS)
     }
 
+    /// `true` if a user may also see the values of all rows. The last known catalog counts.
+    pub fn is_superuser(&self, user: &str) -> bool {
+        self.shared.known_catalog().roles().named(user).is_some_and(|role| role.attributes.superuser)
+    }
+
     /// What the password of a role that may log in is checked against. Where its row can't be read, for want of a quorum, the last
     /// catalog that is known counts: an operator has to get in just then.
     #[boxed]

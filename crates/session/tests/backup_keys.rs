@@ -189,6 +189,7 @@ async fn the_default_key_ends_plain_chains_on_every_node_at_once() {
     scene.expect("restore table t from @ into a with (key = #1)", "ERROR 22023").await;
     let mut far = node_of(&scene.world).await.session().await;
     scene.expect("set cluster setting backups.key = 'secret'", "ERROR 22023").await;
+    scene.expect("set cluster setting backups.key = 'file:///no/such.key'", "ERROR 22023").await;
     scene.expect("set cluster setting backups.key = #1", "").await;
     scene.expect("restore table t from @ into a", "WARNING").await;
     let out = run(&mut far, &scene.expand("backup table t into @")).await;

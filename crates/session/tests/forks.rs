@@ -156,6 +156,10 @@ async fn a_detached_copy_leaves_the_slots_of_inherited_subscriptions_alone() {
     assert_eq!(store.claim(&enabled, NodeId::new(1), 1).await.unwrap(), None);
     let shown = run(&mut session, "select enabled, error from meridian.subscriptions").await;
     assert_eq!(shown.matches(&format!("f | the subscription {INHERITED}")).count(), 2, "{shown}");
+    run(&mut session, "set role pg_monitor").await;
+    let shown = run(&mut session, "select error from meridian.subscriptions").await;
+    assert_eq!(shown.matches("only superusers see").count(), 2, "an error may quote a row: {shown}");
+    run(&mut session, "reset role").await;
     assert_eq!(alerts(&world).await, ["subscription"]);
     assert!(run(&mut session, "drop subscription b").await.contains("is not dropped"));
     run(&mut session, "alter subscription a enable").await;

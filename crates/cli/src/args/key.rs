@@ -32,13 +32,16 @@ pub(crate) enum KeyCommand {
         /// The file, which must not exist.
         file: PathBuf,
     },
-    /// Let the node at --host begin a data key, and rewrite its files with it.
+    /// Let the node at --host wrap its keys anew, begin a data key, and rewrite its files with it.
     Rotate {
         #[command(flatten)]
         target: HostArgs,
         /// Begin no key: only rewrite the files that lack the newest one.
         #[arg(long)]
         resume: bool,
+        /// Also change to this master key, which the node must be able to use. The present one need not work.
+        #[arg(long, value_name = "URL", conflicts_with = "resume")]
+        new_key: Option<String>,
     },
 }
 
@@ -46,8 +49,8 @@ impl KeyCommand {
     pub(crate) async fn run(self) -> Result<(), ServerError> {
         match self {
             KeyCommand::New { file } => meridian_server::key_new(&file),
-            KeyCommand::Rotate { target, resume } => {
-                meridian_server::key_rotate(&target.into(), resume).await
+            KeyCommand::Rotate { target, resume, new_key } => {
+                meridian_server::key_rotate(&target.into(), resume, new_key).await
             }
         }
     }

@@ -113,6 +113,10 @@ pub(super) async fn table_rows(stmt: &Statement) -> Result<Rows> {
 /// The rows of `meridian.subscriptions`: who follows, how far, and what is in the way.
 pub(super) async fn state_rows(stmt: &Statement) -> Result<Rows> {
     let now = stmt.kv.now().map_err(crate::kv_error::sql_error)?;
+    // An error can quote a row, which a member of pg_monitor may not read.
+    let is_superuser = stmt.authority().is_superuser();
+    let shown =
+        |error: &str| Datum::from(if is_superuser { error } else { "(only superusers see this text)" });
     let mut rows = Vec::new();
     for (subscription, followed) in followed(stmt).await? {
         let copied = followed.tables.iter().filter(|table| table.copied.is_some()).count();
@@ -123,7 +127,7 @@ pub(super) async fn state_rows(stmt: &Statement) -> Result<Rows> {
             Datum::Int(followed.tables.len() as i64),
             Datum::Int(copied as i64),
             lsn(stmt, followed.place)?,
-            subscription.error.as_ref().map_or(Datum::Null, text),
+            subscription.error.as_deref().map_or(Datum::Null, shown),
         ]);
     }
     Ok(rows)

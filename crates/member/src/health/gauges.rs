@@ -22,6 +22,16 @@ const LIMITS: &[(&str, Limit, &str)] = &[
         Limit::Below(2 * DAY),
         "ca.crl is due for renewal within two days, or overdue",
     ),
+    (
+        "certificates_stale",
+        Limit::Above(0),
+        "its certificates or ca.crl are invalid, and the earlier ones apply",
+    ),
+    (
+        "encryption_master_key_fails",
+        Limit::Above(0),
+        "its master key does not open its data: do not stop it, and read its log",
+    ),
     ("encryption_key_age_seconds", Limit::Above(8 * DAY), "it has not begun its weekly data key"),
     (
         "audit_log_delay_seconds",

@@ -32,6 +32,14 @@ pub fn parse_backup_key(url: &str) -> Result<MasterKey> {
     MasterKey::parse(url).map_err(|error| file_error(error.into()))
 }
 
+/// Checks that this node can use a master key.
+///
+/// # Errors
+/// Those of a backup with that key.
+pub async fn check_backup_key(url: &str) -> Result<()> {
+    parse_backup_key(url)?.check().await.map_err(|error| file_error(error.into()))
+}
+
 /// The location that a statement names, with its master key.
 pub struct BackupPlace<'a> {
     /// The address of the folder.

@@ -52,7 +52,7 @@ mod template;
 mod versions;
 mod write;
 
-pub use keys::{BackupPlace, parse_backup_key};
+pub use keys::{BackupPlace, check_backup_key, parse_backup_key};
 pub(crate) use load::{cancelled, run as load};
 pub use lost_parts::LostParts;
 pub use names::Names;

@@ -1,7 +1,8 @@
-//! The data keys of a running node. None of this asks the master key.
+//! The data keys of a running node.
 
 use std::sync::Arc;
 
+use meridian_master_key::{MasterKey, keep_vault_token};
 use meridian_node::machine_time;
 use meridian_rpc::admin::{AdminError, DataKeyInfo, Rotation};
 use meridian_storage::StorageError;
@@ -9,6 +10,7 @@ use meridian_storage_rocksdb::{EncryptedFile, Keyring};
 use meridian_types::{Duration, Timestamp};
 use parking_lot::Mutex;
 
+use super::Master;
 use crate::ServerError;
 use crate::identity::Folder;
 
@@ -44,8 +46,18 @@ pub(super) fn renew_if_due(keys: &Keyring, now: Timestamp) {
     }
 }
 
-/// Renews the data key each week, and counts the files, for as long as it is polled.
+/// Looks after all keys for as long as it is polled. A plain node may need Vault's token for backups.
 pub(crate) async fn maintain(folder: Arc<Folder>) {
+    let watch = async {
+        if let Some(master) = folder.master() {
+            master.watch().await;
+        }
+    };
+    tokio::join!(watch, keep_vault_token(), renew_weekly(folder.clone()));
+}
+
+/// Renews the data key each week, and counts the files.
+async fn renew_weekly(folder: Arc<Folder>) {
     while let Some(keys) = folder.keys().cloned() {
         let counted = in_background(&folder, move |folder| {
             renew_if_due(&keys, machine_time());
@@ -98,15 +110,30 @@ pub(crate) fn list(folder: &Folder) -> Result<Vec<DataKeyInfo>, ServerError> {
 }
 
 /// See [`meridian_rpc::admin::AdminHandler::rotate_key`].
-pub(crate) fn rotate(folder: &Folder, begins: bool) -> Result<Rotation, ServerError> {
-    let Some(keys) = folder.keys() else {
-        let detail = "this node is not encrypted: it was started without --key".to_owned();
-        return Err(ServerError::Usage { detail });
-    };
+pub(crate) async fn rotate(
+    folder: &Arc<Folder>,
+    begins: bool,
+    new_key: Option<String>,
+) -> Result<Rotation, AdminError> {
+    let refused = |why: &dyn std::fmt::Display| AdminError::Failed { detail: why.to_string() };
+    let master = folder
+        .master()
+        .cloned()
+        .ok_or_else(|| refused(&"this node is not encrypted: it was started without --key"))?;
     if begins {
-        let begun = keys.begin_key(machine_time());
-        begun.map_err(|error| ServerError::Folder { path: folder.path().to_path_buf(), error })?;
-    } else {
+        let new_key =
+            new_key.as_deref().map(MasterKey::parse).transpose().map_err(|error| refused(&error))?;
+        // A command that hangs up must not stop the change between the disk and the memory.
+        let rotated = tokio::spawn(master.clone().rotate(new_key)).await.map_err(|error| refused(&error))?;
+        rotated.map_err(|fault| refused(&fault))?;
+    }
+    in_background(folder, move |folder| progress(folder, &master, !begins)).await
+}
+
+/// Counts the files of earlier keys. If it `rewrites`, some of them are rewritten first.
+fn progress(folder: &Folder, master: &Master, rewrites: bool) -> Result<Rotation, ServerError> {
+    let keys = &master.keys;
+    if rewrites {
         folder
             .log
             .rewrite_old_files()
@@ -120,6 +147,7 @@ pub(crate) fn rotate(folder: &Folder, begins: bool) -> Result<Rotation, ServerEr
         key,
         files_left: files.len() as u64,
         bytes_left: files.iter().map(|file| file.bytes).sum(),
+        master_key: master.key().to_string(),
     })
 }
 

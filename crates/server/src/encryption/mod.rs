@@ -3,9 +3,12 @@
 
 mod commands;
 mod data_keys;
+mod master;
+mod replaced;
 mod unlock;
 
 pub use commands::{key_new, key_rotate};
 pub(crate) use data_keys::{Usage, in_background, list, maintain, rotate};
+pub(crate) use master::Master;
 pub use unlock::{KeyOptions, KeyRefusal};
 pub(crate) use unlock::{Unlocked, unlock};

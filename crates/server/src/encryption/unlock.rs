@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | new | stays plain | becomes encrypted |
 //! | plain | opens | is refused |
-//! | encrypted | is refused | opens if the key fits, or else the old key |
+//! | encrypted | is refused | opens if the key fits, or else the old key, or its [successor](super::replaced) |
 //!
 //! Invariant: a refusal changes no file. An engine that is opened with the wrong keys looks damaged, and would be set
 //! aside.
@@ -23,6 +23,7 @@ use meridian_storage::StorageError;
 use meridian_storage_rocksdb::{KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};
 use rustix::process::{Resource, Rlimit, setrlimit};
 
+use super::{Master, replaced};
 use crate::ServerError;
 use crate::private::{PARTS, make_private};
 
@@ -79,6 +80,8 @@ pub(crate) struct Unlocked {
     pub(crate) path: PathBuf,
     /// `None` for a plain folder.
     pub(crate) keys: Option<Arc<Keyring>>,
+    /// Likewise.
+    pub(crate) master: Option<Arc<Master>>,
     /// No other process opens the folder, looks for damage in it or sets parts of it aside.
     _lock: File,
 }
@@ -150,7 +153,12 @@ impl Unlocked {
             return Err(refused(path, KeyRefusal::Needed { master }));
         }
         make_private(path).map_err(failed(path))?;
-        Ok(Unlocked { path: path.to_path_buf(), keys: None, _lock: lock(path, &path.join(LOCK))? })
+        Ok(Unlocked {
+            path: path.to_path_buf(),
+            keys: None,
+            master: None,
+            _lock: lock(path, &path.join(LOCK))?,
+        })
     }
 }
 
@@ -184,8 +192,19 @@ pub(crate) async fn unlock(path: &Path, options: &KeyOptions) -> Result<Unlocked
         let keys = Keyring::create(path, node, machine_time()).map_err(failed(path))?;
         return Ok(finish(path, &master, keys, lock));
     };
-    let (key, changes) =
-        unwrap(&stored, &master, old.as_ref()).await.map_err(|refusal| refused(path, refusal))?;
+    let successor = MasterKey::parse(&stored.master)
+        .ok()
+        .filter(|named| *named != master && replaced::contains(path, &master));
+    let (master, (key, changes)) = match (unwrap(&stored, &master, old.as_ref()).await, successor) {
+        (Ok(unwrapped), _) => (master, unwrapped),
+        (Err(refusal), None) => return Err(refused(path, refusal)),
+        (Err(_), Some(successor)) => {
+            let unwrapped =
+                unwrap(&stored, &successor, None).await.map_err(|refusal| refused(path, refusal))?;
+            tracing::warn!(key = %successor, "the master key of --key was replaced by this one: name it there");
+            (successor, unwrapped)
+        }
+    };
     let keys = stored.unlock(path, key).map_err(|_| refused(path, KeyRefusal::Lost("damaged")))?;
     for part in PARTS {
         if let Some(file) = keys.foreign_file(&path.join(part)).map_err(failed(path))? {
@@ -217,12 +236,10 @@ fn read_keys(path: &Path) -> Result<Option<LockedKeys>, ServerError> {
 }
 
 fn finish(path: &Path, master: &MasterKey, keys: Keyring, lock: File) -> Unlocked {
-    let key_file = master.file().and_then(|file| file.canonicalize().ok());
-    if key_file.zip(path.canonicalize().ok()).is_some_and(|(file, folder)| file.starts_with(folder)) {
-        tracing::warn!("the master key lies in the data folder, so a copy of the folder can be read");
-    }
     super::data_keys::renew_if_due(&keys, machine_time());
-    Unlocked { path: path.to_path_buf(), keys: Some(Arc::new(keys)), _lock: lock }
+    let keys = Arc::new(keys);
+    let master = Some(Arc::new(Master::new(path, keys.clone(), master.clone())));
+    Unlocked { path: path.to_path_buf(), keys: Some(keys), master, _lock: lock }
 }
 
 /// The node key, and `true` if it is to be replaced. The same URL twice asks for that, as after a service's own
@@ -246,7 +263,7 @@ async fn unwrap(
     }
 }
 
-async fn new_node_key(master: &MasterKey) -> Result<NodeKey, KeyError> {
+pub(super) async fn new_node_key(master: &MasterKey) -> Result<NodeKey, KeyError> {
     let key = Key::random();
     let wrapped = master.wrap(&key).await?;
     Ok(NodeKey { key, wrapped, master: master.url().to_owned() })

@@ -54,6 +54,14 @@ struct Remembered {
     at: Instant,
 }
 
+/// How much an admitted client may see.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Viewer {
+    Superuser,
+    /// A member of `pg_monitor` sees statements and keys, but no other value of a row.
+    Monitor,
+}
+
 /// The logins of a node.
 pub(crate) struct Logins {
     /// `None` where anybody is let in.
@@ -150,8 +158,8 @@ impl Logins {
         peer: &Peer,
         headers: &HeaderMap,
         sessions: Option<&SessionFactory>,
-    ) -> Result<(), Response> {
-        let Some(security) = &self.security else { return Ok(()) };
+    ) -> Result<Viewer, Response> {
+        let Some(security) = &self.security else { return Ok(Viewer::Superuser) };
         let Some(sessions) = sessions else {
             let why = "SQL is not served yet, and so nobody can log in";
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
@@ -180,7 +188,7 @@ impl Logins {
         sessions: &SessionFactory,
         peer: &Peer,
         given: Option<(String, String)>,
-    ) -> Result<(), Response> {
+    ) -> Result<Viewer, Response> {
         let (use_https, ask) = (
             "use https:// to log in: others could listen here",
             "log in with the name and password of a SQL user",
@@ -233,7 +241,7 @@ impl Logins {
             attempt.log_in(0).await.map_err(|error| answer(&error, false))?;
             *peer.login.lock() = Some(attempt);
         }
-        Ok(())
+        Ok(if sessions.is_superuser(&user) { Viewer::Superuser } else { Viewer::Monitor })
     }
 
     async fn by_verifier(

@@ -261,9 +261,9 @@ async fn sql_view(
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
     match pages.logins.admit(&peer, &headers, pages.sessions.get()).await {
-        Ok(()) if view == "debug" => debug::answer(&pages, query.get("part")).await,
-        Ok(()) if view == "history" => history::answer(&pages, &query).await,
-        Ok(()) => views::answer(&pages, &view).await,
+        Ok(_) if view == "debug" => debug::answer(&pages, query.get("part")).await,
+        Ok(_) if view == "history" => history::answer(&pages, &query).await,
+        Ok(viewer) => views::answer(&pages, &view, viewer).await,
         Err(refusal) => refusal,
     }
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::login::Viewer;
 use super::{Pages, ready};
 
 /// A view that waits longer is given up, and the answer says what it waits for.
@@ -53,8 +54,11 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("transactions", "SELECT * FROM meridian.transactions ORDER BY started LIMIT 500"),
 ];
 
+/// The columns of any view that can quote a row or a parameter.
+const QUOTING: [&str; 2] = ["error", "last_values"];
+
 /// The rows of a view. It runs in a session of this node.
-pub(super) async fn answer(pages: &Pages, name: &str) -> Response {
+pub(super) async fn answer(pages: &Pages, name: &str, viewer: Viewer) -> Response {
     let Some((_, query)) = VIEWS.iter().find(|(known, _)| *known == name) else {
         let names: Vec<&str> = VIEWS.iter().map(|(name, _)| *name).collect();
         let error = format!("there is no view {name}; there are {}", names.join(", "));
@@ -65,20 +69,35 @@ pub(super) async fn answer(pages: &Pages, name: &str) -> Response {
         && let Some(sessions) = pages.sessions.get()
         && let Ok(Some(Ok(json))) = tokio::time::timeout(ANSWER_WITHIN, sessions.ask_copy(query)).await
     {
-        return rows(json);
+        return rows(json, viewer);
     }
     let Some(sessions) = pages.sessions.get().filter(|_| pages.ready.load(Ordering::Acquire)) else {
         return waits("SQL is not served yet", "this node has to become a member of a cluster with a quorum");
     };
     let _turn = pages.turns.acquire().await.expect("the semaphore is never closed");
     match tokio::time::timeout(ANSWER_WITHIN, sessions.ask(query)).await {
-        Ok(Ok(json)) => rows(json),
+        Ok(Ok(json)) => rows(json, viewer),
         Ok(Err(error)) => waits(&error.message, &obstacle(pages).await),
         Err(_) => waits("the answer takes too long", &obstacle(pages).await),
     }
 }
 
-fn rows(json: String) -> Response {
+/// Hides the texts that only the node's rights have revealed.
+fn without_values(json: &str) -> String {
+    let mut answer: Value = serde_json::from_str(json).unwrap_or_default();
+    for row in answer["rows"].as_array_mut().into_iter().flatten() {
+        for column in QUOTING {
+            if let Some(Value::String(text)) = row.get_mut(column) {
+                "(only superusers see this text)".clone_into(text);
+            }
+        }
+    }
+    // As in the answer that was read, no user's text can begin an element.
+    answer.to_string().replace('<', "\\u003c")
+}
+
+fn rows(json: String, viewer: Viewer) -> Response {
+    let json = if viewer == Viewer::Superuser { json } else { without_values(&json) };
     ([(header::CONTENT_TYPE, "application/json")], json).into_response()
 }
 

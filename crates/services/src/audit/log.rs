@@ -39,6 +39,8 @@ struct Pending {
 }
 
 struct Queue {
+    /// When the log was started, in microseconds since 1970. Each run numbers its lines from 1.
+    run: i64,
     pending: Mutex<Pending>,
     has_lines: Condvar,
     written: watch::Sender<Ticket>,
@@ -73,6 +75,7 @@ impl AuditLog {
 
     pub fn start(mut output: impl Write + Send + 'static, stalled_after: Duration) -> io::Result<AuditLog> {
         let queue = Arc::new(Queue {
+            run: chrono::Utc::now().timestamp_micros(),
             pending: Mutex::default(),
             has_lines: Condvar::new(),
             written: watch::Sender::new(Ticket::default()),
@@ -88,13 +91,14 @@ impl AuditLog {
         Ok(AuditLog(Some(queue)))
     }
 
-    /// Queues a line without waiting.
+    /// Queues a line without waiting. Its number shows a reader when a collector has lost lines.
     pub(crate) fn push(&self, line: Line) -> Ticket {
         let Some(queue) = &self.0 else { return Ticket::default() };
-        let text: Arc<str> = line.finish().into();
+        let line = line.number("run", queue.run);
         let mut pending = queue.pending.lock();
-        pending.lines.push_back((Instant::now(), text));
         pending.last.0 += 1;
+        let text: Arc<str> = line.number("line", pending.last.0).finish().into();
+        pending.lines.push_back((Instant::now(), text));
         queue.has_lines.notify_one();
         pending.last
     }
@@ -119,7 +123,7 @@ impl AuditLog {
             return Ok(());
         }
         Err(SqlError::new(SqlState::IO_ERROR, "could not write the audit log").with_hint(
-            "The standard error of this node takes no output. Use another node, or repair the output.",
+            "The audit file or standard error of this node takes no output. Use another node, or repair it.",
         ))
     }
 

@@ -502,6 +502,9 @@ impl ClusterSettings {
         if matches!(parsed, Some(Value::Key)) && !self.has(Gate::Operations4) {
             return Err(SqlError::unsupported("a key for backups before the cluster's upgrade is complete"));
         }
+        if let (Some(Value::Key), Some(url)) = (&parsed, value.filter(|url| !url.is_empty())) {
+            meridian_schema::check_backup_key(url).await?;
+        }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);
         let replaced = parking_lot::Mutex::new(None);

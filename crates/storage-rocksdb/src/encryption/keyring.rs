@@ -38,7 +38,7 @@ pub struct NodeKey {
     pub key: Key,
     /// The same, as the master key has wrapped it.
     pub wrapped: Vec<u8>,
-    /// The master key's URL. It only serves messages.
+    /// The master key's URL.
     pub master: String,
 }
 
@@ -200,9 +200,28 @@ impl Keyring {
         Ok(())
     }
 
+    /// Stores the present node key in a new wrapping, as by a newer version of its master key.
+    ///
+    /// # Errors
+    /// `same` is another key, or the file can't be written.
+    pub fn rewrap_node_key(&self, same: NodeKey) -> io::Result<()> {
+        let mut node = self.node.lock();
+        if same.key.expose() != node.key.expose() {
+            return Err(damaged());
+        }
+        let keys = self.keys.read().clone();
+        self.store(&same, keys)?;
+        *node = same;
+        Ok(())
+    }
+
     fn add_key(&self, node: &NodeKey, now: Timestamp) -> io::Result<()> {
         let mut keys = self.keys.read().clone();
         keys.push(DataKey::new(keys.len(), now, Key::random()));
+        self.store(node, keys)
+    }
+
+    fn store(&self, node: &NodeKey, keys: Vec<DataKey>) -> io::Result<()> {
         // A buffer that grew would leave copies that are not wiped.
         let mut plain = Zeroizing::new(Vec::<u8>::with_capacity(keys.len() * DATA_KEY_BYTES));
         for key in &keys {
