@@ -253,6 +253,10 @@ tests:
       - {series: 'meridian_login_services_silent{cluster="ill", instance="b"}', values: 1x20}
       - {series: 'meridian_backups_lacking_keys{cluster="well"}', values: 0x20}
       - {series: 'meridian_backups_lacking_keys{cluster="ill"}', values: 1x20}
+      - {series: 'meridian_certificates_stale{cluster="well"}', values: 0x19 1}
+      - {series: 'meridian_certificates_stale{cluster="ill"}', values: 1x20}
+      - {series: 'meridian_encryption_master_key_fails{cluster="well"}', values: 0x19 1}
+      - {series: 'meridian_encryption_master_key_fails{cluster="ill"}', values: 1x20}
       - {series: 'meridian_login_rules_stale{cluster="well"}', values: 0x20}
       - {series: 'meridian_login_rules_stale{cluster="ill"}', values: 1x20}
       - {series: 'meridian_audit_log_delay_seconds{cluster="well"}', values: 1x20}
@@ -274,6 +278,8 @@ tests:
           - {labels: '{alertname="MeridianLoginRulesInvalid", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianAuditLogStalled", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianBackupLacksKey", cluster="ill"}', value: 1}
+          - {labels: '{alertname="MeridianCertificatesInvalid", cluster="ill"}', value: 1}
+          - {labels: '{alertname="MeridianMasterKeyFails", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianDataKeyOld", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianOverloaded", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianRisingKeys", cluster="ill"}', value: 1}

@@ -410,6 +410,21 @@ groups:
         annotations:
           summary: "A revocation list in ca.crl must be renewed within {{ $value | humanizeDuration }}"
           action: Renew it with `deploy/certs DIR revoke`, and copy it to all nodes.
+      - alert: MeridianCertificatesInvalid
+        expr: meridian_certificates_stale > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }}: the new certificates or ca.crl are invalid, and the node would not start with them
+          action: The node's log names the file. Until it is corrected, the earlier certificates and revocations apply.
+      - alert: MeridianMasterKeyFails
+        expr: meridian_encryption_master_key_fails > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the master key does not open the data, so the node would not start again"
+          action: Do not stop the node. Mend the error in its log, or run `meridian key rotate --new-key URL`.
       - alert: MeridianDataKeyOld
         expr: meridian_encryption_key_age_seconds > 8 * 86400
         for: 10m
@@ -438,7 +453,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }}: the new rules for clients are invalid, and the node would not start with them
-          action: The node's log names the line of --hba or --ident. Correct it, and reload the node.
+          action: The node's log names the line of --hba or --ident. Correct it.
       - alert: MeridianAuditLogStalled
         expr: meridian_audit_log_delay_seconds > 4
         labels: {severity: critical}

@@ -11,7 +11,7 @@ from scenario import Run, provokes
 RULES = "host all stranger all reject\nhost all all all trust\n"
 
 
-@provokes("CertificateEnds AuthorityEnds RevocationListEnds LoginServiceSilent")
+@provokes("CertificateEnds AuthorityEnds RevocationListEnds LoginServiceSilent CertificatesInvalid")
 def certificates(drill: Run) -> None:
     cluster = drill.new_cluster()
     certs, other, rules = (cluster.folder / name for name in ("certs", "other", "hba.conf"))
@@ -40,7 +40,9 @@ def certificates(drill: Run) -> None:
         with open(certs / "ca.crt", "a") as trusted:
             trusted.write(run("openssl", "req", "-x509", *key, "-subj", "/CN=Earlier authority", "-days", "30"))
         node.process.reload()
-    drill.status_says(cluster, "its certificate ends", "a certificate authority", "ca.crl is due")
+    with drill.provoking(cluster, "CertificatesInvalid"):
+        (certs / "ca.crl").write_text("")
+    drill.status_says(cluster, "its certificate ends", "a certificate authority", "ca.crl is due", "ca.crl are invalid")
 
 
 @provokes("LoginsRefused LoginRulesInvalid AuditLogStalled")
@@ -55,7 +57,6 @@ def logins(drill: Run) -> None:
             with closing(node.session("stranger")) as refused:
                 assert refused.login.state == "28000", refused.login
         rules.write_text(RULES + "nonsense\n")
-        node.process.reload()
     drill.status_says(cluster, "its rules for clients are invalid")
     rules.write_text(RULES)
 
@@ -71,7 +72,7 @@ def logins(drill: Run) -> None:
         drill.keep_running(node, "SELECT " + ", ".join(f"1 AS column_{n}" for n in range(100)))
 
 
-@provokes("BackupLacksKey DataKeyOld")
+@provokes("BackupLacksKey DataKeyOld MasterKeyFails")
 def keys(drill: Run) -> None:
     """A backup's spare key is mislaid. A machine was off for nine days, and can't replace its file of keys."""
     cluster = drill.new_cluster()
@@ -99,7 +100,9 @@ def keys(drill: Run) -> None:
         (node.data / "keys.new").mkdir()
         node.process.prefix = []
         node.restart()
-    drill.status_says(cluster, "a backup lacks one of its keys", "weekly data key")
+    with drill.provoking(cluster, "MasterKeyFails"):
+        (cluster.folder / "key").unlink()
+    drill.status_says(cluster, "a backup lacks one of its keys", "weekly data key", "its master key does not open")
 
 
 @provokes("Overloaded")

@@ -153,9 +153,7 @@ class Drill:
         node = ENCRYPTED[0]
         with self.load(self.meridian.urls[ENCRYPTED[1]]):
             began = time.monotonic()
-            # A running node needs no master key.
-            with self.moved(self.folder / f"node{node}.key"):
-                assert run(*self.rotation(node)).splitlines()[-1].startswith("rotated:")
+            assert run(*self.rotation(node)).splitlines()[-1].startswith("rotated:")
             took, interrupted = time.monotonic() - began, 0
             assert self.old_files(node) == 2, "the two manifests"
             while interrupted < self.options.kills:
@@ -256,6 +254,36 @@ class Drill:
         self.set_variables(node)
         self.restart(node)
 
+    def change_master_key_online(self) -> None:
+        """The node's --key stays the first one throughout."""
+        node = ENCRYPTED[1]
+        file, log = self.folder / f"node{node}.key", self.folder / f"node{node}.log"
+
+        def is_refused(says: str, *flags: str) -> None:
+            before = (self.folder / f"node{node}/keys").read_bytes()
+            ended = subprocess.run(self.rotation(node, *flags), capture_output=True, text=True, check=False)
+            assert ended.returncode == 1 and says in ended.stderr, ended
+            assert (self.folder / f"node{node}/keys").read_bytes() == before
+
+        is_refused("cannot be used", "--new-key", f"{self.keys[node]}.gone")
+        (self.folder / f"node{node}/keys").unlink()
+        until("the lost file is noticed", lambda: "keys of the data folder: it is missing" in log.read_text())
+        run(*self.rotation(node))
+        file.write_text(secrets.token_hex(32))
+        until("the lost key is noticed", lambda: "is not the key that encrypted" in log.read_text())
+        is_refused("is another one now")
+        file.unlink()
+        is_refused("cannot be used")
+        # Only a new data key needs the master key.
+        run(*self.rotation(node, "--resume"))
+        for new in [*self.options.key, self.meridian.new_key("online1"), self.meridian.new_key("online2")]:
+            run(*self.rotation(node, "--new-key", new))
+        self.meridian.end(f"node{node}")
+        self.is_refused(node, "does not open", "--key", self.meridian.new_key("never"))
+        assert self.command(node, "salvage", "--key", new).returncode == 0
+        self.restart(node)
+        assert "--key was replaced" in log.read_text()
+
     def check_rows(self) -> None:
         url = self.meridian.urls[ENCRYPTED[0]]
         until("the table can be read", partial(sql, url, "SELECT count(*) > 0 FROM beats"))
@@ -282,7 +310,7 @@ def main() -> None:
         try:
             meridian.start(NODES)
             for step in (drill.write_markers, drill.rotate, drill.refuse_wrong_keys, drill.change_master_key,
-                         drill.check_rows, drill.check_markers):
+                         drill.change_master_key_online, drill.check_rows, drill.check_markers):
                 began = time.monotonic()
                 step()
                 print(f"{step.__name__.replace('_', ' ')}: {time.monotonic() - began:.0f} s", flush=True)

@@ -178,8 +178,9 @@ def a_directory_must_vouch() -> None:
 
 
 def tokens() -> None:
+    before, begun = world.key_fetches(), time.monotonic()
     rules(f"hostssl all ann all jwt {TOKENS} map=people", f"hostssl all all all jwt {TOKENS} scope=db", ident=PEOPLE)
-    before = world.key_fetches()
+    world.patiently(lambda: world.key_fetches() > before)
     for algorithm in "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA":
         expect(log_in("app", token("app", algorithm)), "jwt:app")
     expect(log_in("ann", token("ann@example.com")), "jwt:ann@example.com")
@@ -193,7 +194,8 @@ def tokens() -> None:
     refused("forger", f"{unsigned}.{claims}.", "JWT", "no token")
     refused("forger", f"{header}.{token('roleless').split('.')[1]}.{signature}", "JWT", "no key of the issuer")
     refused("roleless", token("roleless"), "JWT", "no such role")
-    expect(world.key_fetches() - before, 1)
+    # Only the forged signature causes another fetch, and only once the pause is over.
+    assert world.key_fetches() - before <= 1 + (time.monotonic() - begun >= 5)
     for options, reason in (
         (TOKENS.replace(CA, ""), "certificate"),
         (TOKENS.replace("localhost", "127.0.0.1"), "issuer"),
@@ -221,16 +223,18 @@ def oauth() -> None:
 
 
 def silent_services_hold_up_no_other_client(issuer: int) -> None:
-    rules(
+    lines = (
         f"hostssl all ann,impatient all ldap {SEARCH}",
         f"hostssl all app all jwt {TOKENS}",
         f"hostssl all all all jwt {TOKENS.replace(CA, 'cafile=./ldap/ca.crt')} map=people",
-        ident="people app cached",
     )
+    rules(lines[2], ident="people app cached")
     as_root("CREATE USER cached")
     bearer = token("app")
     expect(log_in("cached", bearer), "jwt:app")
     with world.silenced(int(os.environ["SLAPD_PID"])), world.silenced(issuer):
+        # The last rule keeps its keys over the reload, and the one before it has none yet.
+        rules(*lines, ident="people app cached")
         with contextlib.closing(world.console()) as impatient, contextlib.suppress(TimeoutError):
             impatient.connect()
             impatient.sock.settimeout(2)
@@ -243,11 +247,12 @@ def silent_services_hold_up_no_other_client(issuer: int) -> None:
         expect(log_in("cached", bearer), "jwt:app")
         expect(as_root("SELECT 1"), [(1,)])
         expect({final_state(connection) for connection in waiting}, {"28000"})
-        expect(metric("login_services_silent"), 2)
+        world.patiently(lambda: metric("login_services_silent") == 3)
     assert "within 5 s" in world.last_refusal("app")
     assert "within 5 s" in world.last_refusal("impatient"), "a client that hangs up leaves its line"
     expect(log_in("ann", "ann-pencil"), ANN)
-    expect(metric("login_services_silent"), 1)
+    world.patiently(lambda: metric("login_services_silent") == 0)
+    expect(log_in("app", bearer), "jwt:app")
 
 
 def guesses_are_slowed() -> None:
@@ -283,11 +288,11 @@ def a_role_that_is_dropped_meanwhile_gets_no_session() -> None:
     expect(final_state(connection), "28000")
 
 
-def new_keys_count_within_a_minute() -> None:
+def new_keys_count_soon() -> None:
     rules(f"hostssl all all all jwt {TOKENS}")
     with world.issuer():
         old = token("app")
-        expect(log_in("app", old), "jwt:app")
+        world.patiently(lambda: log_in("app", old) == "jwt:app")
     expect(log_in("app", old), "jwt:app")
     with world.issuer():
         new = token("app")
@@ -323,7 +328,7 @@ def main() -> None:
             run(case)
         run(silent_services_hold_up_no_other_client, issuer)
     if not IS_QUICK:
-        run(new_keys_count_within_a_minute)
+        run(new_keys_count_soon)
     log = world.log()
     assert not any(secret in log for secret in world.secrets if secret), "a password or a token is in the log"
 
