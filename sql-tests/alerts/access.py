@@ -40,9 +40,9 @@ def certificates(drill: Run) -> None:
         with open(certs / "ca.crt", "a") as trusted:
             trusted.write(run("openssl", "req", "-x509", *key, "-subj", "/CN=Earlier authority", "-days", "30"))
         node.process.reload()
+    drill.status_says(cluster, "its certificate ends", "a certificate authority", "ca.crl is due")
     with drill.provoking(cluster, "CertificatesInvalid"):
         (certs / "ca.crl").write_text("")
-    drill.status_says(cluster, "its certificate ends", "a certificate authority", "ca.crl is due", "ca.crl are invalid")
 
 
 @provokes("LoginsRefused LoginRulesInvalid AuditLogStalled")

@@ -39,7 +39,7 @@ struct List {
 #[derive(Debug, Default)]
 pub struct Lists {
     lists: Vec<List>,
-    /// Trusted authorities that are revoked. A handshake ends its chain at any trusted one, so a peer need not show them.
+    /// Trusted authorities that are revoked. A handshake ends its chain at any trusted one, so peers omit them.
     revoked_authorities: Vec<CertificateDer<'static>>,
 }
 
