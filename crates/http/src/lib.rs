@@ -8,6 +8,7 @@
 pub mod aws;
 mod client;
 mod environment;
+mod listings;
 mod proxy;
 mod renewed;
 mod stores;

@@ -9,7 +9,7 @@ use object_store::client::{
 };
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 
-use crate::{Client, HttpError};
+use crate::{Client, HttpError, listings};
 
 /// Codes of S3 that come with a client error's status, although the same request may succeed later.
 const TRANSIENT: &[&str] = &["IncompleteBody", "OperationAborted", "RequestTimeout"];
@@ -34,6 +34,7 @@ impl HttpConnector for Client {
 #[async_trait]
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, client::HttpError> {
+        let listed = request.uri().query().and_then(listings::elements);
         let answer = self.exchange(request, usize::MAX).await.map_err(|error| {
             let kind = match &error {
                 HttpError::Refused(_) => HttpErrorKind::Unknown,
@@ -45,6 +46,11 @@ impl HttpService for Client {
         })?;
         let (mut parts, body) = answer.into_parts();
         parts.status = meant_status(parts.status, &parts.headers, &body);
+        if let Some(elements) = listed {
+            let listing = listings::without_odd_names(&String::from_utf8_lossy(&body), elements);
+            parts.headers.remove(header::CONTENT_LENGTH);
+            return Ok(HttpResponse::from_parts(parts, listing.into()));
+        }
         Ok(HttpResponse::from_parts(parts, body.into()))
     }
 }

@@ -145,7 +145,9 @@ impl Store {
             }
             "GET" if request.query.contains_key("list-type") => {
                 let after = request.query.get("continuation-token").cloned().unwrap_or_default();
-                let is_next = |name: &&String| name.starts_with(&request.query["prefix"]) && **name > after;
+                let is_next = |name: &&String| {
+                    name.starts_with(request.query.get("prefix").map_or("", String::as_str)) && **name > after
+                };
                 let names: Vec<&String> = files.keys().filter(is_next).take(PAGE).collect();
                 let file = |name: &&String| {
                     format!(

@@ -69,6 +69,17 @@ async fn files_are_written_read_listed_and_removed() {
 }
 
 #[tokio::test]
+async fn odd_names_of_other_programs_are_not_listed() {
+    let store = Arc::new(Store::default());
+    let names = ["a//b", "a/../b", "a/./b", "a\tb", "a&#x1;b", "mine", "z//"];
+    store.files.lock().unwrap().extend(names.map(|name| (name.to_owned(), vec![0])));
+    for (scheme, variables) in logins(&serve(&store).await) {
+        let folder = open(&format!("{scheme}://bucket"), &variables).unwrap();
+        assert_eq!(folder.list("").await.unwrap(), [("mine".to_owned(), 1)], "{scheme}");
+    }
+}
+
+#[tokio::test]
 async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
     let store = Arc::new(Store::default());
     for (scheme, variables) in logins(&serve(&store).await) {
