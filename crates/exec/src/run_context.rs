@@ -96,6 +96,8 @@ pub struct RunProfile {
     pub search_path: Arc<[String]>,
     /// `row_security`
     pub row_security: bool,
+    /// `import_rows`. It does not hold for an owner's code.
+    pub imports_rows: bool,
     /// `createrole_self_grant`
     pub self_grant: meridian_plan::role::SelfGrant,
     /// The version whose limits on rights apply: the later of `postgres_version` and the cluster's default.
@@ -132,6 +134,7 @@ impl Default for RunProfile {
             formats: Formats::default(),
             search_path: Arc::new([]),
             row_security: true,
+            imports_rows: false,
             self_grant: Default::default(),
             rights_version: PostgresVersion::default(),
             checks_bodies: true,
@@ -156,6 +159,7 @@ impl RunProfile {
             role: owner.role.clone(),
             is_unlisted: self.is_unlisted && self.role == owner.role,
             is_restricted: self.is_restricted || owner.is_restricted,
+            imports_rows: false,
             ..self.clone()
         }
     }
@@ -174,6 +178,7 @@ impl RunProfile {
             formats,
             search_path,
             row_security,
+            imports_rows,
             self_grant,
             rights_version,
             checks_bodies,
@@ -191,6 +196,7 @@ impl RunProfile {
             && self.postgres_version == *postgres_version
             && self.search_path == *search_path
             && self.row_security == *row_security
+            && self.imports_rows == *imports_rows
             && self.self_grant == *self_grant
             && self.rights_version == *rights_version
             && self.checks_bodies == *checks_bodies
@@ -304,7 +310,12 @@ impl RunContext {
             random_serials: profile.random_serials,
             checks_bodies: profile.checks_bodies,
             body_rules: profile.body_rules,
-            steering: Steering { enabled: profile.plan_methods, values: &[], settings: &[] },
+            steering: Steering {
+                enabled: profile.plan_methods,
+                values: &[],
+                settings: &[],
+                imports_rows: profile.imports_rows,
+            },
         })
     }
 }

@@ -166,6 +166,8 @@ pub struct Steering<'a> {
     pub values: &'a [Datum],
     /// The values that `current_setting` is expected to give, such as the tenant in a policy.
     pub settings: &'a [CustomSetting],
+    /// `import_rows`
+    pub imports_rows: bool,
 }
 
 /// The name of a setting in lower case, and its value.

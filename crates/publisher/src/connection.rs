@@ -123,10 +123,14 @@ impl Connection {
             ("user", target.user.as_str()),
             ("database", target.database.as_str()),
             ("client_encoding", "UTF8"),
-            ("DateStyle", "ISO"),
-            ("IntervalStyle", "postgres"),
-            ("extra_float_digits", "3"),
         ];
+        if !target.keeps_formats {
+            parameters.extend([
+                ("DateStyle", "ISO"),
+                ("IntervalStyle", "postgres"),
+                ("extra_float_digits", "3"),
+            ]);
+        }
         parameters.extend(target.application.as_deref().map(|name| ("application_name", name)));
         parameters.extend(target.options.as_deref().map(|options| ("options", options)));
         if replicates {

@@ -21,3 +21,6 @@ pub use connection::{Connection, Stream, Streamed};
 pub use error::PublisherError;
 pub use target::{Keepalive, ServerKind, Target, TlsMode};
 pub use tls::encrypt;
+
+/// The beginning of the name that an import gives to its subscription, publication and slot.
+pub const IMPORT_PREFIX: &str = "meridian_import_";

@@ -68,6 +68,8 @@ pub struct Target {
     pub password: Option<String>,
     /// A server that lets the client in without asking for the password is refused.
     pub needs_password: bool,
+    /// The session keeps the server's formats of dates, intervals and floats, which may be ambiguous or inexact.
+    pub keeps_formats: bool,
     /// The database; the user's name where none is given.
     pub database: String,
     /// `application_name`
@@ -178,6 +180,7 @@ impl Target {
             user: String::new(),
             password: None,
             needs_password: false,
+            keeps_formats: false,
             database: String::new(),
             application: None,
             options: None,

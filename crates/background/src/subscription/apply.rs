@@ -5,42 +5,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    Authority, Followed, FollowedTable, Identity, LastCommit, Regions, ReplicaIdentity, Subscription,
-    TableDesc, TableRef, quote_ident,
+    Authority, Followed, FollowedTable, Identity, LastCommit, Regions, Subscription, TableRef, Timing,
+    quote_ident,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use meridian_exec::{Owner, Subscriptions};
-use meridian_publisher::{Change, Remote, Row, Value};
+use meridian_publisher::{Change, Remote, Value};
 use meridian_session::subscriptions::publisher_error;
 use meridian_session::{BindParams, Flow, Session, TransactionStatus};
 use meridian_stream::Lsn;
 
+use super::find::{Table, condition, found, name, names, own_key, redrawn, value};
 use super::identity::{Publisher, check_log, forked};
-use super::regions;
 use super::regions::SentRegion;
+use super::{import, regions};
 use crate::sink::NoSink;
 
 /// So many transactions of the publisher are committed together where they wait already. What readers see stays a state that the
 /// publisher had.
 const TOGETHER_MAX: u32 = 64;
-
-/// A table that rows come for.
-struct Table {
-    remote: Remote,
-    /// As statements name it.
-    name: String,
-    /// The version of the catalog in which the table was looked up last; the fields below are of that one.
-    looked_up: Option<u64>,
-    /// `ONLY `, unless it is partitioned: the changes of inheriting tables come under their own names.
-    only: &'static str,
-    /// Changes from this place on are not in the copy; `None` for a table that is not followed.
-    from: Option<u64>,
-    /// The publisher's columns that are `GENERATED ALWAYS AS IDENTITY` here.
-    drawn: Vec<usize>,
-    /// The publisher's columns that make up the key of the table here, if old rows come with all of them.
-    own_key: Option<Vec<usize>>,
-    region: Option<SentRegion>,
-}
 
 /// A copy of a table that the publisher has begun to send.
 pub(super) struct OpenCopy {
@@ -69,25 +52,20 @@ pub(super) struct Applier {
     kept: u64,
     /// The owner of a table in whose role statements run, if not in that of the subscription's owner.
     acting_as: Option<String>,
-}
-
-/// A condition with the values that it is about.
-struct Condition {
-    columns: Vec<usize>,
-    values: Vec<Option<Bytes>>,
-}
-
-fn value(value: &Value) -> Option<Bytes> {
-    match value {
-        Value::Text(text) => Some(text.clone()),
-        Value::Null | Value::Unchanged => None,
-    }
+    is_import: bool,
+    /// A table that has had a change has a deferrable unique or exclusion constraint.
+    has_deferrable: bool,
+    /// The open transaction checks these at its commit.
+    is_deferring: bool,
 }
 
 impl Applier {
     pub(super) fn new(session: Session, subscription: Subscription, mut followed: Followed) -> Self {
         followed.look_up(&session.snapshot(), subscription.database);
         Applier {
+            is_import: import::is_import(&subscription, &session.snapshot()),
+            has_deferrable: false,
+            is_deferring: false,
             session,
             subscription,
             kept: followed.place,
@@ -140,17 +118,26 @@ impl Applier {
     async fn begin(&mut self) -> Result<()> {
         if self.session.status() == TransactionStatus::Idle {
             self.say("BEGIN").await?;
+            self.is_deferring = false;
+        }
+        // One statement of the publisher arrives as a change for each row, and only the last may restore such a key.
+        if self.has_deferrable && !self.is_deferring {
+            self.say("SET CONSTRAINTS ALL DEFERRED").await?;
+            self.is_deferring = true;
         }
         Ok(())
     }
 
-    /// With `run_as_owner = false`, makes the following statements run as the owner of a table. Its triggers thus get no
+    /// `true` if a table whose rows come with so many columns is changed as its own owner.
+    fn needs_owner(&self, table: &TableRef, sent: usize) -> bool {
+        self.subscription.options.runs_as_table_owner || self.is_import && import::runs_defaults(table, sent)
+    }
+
+    /// Makes the following statements run as the owner of a table. Its triggers thus get no
     /// privileges of the subscription's owner. `None` ends that.
     fn act_for(&mut self, table: Option<TableRef>) -> Result<()> {
         let owner = table.map(|table| table.owner.clone());
-        let owner = owner.filter(|owner| {
-            self.subscription.options.runs_as_table_owner && *owner != self.subscription.owner
-        });
+        let owner = owner.filter(|owner| *owner != self.subscription.owner);
         if owner == self.acting_as {
             return Ok(());
         }
@@ -160,6 +147,8 @@ impl Applier {
             who.check_gives_to(&catalog, owner, PostgresVersion::V18)?;
         }
         let restricted = owner.as_deref().map(|role| Owner { role: role.into(), is_restricted: true });
+        // One owner's code must not choose the search path of the next.
+        self.session.view().settings.lock().reset_all();
         self.session.view().settings.lock().set_owner(restricted);
         self.acting_as = owner;
         Ok(())
@@ -168,16 +157,18 @@ impl Applier {
     /// The same for the tables that the publisher knows by these numbers. One statement has one role, so tables of several
     /// owners are changed as the subscription's owner, unless that would run their triggers.
     fn act_for_remote(&mut self, ids: &[u32]) -> Result<()> {
-        if !self.subscription.options.runs_as_table_owner {
+        if !self.subscription.options.runs_as_table_owner && !self.is_import {
             return Ok(());
         }
         let (catalog, database) = (self.session.snapshot(), self.subscription.database);
         let named = |table: &Table| {
             FollowedTable::named(&catalog, database, (&table.remote.schema, &table.remote.name))
+                .map(|own| (own, table.remote.columns.len()))
         };
         let mut own: Vec<TableRef> = Vec::new();
         for id in ids {
-            own.extend(self.wanted(*id)?.and_then(named));
+            let table = self.wanted(*id)?.and_then(named);
+            own.extend(table.filter(|(own, sent)| self.needs_owner(own, *sent)).map(|(own, _)| own));
         }
         if own.iter().all(|table| table.owner == own[0].owner) {
             return self.act_for(own.pop());
@@ -218,7 +209,7 @@ impl Applier {
         let table = &self.followed.tables[at];
         let name = format!("{}.{}", quote_ident(&table.schema), quote_ident(&table.name));
         let own = table.local(&self.session.snapshot(), self.subscription.database);
-        self.act_for(own)?;
+        self.act_for(own.filter(|own| self.needs_owner(own, import::count_columns(&columns))))?;
         self.begin().await?;
         if self.say(&format!("COPY {name} ({columns}) FROM STDIN")).await? != Flow::CopyIn {
             return Err(SqlError::internal("COPY asks for no data"));
@@ -338,6 +329,7 @@ impl Applier {
             Change::Insert(id, _) | Change::Update(id, ..) | Change::Delete(id, _) => {
                 self.act_for_remote(&[*id])?
             }
+            Change::Truncate { .. } if self.is_import => self.act_for(None)?,
             Change::Truncate { tables, .. } => self.act_for_remote(tables)?,
             _ => {}
         }
@@ -415,21 +407,34 @@ impl Applier {
                     self.run(sql, condition.values).await?;
                 }
             }
-            Change::Truncate { tables, restarts } => {
-                let mut names = Vec::with_capacity(tables.len());
-                for id in tables {
-                    names.extend(self.wanted(id)?.map(|table| format!("{}{}", table.only, table.name)));
-                }
-                if !names.is_empty() {
-                    self.begin().await?;
-                    let restart = if restarts { " RESTART IDENTITY" } else { "" };
-                    // Never CASCADE: the publisher lists all that it has emptied, and other tables here are not its own.
-                    self.say(&format!("TRUNCATE {}{restart}", names.join(", "))).await?;
-                }
-            }
+            Change::Truncate { tables, restarts } => self.truncate(&tables, restarts).await?,
             Change::Other => {}
         }
         Ok(())
+    }
+
+    async fn truncate(&mut self, ids: &[u32], restarts: bool) -> Result<()> {
+        let (catalog, database) = (self.session.snapshot(), self.subscription.database);
+        let (mut names, mut own) = (Vec::new(), Vec::new());
+        for id in ids {
+            if let Some(Table { only, name, remote, .. }) = self.wanted(*id)? {
+                names.push(format!("{only}{name}"));
+                own.extend(FollowedTable::named(&catalog, database, (&remote.schema, &remote.name)));
+            }
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+        self.begin().await?;
+        if self.is_import && import::is_referenced(&catalog, &own) {
+            for name in names {
+                self.say(&format!("DELETE FROM {name}")).await?;
+            }
+            return Ok(());
+        }
+        let restart = if restarts { " RESTART IDENTITY" } else { "" };
+        // Never CASCADE: the publisher lists all that it has emptied, and other tables here are not its own.
+        self.say(&format!("TRUNCATE {}{restart}", names.join(", "))).await.map(drop)
     }
 
     fn meet(&mut self, remote: Remote) {
@@ -473,7 +478,10 @@ impl Applier {
                     .iter()
                     .any(|c| c.name == columns[*at].name && c.identity == Some(Identity::Always))
             };
-            table.drawn = (0..columns.len()).filter(is_drawn).collect();
+            let may_set = self.is_import && !import::runs_defaults(&own, columns.len());
+            table.drawn = (0..columns.len()).filter(|at| !may_set && is_drawn(at)).collect();
+            let mut indexes = catalog.descendants(own.id).into_iter().chain([&own]).flat_map(|t| &t.indexes);
+            self.has_deferrable |= indexes.any(|index| index.timing() != Timing::Immediate);
             table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
             table.own_key = own_key(&own, &table.remote);
             table.region = SentRegion::of(&catalog, &own, &table.remote);
@@ -505,81 +513,5 @@ impl Applier {
             tracing::debug!(statement, "a change of {} met no row", self.subscription.name);
         }
         Ok(())
-    }
-}
-
-fn name(remote: &Remote, at: usize) -> String {
-    quote_ident(&remote.columns[at].name)
-}
-
-fn names(remote: &Remote, columns: &[usize]) -> String {
-    columns.iter().map(|at| name(remote, *at)).collect::<Vec<_>>().join(", ")
-}
-
-/// A query that finds the row if an update changes one of these identity columns, with its values and the error for that
-/// case. The publisher sends no old values of them, and no statement can set them.
-fn redrawn(
-    table: &Table,
-    condition: &Condition,
-    columns: Vec<usize>,
-    row: &Row,
-) -> Option<(String, Vec<Option<Bytes>>, SqlError)> {
-    if columns.is_empty() {
-        return None;
-    }
-    let differs = columns.iter().zip(1..).map(|(at, n)| format!("{} <> ${n}", name(&table.remote, *at)));
-    let (differs, found) = (differs.collect::<Vec<_>>().join(" OR "), found(table, condition, columns.len()));
-    let query = format!("SELECT FROM {}{} WHERE ({differs}) AND {found}", table.only, table.name);
-    let values = columns.iter().map(|at| value(&row[*at])).chain(condition.values.iter().cloned()).collect();
-    let what = format!("following an update of a GENERATED ALWAYS identity column of {}", table.name);
-    Some((query, values, SqlError::unsupported(what).with_hint("Make it GENERATED BY DEFAULT here.")))
-}
-
-fn own_key(own: &TableDesc, remote: &Remote) -> Option<Vec<usize>> {
-    let index = match own.replica_identity() {
-        ReplicaIdentity::Index(index) => index,
-        ReplicaIdentity::Full | ReplicaIdentity::Nothing => own.key_index()?,
-    };
-    let sent = |name: &str| remote.columns.iter().position(|column| column.is_key && column.name == name);
-    index.columns.iter().map(|part| sent(&own.columns[own.ordinal(part.column)].name)).collect()
-}
-
-/// The condition that finds an old row. The table's own key comes first, as in PostgreSQL: under REPLICA IDENTITY FULL
-/// other columns may differ here, since the values that ALTER TABLE computes are not sent.
-fn condition(Table { remote, own_key, .. }: &Table, row: &Row) -> Result<Condition> {
-    let identity = || (0..remote.columns.len()).filter(|at| remote.columns[*at].is_key).collect();
-    let columns = own_key.clone().unwrap_or_else(identity);
-    if columns.is_empty() || row.len() != remote.columns.len() {
-        let message = format!(
-            "publisher did not send replica identity column expected by the logical replication target relation \"{}.{}\"",
-            remote.schema, remote.name
-        );
-        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-    }
-    let values = columns.iter().map(|at| value(&row[*at])).collect();
-    Ok(Condition { columns, values })
-}
-
-/// The condition as text, whose first parameter comes behind `before` others. NULL is a value of a row that is known by all of it.
-fn found(table: &Table, condition: &Condition, before: usize) -> String {
-    let remote = &table.remote;
-    let part = |(n, at): (usize, &usize)| {
-        let name = name(remote, *at);
-        match condition.values[n] {
-            Some(_) => format!("{name} = ${}", before + n + 1),
-            // The parameter has to have a type, and is NULL.
-            None => format!("{name} IS NULL AND ${}::text IS NULL", before + n + 1),
-        }
-    };
-    let found = condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ");
-    match remote.is_known_by_all && table.own_key.is_none() {
-        // The publisher sends a change for each one of several rows that are alike.
-        true => {
-            format!(
-                "{found} AND ctid = (SELECT ctid FROM {}{} WHERE {found} LIMIT 1)",
-                table.only, table.name
-            )
-        }
-        false => found,
     }
 }

@@ -16,6 +16,7 @@ use tokio::time::MissedTickBehavior;
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
 use super::identity::{confirmed_place, identify, start_error};
+use super::import;
 use super::lag::Lag;
 use super::regions::{ask_for_regions, select_list};
 use super::resent::Resent;
@@ -112,7 +113,7 @@ async fn follow(
         return Ok(());
     };
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-    let settings = vec![
+    let mut settings = vec![
         setting("application_name", &subscription.name),
         setting("session_replication_role", "replica"),
         // A conflict is met by beginning anew at the last place.
@@ -121,6 +122,9 @@ async fn follow(
         // A policy must refuse a change, and not hide its row.
         setting("row_security", "off"),
     ];
+    if import::is_import(subscription, &catalog) {
+        settings.extend(import::SETTINGS.map(|(name, value)| setting(name, value)));
+    }
     let login = LoginBehind::of_owner(&catalog, &subscription.owner);
     if login == LoginBehind::Unlisted && subscription.options.is_delegated {
         let message = format!("role \"{}\" does not exist", subscription.owner);

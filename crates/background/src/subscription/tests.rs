@@ -163,6 +163,26 @@ async fn a_row_that_comes_with_all_old_values_is_found_by_its_key() {
 }
 
 #[tokio::test]
+async fn a_deferrable_key_is_checked_at_the_commit() {
+    let mut f = Following::new().await;
+    run(&mut f.client, "ALTER TABLE t ADD v int UNIQUE DEFERRABLE").await;
+    run(&mut f.client, "INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    let columns = ["id", "v"].map(|name| Column { name: name.into(), is_key: name == "id" }).into();
+    let remote = Remote { id: 1, schema: "public".into(), name: "t".into(), columns, is_known_by_all: false };
+    let set = |id: &'static str, v: &'static str| {
+        Change::Update(1, None, vec![Value::Text(id.into()), Value::Text(v.into())])
+    };
+    let swap = [Change::Begin(1), Change::Table(remote), set("1", "2"), set("2", "1"), Change::Commit(2)];
+    for change in swap.into_iter().chain([Change::Begin(3), set("1", "1")]) {
+        f.applier.apply(change, false).await.unwrap();
+    }
+    assert_eq!(
+        f.applier.apply(Change::Commit(4), false).await.unwrap_err().state,
+        SqlState::UNIQUE_VIOLATION
+    );
+}
+
+#[tokio::test]
 async fn a_subscriber_with_rows_stays_with_its_publisher() {
     let mut f = Following::new().await;
     let store = Subscriptions::new(f.world.factory.services().kv.clone());

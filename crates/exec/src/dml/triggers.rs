@@ -87,7 +87,13 @@ impl Triggers {
             return None;
         }
         let is_replica = stmt.session.is_replica();
-        let role: Option<Arc<str>> = stmt.eval.postgres_version().is_18().then(|| stmt.session.user().into());
+        let profile = stmt.session.profile();
+        if profile.imports_rows {
+            return None;
+        }
+        // A subscription may act for another table's owner by the time of its commit.
+        let keeps_role = stmt.eval.postgres_version().is_18() || profile.is_restricted;
+        let role: Option<Arc<str>> = keeps_role.then(|| stmt.session.user().into());
         let enabled = all.iter().filter(|t| t.enabled.holds_for(is_replica) && is_wanted(t));
         let all = enabled.filter_map(|desc| {
             let function = match stmt.catalog.object(desc.function) {

@@ -123,7 +123,9 @@ impl Binder<'_> {
             let ast = crate::parse::parse_expression(&check.expr)?;
             // The check has its own mark, whichever definition casts to the domain.
             let (condition, _) = self.with_mark(false, |b| b.value_condition(&ast, &domain.base))?;
-            rules.checks.push((check.name.clone(), condition));
+            if self.enforces(&condition, check.validated) {
+                rules.checks.push((check.name.clone(), condition));
+            }
         }
         Ok(())
     }

@@ -56,6 +56,7 @@ mod func;
 mod group;
 mod home_key;
 mod hstore;
+mod imported;
 mod inheritance;
 mod inline;
 mod inline_rows;

@@ -163,7 +163,10 @@ impl Binder<'_> {
             let ast = crate::parse::parse_expression(&text)?;
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| binder.condition(&ast, &mut Cx::new(&scope, Clause::Check));
-            out.push((name, virtual_columns.expanded(self.without_column_privileges(bind)?)));
+            let condition = virtual_columns.expanded(self.without_column_privileges(bind)?);
+            if self.enforces(&condition, table.check_named(&name).is_some_and(|check| check.validated)) {
+                out.push((name, condition));
+            }
         }
         out.extend(self.partition_checks(table, cols)?);
         Ok(out)

@@ -305,7 +305,9 @@ impl Binder<'_> {
             let default = self.assigned_default(&table.columns[place.ordinal])?;
             return Ok((place, default));
         }
-        refuse_generated(table, place.ordinal, name)?;
+        if !self.overrides_identity(&table.columns[place.ordinal]) {
+            refuse_generated(table, place.ordinal, name)?;
+        }
         let bound = self.expr(value, &mut Cx::new(scope, Clause::UpdateSource))?;
         let value = self.assign_to(&place, table, bound, position(value))?;
         Ok((place, value))

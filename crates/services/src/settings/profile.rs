@@ -60,6 +60,7 @@ impl Settings {
             formats: self.formats(),
             search_path: list::split(&self.value("search_path")).unwrap_or_default().into(),
             row_security: is_on("row_security"),
+            imports_rows: is_on("import_rows"),
             self_grant: SelfGrant { inherits: grants_itself("inherit"), may_set: grants_itself("set") },
             checks_bodies: is_on("check_function_bodies"),
             body_rules: BodyRules { has_escapes: !is_on("standard_conforming_strings"), shadowing },

@@ -269,6 +269,7 @@ pub static SETTINGS: &[Setting] = &[
     user("idle_in_transaction_session_timeout", "0", milliseconds(0)),
     user("idle_session_timeout", "0", milliseconds(0)),
     guarded("ignore_checksum_failure", "off", B),
+    superuser("import_rows", "off", B),
     Setting { kind: B, ..internal_reported("in_hot_standby", "off") },
     Setting { kind: B, ..internal_reported("integer_datetimes", "on") },
     reported(
