@@ -32,6 +32,7 @@ killed_at() { # words, arguments
     says "$1"
 }
 traces() { sql "$shop" -c "SELECT (SELECT count(*) FROM pg_replication_slots WHERE NOT temporary), count(*) FROM pg_publication"; }
+ids() { sed -n 's/.* finish --accept //p' said | paste -sd,; }
 agree() { expect "$(sql "$shop" -c "$1")" "$(sql "$copy" -c "$1")"; }
 
 echo "obstacles"
@@ -100,11 +101,10 @@ sql "$copy" <<'SQL' >/dev/null
 UPDATE kinds SET n = 0.3 WHERE id = 13; INSERT INTO derived SELECT * FROM derived; SELECT lo_create(1);
 SQL
 step 1 finish
-says 'rows of table public.kinds: both sides have 13' 'rows of table public.derived: the source has 2, and the target 4' \
-    'large objects: the source has 3, and the target 4'
-expect 3 "$(grep -c '^differs' said)"
+says 'rows of table public.kinds: both sides have 13' 'rows of table public.derived: the source has 2, and the target 4'
+expect 2 "$(grep -c '^differs' said)"
 expect '2|2' "$(traces)"
-sql "$copy" -c 'SELECT lo_unlink(1)' >/dev/null
+agree 'SELECT count(*) FROM pg_largeobject_metadata'
 late='REVOKE SELECT ON kinds FROM clerks; ALTER TABLE log ALTER part SET DEFAULT 0;
       CREATE OR REPLACE VIEW totals_seen AS SELECT * FROM totals WHERE n > 0'
 late+="; DROP INDEX open_orders; CREATE INDEX open_orders ON orders (total) WHERE id > 0;
@@ -115,14 +115,18 @@ late+="; DROP INDEX open_orders; CREATE INDEX open_orders ON orders (total) WHER
       CREATE OR REPLACE FUNCTION gross(net numeric) RETURNS numeric LANGUAGE sql AS 'SELECT net * 1.2'"
 sql "$shop" -c "$late"
 killed_at 'public.kinds is copied' finish --copy public.kinds
-step 0 finish --copy public.derived --leave-behind
-says 'the rights on public.kinds' 'view public.totals_seen has another query' 'the default of column public.log.part'
-says 'index open_orders on public.orders:' 'constraint sane on' 'constraint orders_kind_fkey on' 'column public.orders.clerk:' \
-    'behind: trigger grown on' 'the state of trigger grown' 'policy late on' 'policy own on' 'body of function public.gross'
-expect 12 "$(grep -c '^stays behind' said)"
-sql "$copy" -c "$late"
+step 1 finish --copy public.derived --leave-behind
+says 'the rights on TABLE kinds' 'view public.totals_seen' 'source: part integer DEFAULT 0' 'index public.open_orders' \
+    'source: CONSTRAINT sane' 'orders orders_kind_fkey' 'source: clerk name NOT NULL' 'source: CREATE TRIGGER grown' \
+    'DISABLE TRIGGER grown' 'policy public.base late' 'policy public.orders own' 'function public.gross'
+expect 10 "$(grep -c '^differs' said)"
+step 0 finish --leave-behind --accept "$(ids)"
 expect '1|1' "$(traces)"
-step 0 finish
+sql "$copy" -c "$late" -c 'SELECT lo_create(1)' >/dev/null
+step 1 finish --leave-behind
+says 'large objects: the source has 3, and the target 4'
+sql "$copy" -c 'SELECT lo_unlink(1)' >/dev/null
+step 0 finish --leave-behind
 says 'only compared'
 step 1 start --leave-behind
 says 'other contents'

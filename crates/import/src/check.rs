@@ -3,13 +3,13 @@
 use meridian_publisher::Connection;
 
 use crate::error::Result;
-use crate::findings::Findings;
+use crate::findings::{Findings, Weight};
 use crate::link::{self, Link, THIS_DATABASE};
 use crate::server::Server;
 use crate::sides::Sides;
 use crate::sql::{LABEL, user_relations};
 use crate::tables::{self, Name, Tables};
-use crate::{database, objects, programs, roles, routes};
+use crate::{database, long_keys, objects, programs, roles, routes};
 
 /// The oldest release whose system tables have all that the import asks for.
 const OLDEST_SOURCE: u32 = 14;
@@ -20,6 +20,8 @@ pub(crate) struct Checked {
     pub(crate) tables: Tables,
     /// The tables that the stream carries.
     pub(crate) published: Vec<Name>,
+    /// The indexes that stay behind for their long keys.
+    pub(crate) too_long: Vec<Name>,
 }
 
 pub(crate) async fn check(sides: &mut Sides) -> Result<Checked> {
@@ -40,6 +42,10 @@ pub(crate) async fn check(sides: &mut Sides) -> Result<Checked> {
     objects::check(sides, &mut findings).await?;
     let tables = tables::list(&mut sides.source).await?;
     let published = routes::published(&mut sides.source, &tables, &mut findings).await?;
+    // Missing rights would fail these scans.
+    let may_read = findings.ids(Weight::Obstacle).is_empty();
+    let too_long =
+        if may_read { long_keys::check(&mut sides.source, &mut findings).await? } else { Vec::new() };
     println!(
         "database {} of PostgreSQL {} goes into database {}; tables: {}",
         sides.source.address.database,
@@ -47,7 +53,7 @@ pub(crate) async fn check(sides: &mut Sides) -> Result<Checked> {
         sides.database,
         tables.len()
     );
-    Ok(Checked { findings, tables, published })
+    Ok(Checked { findings, tables, published, too_long })
 }
 
 async fn is_meridian(server: &mut Server) -> Result<bool> {
@@ -59,6 +65,8 @@ pub(crate) async fn wrong_server(sides: &mut Sides) -> Result<Option<String>> {
     let Sides { source, target, .. } = sides;
     Ok(if !is_meridian(target).await? {
         Some("the target is not a Meridian cluster".to_owned())
+    } else if !target.is_true("current_setting('import_rows', true) IS NOT NULL").await? {
+        Some("the cluster runs an older release than this program: upgrade it first".to_owned())
     } else if is_meridian(source).await? {
         Some("the source is a Meridian cluster: use BACKUP and RESTORE".to_owned())
     } else if source.major() < OLDEST_SOURCE {
@@ -134,7 +142,16 @@ async fn check_rights(source: &mut Server, findings: &mut Findings) -> Result<()
                                  current_user, {LABEL}, o.relowner::regrole)
          FROM {0} AND o.relkind = 'r' AND NOT pg_has_role(o.relowner, 'USAGE')
          UNION ALL SELECT format('policies hide rows of table %s from role %I, which needs BYPASSRLS', {LABEL}, current_user)
-         FROM {0} AND o.relkind = 'r' AND row_security_active(o.oid)",
+         FROM {0} AND o.relkind = 'r' AND row_security_active(o.oid)
+         UNION ALL SELECT format('role %I may not read %s', current_user, {LABEL}) FROM {0} AND o.relkind IN ('r', 'p', 'S')
+         AND NOT (has_table_privilege(o.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))
+         UNION ALL SELECT format('role %I may not read %s large objects of role %s, such as %s',
+                                 current_user, count(*), lomowner::regrole, min(oid))
+         FROM pg_largeobject_metadata
+         WHERE NOT current_setting('is_superuser')::bool AND NOT current_setting('lo_compat_privileges')::bool
+         AND NOT EXISTS (SELECT FROM aclexplode(coalesce(lomacl, acldefault('L', lomowner)))
+                         WHERE privilege_type = 'SELECT' AND (grantee = 0 OR pg_has_role(grantee, 'USAGE')))
+         GROUP BY lomowner",
         user_relations()
     );
     source.column(&sql).await?.into_iter().for_each(|text| findings.obstacle(text));

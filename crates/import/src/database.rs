@@ -1,10 +1,14 @@
 //! The database itself: its locale, owner and rights.
 
+use crate::definitions;
 use crate::error::Result;
-use crate::findings::Findings;
+use crate::findings::{Findings, Weight};
 use crate::server::Server;
 use crate::sides::{Sides, has_rules_of_18};
 use crate::sql::{ident, literal};
+
+/// Operators give the source this connection limit to stop its writers.
+const CLOSED: &str = "0";
 
 struct Locale {
     /// `c` for libc, `i` for ICU, `b` for the built-in one.
@@ -105,11 +109,26 @@ pub(crate) async fn check(sides: &mut Sides, findings: &mut Findings) -> Result<
             locale.collate
         ));
     }
-    if sides.source.value("SHOW server_encoding").await? == "SQL_ASCII" {
+    let encoding = sides.source.value("SHOW server_encoding").await?;
+    if encoding != "UTF8" {
+        findings.note(format!("a client that names no client_encoding gets UTF8 instead of {encoding}"));
+    }
+    if encoding == "SQL_ASCII" {
         findings
             .note("the encoding is SQL_ASCII: a text that is not valid UTF-8 will stop the copy".to_owned());
     }
     Ok(())
+}
+
+/// Creates a database with the source's locale.
+pub(crate) async fn create_like_source(sides: &mut Sides, name: &str, options: &str) -> Result<()> {
+    let locale = Locale::of(&mut sides.source).await?;
+    let clauses = if locale.is_known_to(&mut sides.target).await? { locale.clauses() } else { String::new() };
+    let name = ident(name);
+    sides
+        .target
+        .run(&format!("CREATE DATABASE {name} TEMPLATE template0 ENCODING 'UTF8' {clauses} {options}"))
+        .await
 }
 
 /// Creates the target's database if it is missing, and moves the session there.
@@ -117,27 +136,26 @@ pub(crate) async fn create(sides: &mut Sides) -> Result<()> {
     if sides.has_database() {
         return Ok(());
     }
-    let locale = Locale::of(&mut sides.source).await?;
-    let clauses = if locale.is_known_to(&mut sides.target).await? { locale.clauses() } else { String::new() };
-    let name = ident(&sides.database);
-    sides.target.run(&format!("CREATE DATABASE {name} TEMPLATE template0 ENCODING 'UTF8' {clauses}")).await?;
+    let name = sides.database.clone();
+    create_like_source(sides, &name, "").await?;
     println!("database {} is created", sides.database);
     sides.enter_database().await
 }
 
-/// Gives the target's database the source's owner, rights, limit and comment.
-pub(crate) async fn copy_properties(sides: &mut Sides) -> Result<()> {
-    let Sides { source, target, database } = sides;
+/// Gives the target's database the source's owner, rights, limit and comment. Only the first start revokes
+/// rights, since the source may later revoke CONNECT to stop its writers.
+pub(crate) async fn copy_properties(sides: &mut Sides, is_first: bool) -> Result<()> {
+    let Sides { source, target, database, renames } = sides;
     let name = ident(database);
     let own = "pg_database d WHERE datname = current_database()";
     let sql = format!(
         "SELECT pg_get_userbyid(datdba), datconnlimit, shobj_description(oid, 'pg_database') FROM {own}"
     );
     let [owner, limit, comment] = source.row::<3>(&sql).await?;
-    let mut statements = vec![
-        format!("ALTER DATABASE {name} OWNER TO {}", ident(&owner)),
-        format!("ALTER DATABASE {name} CONNECTION LIMIT {limit}"),
-    ];
+    let mut statements = vec![format!("ALTER DATABASE {name} OWNER TO {}", ident(&renames.of(&owner)))];
+    if limit != CLOSED {
+        statements.push(format!("ALTER DATABASE {name} CONNECTION LIMIT {limit}"));
+    }
     if !comment.is_empty() {
         statements.push(format!("COMMENT ON DATABASE {name} IS {}", literal(&comment)));
     }
@@ -149,16 +167,40 @@ pub(crate) async fn copy_properties(sides: &mut Sides) -> Result<()> {
          FROM aclexplode((SELECT datacl FROM {own})) a LEFT JOIN pg_roles r ON r.oid = a.grantee"
     );
     let rights = source.rows::<3>(&sql).await?;
-    if !rights.is_empty() {
+    if is_first && !rights.is_empty() {
         statements.push(format!("REVOKE ALL ON DATABASE {name} FROM PUBLIC"));
     }
     for [privilege, role, is_grantable] in rights {
-        let role = if role.is_empty() { "PUBLIC".to_owned() } else { ident(&role) };
+        let role = if role.is_empty() { "PUBLIC".to_owned() } else { ident(&renames.of(&role)) };
         let option = if is_grantable == "t" { " WITH GRANT OPTION" } else { "" };
         statements.push(format!("GRANT {privilege} ON DATABASE {name} TO {role}{option}"));
     }
     for statement in &statements {
         target.run(statement).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn compare(sides: &mut Sides, findings: &mut Findings) -> Result<()> {
+    let sql = format!(
+        "SELECT {}, {}, datconnlimit, shobj_description(oid, 'pg_database') FROM pg_database WHERE datname = current_database()",
+        sides.renames.sql("pg_get_userbyid(datdba)"),
+        definitions::rights("coalesce(datacl, acldefault('d', datdba))", "datdba", &sides.renames)
+    );
+    let (wanted, found) = (sides.source.row::<4>(&sql).await?, sides.target.row::<4>(&sql).await?);
+    for ((subject, wanted), found) in
+        ["owner", "rights", "connection limit", "comment"].iter().zip(wanted).zip(found)
+    {
+        let weight = match *subject {
+            _ if wanted == found => continue,
+            "connection limit" if wanted == CLOSED => Weight::Note,
+            "comment" => Weight::Kept,
+            _ => Weight::Difference,
+        };
+        findings.tell(
+            weight,
+            format!("the {subject} of the database: the source has '{wanted}', and the target '{found}'"),
+        );
     }
     Ok(())
 }

@@ -8,15 +8,21 @@ use std::collections::BTreeMap;
 use crate::error::Result;
 use crate::findings::Findings;
 use crate::parts;
+use crate::renames::Renames;
 use crate::server::Server;
 use crate::sql::{LABEL, USER_SCHEMA, outside_extensions, user_relations};
 
 const PROBE: &str = "pg_temp.meridian_import_probe";
 
-pub(crate) async fn compare(source: &mut Server, target: &mut Server, findings: &mut Findings) -> Result<()> {
+pub(crate) async fn compare(
+    source: &mut Server,
+    target: &mut Server,
+    renames: &Renames,
+    findings: &mut Findings,
+) -> Result<()> {
     let mut changed = Vec::new();
-    for sql in properties() {
-        let copies = by_subject(target, &sql).await?;
+    for sql in properties(renames) {
+        let copies = target.pairs(&sql).await?;
         for [subject, value] in source.rows::<2>(&sql).await? {
             if let Some(copy) = copies.get(&subject).filter(|copy| **copy != value) {
                 changed.push(format!("{subject}: the source has '{value}', and the target '{copy}'"));
@@ -25,20 +31,17 @@ pub(crate) async fn compare(source: &mut Server, target: &mut Server, findings: 
     }
     changed.extend(changed_views(source, target).await?);
     changed.extend(changed_defaults(source, target).await?);
-    changed.extend(parts::changed(source, target).await?);
+    changed.extend(parts::changed(source, target, renames).await?);
     changed.into_iter().for_each(|text| findings.omission(text));
     Ok(())
 }
 
-async fn by_subject(server: &mut Server, sql: &str) -> Result<BTreeMap<String, String>> {
-    Ok(server.rows::<2>(sql).await?.into_iter().map(|[subject, value]| (subject, value)).collect())
-}
-
 /// The rights in an access list, without the owner's, which differ between releases.
-fn rights(list: &str, owner: &str) -> String {
+pub(crate) fn rights(list: &str, owner: &str, renames: &Renames) -> String {
+    let grantee = renames.sql("r.rolname");
     format!(
         "(SELECT string_agg(item, ', ' ORDER BY item COLLATE \"C\") FROM (
-            SELECT DISTINCT format('%s for %s%s', g.privilege_type, coalesce(r.rolname::text, 'PUBLIC'),
+            SELECT DISTINCT format('%s for %s%s', g.privilege_type, coalesce({grantee}, 'PUBLIC'),
                                    CASE WHEN g.is_grantable THEN ' with grant option' END) AS item
             FROM aclexplode({list}) g LEFT JOIN pg_roles r ON r.oid = g.grantee WHERE g.grantee <> {owner}) items)"
     )
@@ -54,19 +57,21 @@ fn columns(kinds: &str) -> String {
 }
 
 /// Queries of a subject and of a value that has the same text on both sides.
-fn properties() -> [String; 7] {
-    let of_functions = rights("coalesce(o.proacl, acldefault('f', o.proowner))", "o.proowner");
+fn properties(renames: &Renames) -> [String; 7] {
+    let [relowner, nspowner, proowner] =
+        ["o.relowner", "n.nspowner", "o.proowner"].map(|id| renames.sql(&format!("pg_get_userbyid({id})")));
+    let of_functions = rights("coalesce(o.proacl, acldefault('f', o.proowner))", "o.proowner", renames);
     [
         format!(
-            "SELECT 'the rights on ' || {LABEL}, concat_ws(', ', 'owner ' || pg_get_userbyid(o.relowner), {},
+            "SELECT 'the rights on ' || {LABEL}, concat_ws(', ', 'owner ' || {relowner}, {},
                     CASE WHEN o.relrowsecurity THEN 'row security' END, CASE WHEN o.relforcerowsecurity THEN 'forced' END)
              FROM {} AND o.relkind IN ('r', 'p', 'v', 'm', 'S')",
-            rights("o.relacl", "o.relowner"),
+            rights("o.relacl", "o.relowner", renames),
             user_relations()
         ),
         format!(
             "SELECT format('the rights on column %s.%I', t.label, a.attname), {} FROM {}",
-            rights("a.attacl", "t.relowner"),
+            rights("a.attacl", "t.relowner", renames),
             columns("'r', 'p', 'v', 'm'")
         ),
         format!(
@@ -94,14 +99,14 @@ fn properties() -> [String; 7] {
         // No dump has the rights that `public` begins with, and they changed with release 15.
         format!(
             "SELECT format('the rights on schema %I', n.nspname),
-                    concat_ws(', ', 'owner ' || pg_get_userbyid(n.nspowner), {})
+                    concat_ws(', ', 'owner ' || {nspowner}, {})
              FROM pg_namespace n WHERE {USER_SCHEMA} AND n.nspname <> 'public'
              AND n.oid NOT IN (SELECT extnamespace FROM pg_extension)",
-            rights("n.nspacl", "n.nspowner")
+            rights("n.nspacl", "n.nspowner", renames)
         ),
         format!(
             "SELECT format('the rights on function %I.%I(%s)', n.nspname, o.proname, oidvectortypes(o.proargtypes)),
-                    concat_ws(', ', 'owner ' || pg_get_userbyid(o.proowner), {of_functions},
+                    concat_ws(', ', 'owner ' || {proowner}, {of_functions},
                               CASE WHEN o.prosecdef THEN 'security definer' END)
              FROM pg_proc o JOIN pg_namespace n ON n.oid = o.pronamespace JOIN pg_language l ON l.oid = o.prolang
              WHERE {USER_SCHEMA} AND {} AND l.lanname IN ('sql', 'plpgsql')",
@@ -126,7 +131,7 @@ async fn changed_views(source: &mut Server, target: &mut Server) -> Result<Vec<S
         user_relations()
     );
     let shown = format!("SELECT pg_get_viewdef('{PROBE}'::regclass)");
-    let (copies, mut changed) = (by_subject(target, &sql).await?, Vec::new());
+    let (copies, mut changed) = (target.pairs(&sql).await?, Vec::new());
     for [label, query] in source.rows::<2>(&sql).await? {
         if let Some(copy) = copies.get(&label).filter(|copy| **copy != query)
             && probe(target, "VIEW", &format!("AS {query}"), &shown).await?.as_ref() != Some(copy)

@@ -9,19 +9,20 @@ use std::time::Duration;
 use crate::check::wrong_server;
 use crate::compare::{self, Digest, Seen, Sequences};
 use crate::error::{ImportError, Result};
-use crate::findings::Findings;
+use crate::findings::{Findings, Weight};
 use crate::link::{Link, THIS_DATABASE};
-use crate::server::Server;
+use crate::record::Record;
+use crate::renames::Renames;
+use crate::schema::Schema;
+use crate::server::{BEGIN, Server};
 use crate::sides::Sides;
 use crate::sql::{LABEL, user_relations};
 use crate::tables::{self, Name, Tables};
 use crate::witness::Witness;
-use crate::{definitions, objects, progress, remainder};
+use crate::{database, long_keys, objects, progress, rehearsal, remainder, roles, settings, views};
 
 /// The source is watched for writers at least so long. Asynchronous commits reach its log within this time, too.
 const QUIET: Duration = Duration::from_secs(2);
-
-const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 /// The source in one snapshot.
 struct Original {
@@ -38,7 +39,12 @@ struct Original {
     seen: BTreeMap<Name, Seen>,
 }
 
-pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[String]) -> Result<()> {
+pub(crate) async fn finish(
+    sides: &mut Sides,
+    leaves_behind: bool,
+    copies: &[String],
+    accepted: &[String],
+) -> Result<()> {
     if let Some(detail) = wrong_server(sides).await? {
         return Err(ImportError::Usage { flag: "--from, --to", detail });
     }
@@ -62,21 +68,29 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
         let detail = format!("the source has no table {odd}; name it with its schema");
         return Err(ImportError::Usage { flag: "--copy", detail });
     }
-    tokio::time::sleep(QUIET).await;
+    let (schema, ()) =
+        tokio::join!(Schema::of_source(&mut original.session, &sides.renames), tokio::time::sleep(QUIET));
+    let (schema, record) = (schema?, Record::read(sides).await?);
+    let mut findings = Findings::default();
 
     let mut target = match running {
-        Some(link) => complete(sides, link, &mut original, copies).await?,
+        Some(link) => complete(sides, link, &mut original, copies, &mut findings).await?,
         // The target may be in use by now, so it is only read.
         None => {
             println!("no import is running, so the two sides are only compared");
             sides.target.open_for_rows().await?
         }
     };
-    let differences = original.compare(&mut target).await?;
-    let findings = compare_objects(&mut original.session, &mut target).await?;
+    let snapshot = original.session.value("SELECT pg_export_snapshot()").await?;
+    // Neither is cancelled by the other's error, so that the scratch database is dropped.
+    let (differences, of_schema) =
+        tokio::join!(original.compare(&mut target), compare_schema(sides, (&schema, &snapshot), &record));
+    let differences = differences?;
+    findings.append(of_schema?);
+    compare_surroundings(sides, &record, &mut findings).await?;
     let (tables, rows) =
         (original.seen.len(), original.seen.values().map(|seen| seen.digest.count).sum::<u64>());
-    let mut written = original.written_since().await?;
+    let mut written = original.written_since(&schema, &sides.renames).await?;
     if let Some(witness) = witness {
         written.extend(witness.written().await?);
     }
@@ -88,11 +102,17 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
         differences.iter().for_each(|difference| println!("differs: {difference}"));
         return Err(ImportError::Differences);
     }
-    findings.judge(leaves_behind)?;
+    if let Some(listed) = &record.listed {
+        findings.limit_to(listed, &[Weight::Kept, Weight::Omission]);
+    }
+    let but = match findings.judge_finally(leaves_behind, accepted)? {
+        0 => String::new(),
+        exceptions => format!(", accepted exceptions: {exceptions}"),
+    };
     if let Some(link) = &link {
         link.remove(sides).await?;
     }
-    println!("both sides are equal; tables: {tables}, rows: {rows}");
+    println!("both sides are equal; tables: {tables}, rows: {rows}{but}");
     Ok(())
 }
 
@@ -111,6 +131,7 @@ async fn complete(
     link: &Link,
     original: &mut Original,
     copies: &[String],
+    findings: &mut Findings,
 ) -> Result<Server> {
     original.published = link.published(&mut original.session).await?;
     // The stream would stop at such a table, and the wait for it would not say which.
@@ -130,8 +151,8 @@ async fn complete(
         }
     }
     remainder::copy_sequences(&original.sequences, &mut target).await?;
-    remainder::copy_large_objects(&mut original.session, &mut target).await?;
-    remainder::refresh_views(&mut original.session, &target).await?;
+    remainder::copy_large_objects(&mut original.session, &mut target, &sides.renames).await?;
+    views::refresh(&mut original.session, &target, findings).await?;
     Ok(target)
 }
 
@@ -151,22 +172,38 @@ fn odd_tables(originals: &Tables, copies: &Tables) -> BTreeMap<Name, String> {
     odd
 }
 
-/// Finds the objects that the source has got, lost or changed since the start.
-async fn compare_objects(source: &mut Server, target: &mut Server) -> Result<Findings> {
-    let (originals, copies) = (objects::list(source).await?, objects::list(target).await?);
+/// Compares what no dump of a schema has: the roles, the settings and the database itself.
+pub(crate) async fn compare_surroundings(
+    sides: &mut Sides,
+    record: &Record,
+    findings: &mut Findings,
+) -> Result<()> {
+    roles::compare(sides, record, findings).await?;
+    settings::compare(sides, record, findings).await?;
+    database::compare(sides, findings).await
+}
+
+/// Finds what the cluster can't have of a schema, and in what else the target differs from it.
+async fn compare_schema(
+    sides: &mut Sides,
+    (schema, snapshot): (&Schema, &str),
+    record: &Record,
+) -> Result<Findings> {
     let mut findings = Findings::default();
-    originals
-        .difference(&copies)
-        .for_each(|object| findings.omission(format!("only the source has {object}")));
-    copies.difference(&originals).for_each(|object| findings.note(format!("only the target has {object}")));
-    definitions::compare(source, target, &mut findings).await?;
+    let mut source = sides.source.open_snapshot().await?;
+    source.run(&format!("SET TRANSACTION SNAPSHOT '{snapshot}'")).await?;
+    objects::check(sides, &mut findings).await?;
+    if record.listed.is_none() {
+        long_keys::check(&mut source, &mut findings).await?;
+    }
+    let listed = record.listed.clone().unwrap_or_else(|| findings.ids(Weight::Omission));
+    rehearsal::compare(sides, (schema, &mut source), &listed, &mut findings).await?;
     Ok(findings)
 }
 
 impl Original {
     async fn open(source: &Server) -> Result<Original> {
-        let mut session = source.open_for_rows().await?;
-        session.run(BEGIN).await?;
+        let mut session = source.open_snapshot().await?;
         let snapshot = session.value("SELECT pg_current_snapshot()").await?;
         let tables = tables::list(&mut session).await?;
         let sequences = compare::sequences(&mut session).await?;
@@ -200,7 +237,7 @@ impl Original {
     }
 
     /// Names what has changed since the snapshot, or is being changed.
-    async fn written_since(mut self) -> Result<BTreeSet<String>> {
+    async fn written_since(mut self, schema: &Schema, renames: &Renames) -> Result<BTreeSet<String>> {
         let session = &mut self.session;
         session.run("COMMIT").await?;
         // The locks are read first. A writer that has released its lock by then is in the new snapshot.
@@ -226,6 +263,9 @@ impl Original {
                 {
                     written.insert(format!("table {}", table.label));
                 }
+            }
+            if Schema::of_source(session, renames).await? != *schema {
+                written.insert("the schema".to_owned());
             }
             if compare::of_large_objects(session).await? != self.large_objects {
                 written.insert("large objects".to_owned());

@@ -1,12 +1,13 @@
 //! Moves a PostgreSQL database into a cluster, and compares the two.
 //!
 //! ```text
-//!   check     reads both sides, and lists what would fail or stay behind
+//!   check     tries the schema in a scratch database, and lists what would fail or stay behind
 //!   start     database -> subscription -> roles -> schema -> publication -> slot -> rows
 //!   finish    catch up -> copy the rest -> compare -> look for writers -> remove slot, publication, subscription
 //! ```
-//! **P-1. `finish` succeeds only if both sides have equal rows**, and the source was not written meanwhile. Each step
-//! can be repeated after a kill, because the subscription in the target is the import's only record (see `link`).
+//! **P-1. `finish` succeeds only if both sides have equal rows, definitions, roles and settings**, but for what its
+//! user has accepted, and the source was not written meanwhile. Each step can be repeated after a kill, because all of
+//! the import's state is in the target (see `link` and `record`).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod check;
@@ -18,18 +19,26 @@ mod error;
 mod findings;
 mod finish;
 mod link;
+mod long_keys;
 mod objects;
 mod parts;
 mod programs;
 mod progress;
+mod record;
+mod rehearsal;
 mod remainder;
+mod renames;
 mod roles;
 mod routes;
+mod schema;
+mod script;
 mod server;
+mod settings;
 mod sides;
 mod sql;
 mod start;
 mod tables;
+mod views;
 mod witness;
 
 pub use error::ImportError;
@@ -46,6 +55,8 @@ pub struct Ends {
     pub from: String,
     /// The cluster. Its database has the source's name, unless the string names another one than `defaultdb`.
     pub to: String,
+    /// The values of `--role`, each `OLD=NEW`.
+    pub roles: Vec<String>,
 }
 
 /// A step of an import. With `leaves_behind`, it goes on without the objects that the target can't have.
@@ -70,6 +81,8 @@ pub enum Step {
         leaves_behind: bool,
         /// Tables to copy again, by the names that the messages have.
         copies: Vec<String>,
+        /// The ids of differences that may remain.
+        accepted: Vec<String>,
     },
     /// Ends the import without a comparison.
     Abandon,
@@ -81,6 +94,7 @@ pub enum Step {
 /// A server or a program has failed, or the step has found something that it has printed.
 pub fn run(ends: Ends, step: Step) -> std::pin::Pin<Box<dyn Future<Output = Result<()>>>> {
     Box::pin(async move {
+        let renames = renames::Renames::parse(&ends.roles)?;
         let mut source = Server::open(Side::Source, conninfo::of_source(&ends.from)?).await?;
         let target = conninfo::of_target(&ends.to, &source.address.database)?;
         let server = match Sides::open_target(&source, &target).await {
@@ -93,11 +107,16 @@ pub fn run(ends: Ends, step: Step) -> std::pin::Pin<Box<dyn Future<Output = Resu
                 return Err(error);
             }
         };
-        let mut sides = Sides { source, target: server, database: target.database };
+        let mut sides = Sides { source, target: server, database: target.database, renames };
         match step {
             Step::Check { leaves_behind } => {
                 sides.source.run("SET default_transaction_read_only = on").await?;
-                check::check(&mut sides).await?.findings.judge(leaves_behind)?;
+                let mut findings = check::check(&mut sides).await?.findings;
+                if findings.ids(findings::Weight::Obstacle).is_empty() {
+                    sides.lock().await?;
+                    rehearsal::without_roles(&mut sides, &mut findings).await?;
+                }
+                findings.judge(leaves_behind)?;
                 println!("the import can start");
                 Ok(())
             }
@@ -105,8 +124,8 @@ pub fn run(ends: Ends, step: Step) -> std::pin::Pin<Box<dyn Future<Output = Resu
                 start::start(&mut sides, leaves_behind, nodes_use.as_deref()).await
             }
             Step::Status => status(&mut sides).await,
-            Step::Finish { leaves_behind, copies } => {
-                finish::finish(&mut sides, leaves_behind, &copies).await
+            Step::Finish { leaves_behind, copies, accepted } => {
+                finish::finish(&mut sides, leaves_behind, &copies, &accepted).await
             }
             Step::Abandon => abandon(&mut sides).await,
         }
@@ -128,6 +147,7 @@ async fn status(sides: &mut Sides) -> Result<()> {
 
 async fn abandon(sides: &mut Sides) -> Result<()> {
     sides.lock().await?;
+    rehearsal::drop_scratch(sides).await?;
     let link = Link::find(sides).await?;
     let strays = link::strays(&mut sides.source, link.as_ref()).await?;
     strays.iter().for_each(|stray| println!("{stray}"));

@@ -7,16 +7,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meridian_publisher::Target;
+use meridian_publisher::{IMPORT_PREFIX as PREFIX, Target};
 
 use crate::conninfo::with_settings;
 use crate::error::{ImportError, Result};
+use crate::record::Record;
 use crate::server::Server;
 use crate::sides::Sides;
 use crate::sql::literal;
 use crate::tables::Name;
-
-const PREFIX: &str = "meridian_import_";
 
 /// The source's own settings must not change the text of a value, hide a row, or end a long copy.
 const STREAM_SETTINGS: [&str; 7] = [
@@ -67,6 +66,8 @@ impl Link {
     }
 
     /// Makes a disabled subscription. That shows whether the nodes reach the source, and changes nothing there.
+    ///
+    /// The nodes know an import by its name, and run no code of the tables' owners as the subscription's.
     pub(crate) async fn create(sides: &mut Sides, source: &Target) -> Result<Link> {
         let random = sides.target.value("SELECT left(gen_random_uuid()::text, 8)").await?;
         let link = Link { name: prefix(&mut sides.source).await? + &random, is_ending: false };
@@ -176,6 +177,7 @@ impl Link {
         self.drop_slot(&mut sides.source).await?;
         sides.source.run(&format!("DROP PUBLICATION IF EXISTS {name}")).await?;
         sides.target.run(&format!("DROP SUBSCRIPTION {name}")).await?;
+        Record::remove(sides).await?;
         println!("the import's slot, publication and subscription are removed");
         Ok(())
     }

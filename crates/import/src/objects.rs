@@ -9,13 +9,11 @@ use crate::sides::Sides;
 use crate::sql::{LABEL, USER_SCHEMA, ident, outside_extensions, user_relations};
 
 /// System tables, each with a condition on its row `o`, whose objects Meridian does not support.
-const UNSUPPORTED: [(&str, &str); 15] = [
+const UNSUPPORTED: [(&str, &str); 13] = [
     ("pg_rewrite", "o.rulename <> '_RETURN'"),
     ("pg_class", "o.relkind = 'f'"),
     ("pg_foreign_server", "true"),
     ("pg_foreign_data_wrapper", "true"),
-    ("pg_ts_config", "true"),
-    ("pg_ts_dict", "true"),
     ("pg_ts_parser", "true"),
     ("pg_ts_template", "true"),
     ("pg_opclass", "true"),
@@ -142,10 +140,7 @@ async fn note_differences(source: &mut Server, findings: &mut Findings) -> Resul
         UNION ALL SELECT format('subscription %I is not copied', subname) FROM pg_subscription
             WHERE subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
         UNION ALL SELECT DISTINCT format('the objects in tablespace %I are stored like all others', spcname)
-            FROM pg_class c JOIN pg_tablespace s ON s.oid = c.reltablespace WHERE spcname <> 'pg_global'
-        UNION ALL SELECT format('trigger %I on %s also fires for the imported rows, and may make the sides differ',
-                                tgname, tgrelid::regclass)
-            FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+            FROM pg_class c JOIN pg_tablespace s ON s.oid = c.reltablespace WHERE spcname <> 'pg_global'";
     source.column(sql).await?.into_iter().for_each(|text| findings.note(text));
     Ok(())
 }

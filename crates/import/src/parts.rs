@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 use crate::error::Result;
+use crate::renames::Renames;
 use crate::server::Server;
 use crate::sql::{LABEL, ident, literal, user_relations};
 
 /// Each kind with a query of the `name`, the `relation` and the `statement` of its parts. Parts that partitions inherit
-/// are left out, as in [`list`](crate::objects::list).
+/// are left out, as in [`list`](crate::objects::list). `@role` stands for a role's name in the cluster.
 const KINDS: [(&str, &str); 4] = [
     (
         "index",
@@ -37,7 +38,7 @@ const KINDS: [(&str, &str); 4] = [
                        CASE WHEN polpermissive THEN 'PERMISSIVE' ELSE 'RESTRICTIVE' END,
                        CASE polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE'
                                    WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
-                       coalesce((SELECT string_agg(quote_ident(rolname), ', ' ORDER BY rolname::text COLLATE \"C\")
+                       coalesce((SELECT string_agg(quote_ident(@role), ', ' ORDER BY @role COLLATE \"C\")
                                  FROM pg_roles r WHERE r.oid = ANY (polroles)), 'PUBLIC'),
                        ' USING (' || pg_get_expr(polqual, polrelid) || ')',
                        ' WITH CHECK (' || pg_get_expr(polwithcheck, polrelid) || ')') AS statement
@@ -91,9 +92,14 @@ impl Part {
 }
 
 /// Describes each part that has another definition in the target.
-pub(crate) async fn changed(source: &mut Server, target: &mut Server) -> Result<Vec<String>> {
+pub(crate) async fn changed(
+    source: &mut Server,
+    target: &mut Server,
+    renames: &Renames,
+) -> Result<Vec<String>> {
     let mut changed = Vec::new();
     for (kind, query) in KINDS {
+        let query = &query.replace("@role", &renames.sql("rolname"));
         let copies = list(target, query).await?;
         for (subject, original) in list(source, query).await? {
             let Some(copy) = copies.get(&subject).filter(|copy| copy.statement != original.statement) else {

@@ -1,4 +1,4 @@
-//! Runs `pg_dump | pg_restore`. Their passwords are in their environment, which other users can't read.
+//! Runs pg_dump and pg_restore. Their passwords are in their environment, which other users can't read.
 
 use std::io;
 use std::process::{Output, Stdio};
@@ -13,8 +13,14 @@ use crate::findings::Findings;
 const DUMP: &str = "pg_dump";
 const RESTORE: &str = "pg_restore";
 
-/// The answers to a statement whose object an earlier attempt has made.
-const REPEATED: [&str; 3] = ["already exists", "is already ", "multiple primary keys"];
+/// These give a constant or a name the same text in each database.
+const DUMP_SETTINGS: [&str; 5] = [
+    "standard_conforming_strings=on",
+    "quote_all_identifiers=off",
+    "timezone=UTC",
+    "bytea_output=hex",
+    "lc_monetary=C",
+];
 
 fn command(program: &str) -> Command {
     let mut command = Command::new(program);
@@ -51,7 +57,8 @@ async fn major(program: &str) -> Option<u32> {
 }
 
 pub(crate) async fn check(source_major: u32, findings: &mut Findings) {
-    let mut needed = source_major;
+    // The cluster is dumped too, and reports release 15 at least.
+    let mut needed = source_major.max(15);
     for program in [DUMP, RESTORE] {
         let advice = format!("put the programs of PostgreSQL {needed} or later first in PATH");
         match major(program).await {
@@ -62,10 +69,25 @@ pub(crate) async fn check(source_major: u32, findings: &mut Findings) {
     }
 }
 
-/// Dumps a part of the source into the target. Returns the statements that the target has refused, each with the reason.
-/// An object that exists already is no failure, so a transfer can be repeated.
-pub(crate) async fn transfer(source: &Target, target: &Target, part: &[&str]) -> Result<Vec<String>> {
-    let settings = ["session_replication_role=replica", "default_transaction_read_only=off"];
+pub(crate) async fn dump_major() -> Option<u32> {
+    major(DUMP).await
+}
+
+/// The plain text of a database's schema, without publications and subscriptions.
+pub(crate) async fn dump_schema(database: &Target, options: &[&str]) -> Result<String> {
+    let mut command = connected(DUMP, &with_settings(database.clone(), &DUMP_SETTINGS));
+    command.args(["--schema-only", "--no-publications", "--no-subscriptions", "--no-tablespaces"]);
+    command.args(["--encoding=UTF8", "--lock-wait-timeout=60s"]).args(options);
+    let output = command.output().await.map_err(failed(DUMP))?;
+    if !output.status.success() {
+        return Err(fatal(DUMP, &output));
+    }
+    String::from_utf8(output.stdout).map_err(|error| failed(DUMP)(io::Error::other(error)))
+}
+
+/// Dumps a part of the source into the target, without owners and rights.
+pub(crate) async fn transfer(source: &Target, target: &Target, part: &[&str]) -> Result<()> {
+    let settings = ["default_transaction_read_only=off"];
     let (reader, writer) = io::pipe().map_err(failed(DUMP))?;
     let dump = connected(DUMP, source)
         .args(["--format=custom", "--compress=0", "--encoding=UTF8", "--lock-wait-timeout=60s"])
@@ -74,7 +96,7 @@ pub(crate) async fn transfer(source: &Target, target: &Target, part: &[&str]) ->
         .spawn()
         .map_err(failed(DUMP))?;
     let restore = connected(RESTORE, &with_settings(target.clone(), &settings))
-        .arg("--no-tablespaces")
+        .args(["--no-owner", "--no-privileges", "--exit-on-error"])
         .stdin(reader)
         .stdout(Stdio::null())
         .spawn()
@@ -85,59 +107,20 @@ pub(crate) async fn transfer(source: &Target, target: &Target, part: &[&str]) ->
     if !dump.status.success() && (restore.status.success() || !dump.stderr.is_empty()) {
         return Err(fatal(DUMP, &dump));
     }
-    if restore.status.success() {
-        return Ok(Vec::new());
-    }
-    refusals(&String::from_utf8_lossy(&restore.stderr)).ok_or_else(|| fatal(RESTORE, &restore))
+    if restore.status.success() { Ok(()) } else { Err(fatal(RESTORE, &restore)) }
 }
 
 fn fatal(program: &'static str, output: &Output) -> ImportError {
     let messages = String::from_utf8_lossy(&output.stderr);
-    let errors = messages.lines().filter_map(|line| line.split_once(": error: "));
-    let first = errors.map(|(_, message)| message).find(|message| refusal(message).is_none());
-    ImportError::Program { program, detail: first.map_or_else(|| output.status.to_string(), str::to_owned) }
-}
-
-/// The server's reason, if an error of pg_restore is about one statement.
-fn refusal(error: &str) -> Option<&str> {
-    error.strip_prefix("could not execute query: ERROR:").map(str::trim)
-}
-
-/// Reads the messages of pg_restore. `None` if it has not run all statements.
-fn refusals(messages: &str) -> Option<Vec<String>> {
-    if !messages.contains("errors ignored on restore") {
-        return None;
-    }
-    let mut found = Vec::new();
-    for error in messages.split("pg_restore: error: ").skip(1) {
-        let why = refusal(error.lines().next()?)?;
-        let command = error.split_once("Command was: ").map_or("", |(_, command)| command.trim_start());
-        // The rest of a statement may have a password, as a user mapping does.
-        let beginning = command.split(['\n', '\'', '(', ';']).next().unwrap_or_default().trim();
-        if !REPEATED.iter().any(|words| why.contains(*words)) {
-            found.push(format!("{beginning}: {why}"));
-        }
-    }
-    Some(found)
+    let error = messages.lines().find_map(|line| Some(line.split_once(": error: ")?.1));
+    let hint = messages.lines().find_map(|line| line.strip_prefix("HINT: ")).map(|hint| format!(".{hint}"));
+    let detail = error.map_or_else(|| output.status.to_string(), str::to_owned) + &hint.unwrap_or_default();
+    ImportError::Program { program, detail }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_refusal_names_its_object_and_no_secret() {
-        let error = "pg_restore: error: could not execute query:";
-        let messages = format!(
-            "{error} ERROR:  relation \"t\" already exists\nCommand was: CREATE TABLE t (\n    a int\n);\n\
-             {error} ERROR:  not supported\nCommand was: CREATE USER MAPPING FOR ann OPTIONS (password 'x');\n"
-        );
-        assert_eq!(refusals(&messages), None);
-        let end = "pg_restore: warning: errors ignored on restore: 2\n";
-        let expected = ["CREATE USER MAPPING FOR ann OPTIONS: not supported"];
-        assert_eq!(refusals(&format!("{messages}{end}")).unwrap(), expected);
-        assert_eq!(refusals(&format!("{messages}{error} no connection to the server\n{end}")), None);
-    }
 
     #[test]
     fn a_password_is_no_argument() {

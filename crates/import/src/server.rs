@@ -1,5 +1,6 @@
 //! A session on the source or on the target.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_publisher::{Connection, PublisherError, Target};
@@ -10,11 +11,14 @@ use crate::error::{ImportError, Result};
 /// operators out of the import's queries, and a policy must fail a query instead of hiding rows.
 const SETTINGS: &str = "SET search_path = ''; SET standard_conforming_strings = on; SET row_security = off; \
     SET default_transaction_read_only = off; SET statement_timeout = 0; SET lock_timeout = 0; \
-    SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; SET quote_all_identifiers = off";
+    SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; SET quote_all_identifiers = off; \
+    SET array_nulls = on";
 
 /// With the formats that each connection starts with, these give a value the same text on both sides.
 const FORMATS: &str =
     "SET timezone = 'UTC'; SET bytea_output = 'hex'; SET lc_monetary = 'C'; SET xmloption = 'content'";
+
+pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 /// A copy fails if the source sends nothing for so long.
 const ROW_PATIENCE: Duration = Duration::from_secs(600);
@@ -46,12 +50,8 @@ impl Server {
         let connection = Connection::open(&address, false).await.map_err(|error| side.failed(error))?;
         let mut server = Server { side, connection, address };
         server.run(SETTINGS).await?;
-        if server.major() >= 17 {
+        if server.major() >= 17 || side == Side::Target {
             server.run("SET transaction_timeout = 0").await?;
-        }
-        if side == Side::Target {
-            // The rows and objects that triggers have made on the source arrive by themselves.
-            server.run("SET session_replication_role = replica").await?;
         }
         Ok(server)
     }
@@ -65,6 +65,20 @@ impl Server {
     pub(crate) async fn open_for_rows(&self) -> Result<Server> {
         let mut server = self.open_another().await?;
         server.run(FORMATS).await?;
+        Ok(server)
+    }
+
+    /// Another session, with the settings that the database gives to its clients.
+    pub(crate) async fn open_as_client(&self) -> Result<Server> {
+        let (side, address) = (self.side, Target { keeps_formats: true, ..self.address.clone() });
+        let connection = Connection::open(&address, false).await.map_err(|error| side.failed(error))?;
+        Ok(Server { side, connection, address })
+    }
+
+    /// Like [`Self::open_for_rows`], in a transaction that reads one snapshot.
+    pub(crate) async fn open_snapshot(&self) -> Result<Server> {
+        let mut server = self.open_for_rows().await?;
+        server.run(BEGIN).await?;
         Ok(server)
     }
 
@@ -88,6 +102,19 @@ impl Server {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Like [`Self::refusal`], but undoes the statement.
+    pub(crate) async fn would_refuse(&mut self, sql: &str) -> Result<Option<String>> {
+        self.run("BEGIN").await?;
+        let refusal = self.refusal(sql).await?;
+        self.run("ROLLBACK").await?;
+        Ok(refusal)
+    }
+
+    /// The second column of a query by its first.
+    pub(crate) async fn pairs(&mut self, sql: &str) -> Result<BTreeMap<String, String>> {
+        Ok(self.rows::<2>(sql).await?.into_iter().map(|[key, value]| (key, value)).collect())
     }
 
     /// The rows of a query of `N` columns. NULL is an empty string.

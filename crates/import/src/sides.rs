@@ -4,6 +4,7 @@ use meridian_publisher::Target;
 
 use crate::conninfo::{DEFAULT_DATABASE, with_settings};
 use crate::error::Result;
+use crate::renames::Renames;
 use crate::server::{Server, Side};
 
 /// The key of an advisory lock: the bytes of `import`.
@@ -17,11 +18,16 @@ pub(crate) struct Sides {
     pub(crate) target: Server,
     /// The name of the target's database.
     pub(crate) database: String,
+    pub(crate) renames: Renames,
 }
 
 impl Sides {
     pub(crate) async fn open_target(source: &Server, target: &Target) -> Result<Server> {
-        let mut address = target.clone();
+        // The rows and objects that triggers have made on the source arrive by themselves.
+        let mut address = with_settings(
+            target.clone(),
+            &["session_replication_role=replica", "event_triggers=off", "role=none"],
+        );
         if has_rules_of_18(source) {
             address = with_settings(address, &["postgres_version=18"]);
         }
@@ -38,6 +44,11 @@ impl Sides {
 
     pub(crate) fn has_database(&self) -> bool {
         self.target.address.database == self.database
+    }
+
+    /// `true` for the cluster's `root`, and for the importer there.
+    pub(crate) fn is_administrator(&self, role: &str) -> bool {
+        role == "root" || role == self.target.address.user
     }
 
     /// Moves the target's session into the import's database.

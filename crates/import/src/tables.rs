@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::Result;
+use crate::findings::Findings;
 use crate::server::Server;
 use crate::sql::{LABEL, ident, user_relations};
 
@@ -45,6 +46,16 @@ impl Table {
     pub(crate) fn written_columns(&self) -> String {
         let written = self.columns.iter().filter(|column| !column.is_generated);
         written.map(|column| ident(&column.name)).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// A table never stays behind.
+pub(crate) fn require(wanted: &Tables, created: &Tables, findings: &mut Findings) {
+    for (_, table) in wanted.iter().filter(|(name, _)| !created.contains_key(*name)) {
+        findings.obstacle(format!(
+            "table {} can't be created: change it, or create it in the target by hand after `start`",
+            table.label
+        ));
     }
 }
 
