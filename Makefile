@@ -78,6 +78,7 @@ chaos: release
 	$(TARGET)/release/chaos growth
 	./sql-tests/differential scripts 1 100
 	./sql-tests/differential dumps 1 40
+	./sql-tests/differential imports 1 40
 	./sql-tests/differential fuzz 3600
 	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
 	./sql-tests/drills/power --losses 30

@@ -129,6 +129,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("statements in other surroundings", f"surroundings 1 3 {files}", 0.8)
     yield compare("sqlsmith and random DDL", "fuzz 300 1 2", 0.8)
     yield compare("random dumps", "dumps 1 2", 0.8)
+    yield compare("random imports", "imports 1 2", 0.6)
     yield compare("the catalogs' rows", "catalogs", 0.8)
     # A new seed's finding is older than the change under test, and is for the next change to mend.
     yield replace(compare("random statements of new seeds", "60", 0.8), reads=None, is_advisory=True)
