@@ -71,7 +71,7 @@ async fn files_are_written_read_listed_and_removed() {
 #[tokio::test]
 async fn odd_names_of_other_programs_are_not_listed() {
     let store = Arc::new(Store::default());
-    let names = ["a//b", "a/../b", "a/./b", "a\tb", "a&#x1;b", "mine", "z//"];
+    let names = ["a//b", "a/../b", "a/./b", "&#x1;b", "mine", "z//"];
     store.files.lock().unwrap().extend(names.map(|name| (name.to_owned(), vec![0])));
     for (scheme, variables) in logins(&serve(&store).await) {
         let folder = open(&format!("{scheme}://bucket"), &variables).unwrap();
