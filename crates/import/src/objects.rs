@@ -141,10 +141,7 @@ async fn note_differences(source: &mut Server, findings: &mut Findings) -> Resul
         UNION ALL SELECT format('subscription %I is not copied', subname) FROM pg_subscription
             WHERE subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
         UNION ALL SELECT DISTINCT format('the objects in tablespace %I are stored like all others', spcname)
-            FROM pg_class c JOIN pg_tablespace s ON s.oid = c.reltablespace WHERE spcname <> 'pg_global'
-        UNION ALL SELECT format('trigger %I on %s also fires for the imported rows, and may make the sides differ',
-                                tgname, tgrelid::regclass)
-            FROM pg_trigger WHERE tgenabled IN ('A', 'R')";
+            FROM pg_class c JOIN pg_tablespace s ON s.oid = c.reltablespace WHERE spcname <> 'pg_global'";
     source.column(sql).await?.into_iter().for_each(|text| findings.note(text));
     Ok(())
 }
