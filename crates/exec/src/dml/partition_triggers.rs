@@ -91,7 +91,7 @@ impl Parts<'_> {
         let Some(triggers) = triggers.filter(|triggers| triggers.come_before(event)) else {
             return Ok(Some(row));
         };
-        let old = old.map(|old| self.lower(leaf, old)).transpose()?;
+        let old = old.map(|old| self.lower_old(leaf, old)).transpose()?;
         let new = new.map(|new| self.lower(leaf, &new)).transpose()?;
         let changed = self.lower_columns(leaf, changed);
         let Some(own) = triggers.before(self.ctx.stmt, event, old.as_ref(), new, &changed).await? else {
@@ -141,7 +141,7 @@ impl Parts<'_> {
         changed: &[usize],
     ) -> Result<()> {
         let Some(triggers) = &self.triggers[leaf] else { return Ok(()) };
-        let old = old.map(|old| self.lower(leaf, old)).transpose()?;
+        let old = old.map(|old| self.lower_old(leaf, old)).transpose()?;
         let new = new.map(|new| self.lower(leaf, new)).transpose()?;
         let changed = self.lower_columns(leaf, changed);
         triggers.queue_after(self.ctx.stmt, event, old.as_slice(), new.as_slice(), &changed).await

@@ -125,6 +125,20 @@ impl<'a> Parts<'a> {
         Ok(own)
     }
 
+    /// Like [`Self::lower`], for a row as it was read. Its entries have the stored values of its generated columns, which a
+    /// replaced function would not give again.
+    pub(super) fn lower_old(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
+        let Leaf { write, columns } = &self.routing.leaves[leaf];
+        let mut own = self.lower(leaf, row)?;
+        for ((value, column), at) in own.iter_mut().zip(&write.table.columns).zip(columns) {
+            let is_stored = column.generated && !column.is_virtual && !column.hidden;
+            if let Some(stored) = at.filter(|_| is_stored).and_then(|at| row.get(at)) {
+                value.clone_from(stored);
+            }
+        }
+        Ok(own)
+    }
+
     /// Like [`Self::lower`], for a row that is new to the partition. Each partition counts its own row ids.
     async fn lower_new(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
         let (mut own, target) = (self.lower(leaf, row)?, self.target(leaf)?);
@@ -151,7 +165,7 @@ impl<'a> Parts<'a> {
     /// What tells a row that was read from others.
     pub(super) fn key(&self, row: &[Datum]) -> Result<Key> {
         let leaf = self.home(row)?;
-        self.target(leaf)?.writer.primary.key(&self.lower(leaf, row)?)
+        self.target(leaf)?.writer.primary.key(&self.lower_old(leaf, row)?)
     }
 }
 
@@ -261,7 +275,7 @@ pub(super) async fn remove(parts: &Parts<'_>, rows: &[TableRow]) -> Result<()> {
     let mut by_leaf: BTreeMap<usize, Vec<TableRow>> = BTreeMap::new();
     for row in rows {
         let leaf = parts.home(row)?;
-        by_leaf.entry(leaf).or_default().push(parts.lower(leaf, row)?);
+        by_leaf.entry(leaf).or_default().push(parts.lower_old(leaf, row)?);
     }
     for (leaf, rows) in by_leaf {
         super::remove(parts.target(leaf)?, &rows).await?;
@@ -294,7 +308,7 @@ pub(super) async fn change(
             new[last] = Datum::Null;
         }
         let mut lowered = if from == to { parts.lower(to, new)? } else { parts.lower_new(to, new).await? };
-        let before = parts.lower(from, old)?;
+        let before = parts.lower_old(from, old)?;
         if from == to {
             let assigned = std::iter::once_with(|| parts.lower_columns(to, changed)).flatten();
             parts.target(to)?.writer.complete_by_writer(
