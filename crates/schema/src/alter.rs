@@ -329,8 +329,10 @@ impl Alteration {
         self.rewrites |= action.rewrites();
         match action {
             AlterAction::RebuildIndex(old) => {
-                self.new_indexes.push(index::renew(services, &mut self.table, *old).await?);
-                self.dropped_indexes.push(*old);
+                if let Some(new) = index::renew(services, statement, &mut self.table, *old).await? {
+                    self.new_indexes.push(new);
+                    self.dropped_indexes.push(*old);
+                }
             }
             AlterAction::DropUsers(dropped) => self.drop_users(&statement.catalog, dropped),
             AlterAction::AddColumn { column, default } => {

@@ -66,9 +66,21 @@ pub(crate) fn renumbered(desc: &mut TableDesc, old: &IndexDesc) -> IndexDesc {
     index
 }
 
-/// Replaces an index by one that has yet to be filled, for REINDEX. Returns its number.
-pub(crate) async fn renew(services: &DdlServices, desc: &mut TableDesc, id: IndexId) -> Result<IndexId> {
+/// Replaces an index by one that has yet to be filled, under the settings of the REINDEX. Returns its number.
+/// A partitioned index has no entries, and only takes the settings.
+pub(crate) async fn renew(
+    services: &DdlServices,
+    statement: &Statement,
+    desc: &mut TableDesc,
+    id: IndexId,
+) -> Result<Option<IndexId>> {
     let at = desc.indexes.iter().position(|index| index.id == id).ok_or_else(meridian_exec::outdated_plan)?;
+    let reads = meridian_plan::index_reads(&statement.catalog, desc, &desc.indexes[at])?;
+    desc.indexes[at].settings = meridian_plan::index_settings(&statement.catalog, reads, &statement.eval);
+    desc.indexes[at].memo = Default::default();
+    if desc.partitioning.is_some() {
+        return Ok(None);
+    }
     let old = desc.indexes.remove(at);
     let mut new = renumbered(desc, &old);
     new.near = near::learn(services, desc, &new).await?;
@@ -77,7 +89,7 @@ pub(crate) async fn renew(services: &DdlServices, desc: &mut TableDesc, id: Inde
         desc.notes.pass_on(Part::Column(old.id), Part::Column(new.id));
     }
     desc.indexes.insert(at, new);
-    Ok(desc.indexes[at].id)
+    Ok(Some(desc.indexes[at].id))
 }
 
 /// A table with more indexes that are readable at once: their entries are written in the same transaction.

@@ -1,9 +1,9 @@
 //! REINDEX: each secondary index is built anew on a scaffold, and replaces the old one at the commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::boxed;
-use meridian_catalog::{IndexId, TableId};
+use meridian_catalog::{CatalogSnapshot, IndexId, TableId};
 use meridian_datum::Result;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_services::modes::read_only_violation;
@@ -22,7 +22,8 @@ pub(super) async fn rebuild(
 ) -> Result<()> {
     let catalog = session.snapshot();
     let mut actions: BTreeMap<TableId, Vec<AlterAction>> = BTreeMap::new();
-    for (table, index) in indexes.iter().filter(|(_, index)| *index != IndexId::PRIMARY) {
+    let partitioned = covered_parents(&catalog, indexes);
+    for (table, index) in indexes.iter().chain(&partitioned).filter(|(_, index)| *index != IndexId::PRIMARY) {
         actions.entry(*table).or_default().push(AlterAction::RebuildIndex(*index));
     }
     let change = |(table, actions)| Some(Ddl::AlterTable { table: catalog.table(table)?.clone(), actions });
@@ -37,4 +38,22 @@ pub(super) async fn rebuild(
         session.run_ddl_in_block(&change.on(&session.snapshot()), plan, sink).await?;
     }
     Ok(())
+}
+
+/// The partitioned indexes with expressions whose parts are all rebuilt. Later partitions take their settings.
+fn covered_parents(catalog: &CatalogSnapshot, rebuilt: &[(TableId, IndexId)]) -> Vec<(TableId, IndexId)> {
+    let rebuilt: BTreeSet<_> = rebuilt.iter().collect();
+    let mut covered = Vec::new();
+    for parent in catalog.tables().filter(|table| table.partitioning.is_some()) {
+        for index in parent.indexes.iter().filter(|i| !i.expressions.is_empty() || i.predicate.is_some()) {
+            let leaves = catalog.partition_tree(parent.id).into_iter().filter(|t| t.partitioning.is_none());
+            let parts: Vec<_> = leaves
+                .filter_map(|leaf| Some((leaf.id, catalog.index_below(parent, index.id, leaf)?)))
+                .collect();
+            if !parts.is_empty() && parts.iter().all(|part| rebuilt.contains(part)) {
+                covered.push((parent.id, index.id));
+            }
+        }
+    }
+    covered
 }
