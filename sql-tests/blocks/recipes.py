@@ -26,7 +26,7 @@ SCHEMA = """DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TYPE state 
     CREATE TABLE copy (id int, a int);
     CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
     CREATE TRIGGER f AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()"""
-VIEW = "CREATE VIEW v AS SELECT id, a FROM t"
+VIEW = "ALTER TABLE copy ALTER a TYPE amount; CREATE VIEW v AS SELECT id, a FROM t"
 MIRROR = "RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO copy VALUES (NEW.id, NEW.a); RETURN NULL; END'"
 COPY = "INSERT INTO copy SELECT id, a FROM t"
 # A slash parts transactions. The writer of a recipe with a view writes through that.
@@ -42,7 +42,7 @@ RECIPES = [
     "ALTER TABLE t ALTER a TYPE int USING -a; DROP DOMAIN amount",
     "ALTER TABLE t ALTER s DROP DEFAULT{;| /} UPDATE t SET s = NULL",
     "TRUNCATE t",
-    f"CREATE OR REPLACE VIEW v AS SELECT id, a::amount FROM copy{{;| /}} {COPY}",
+    f"CREATE OR REPLACE VIEW v AS TABLE copy{{;| /}} {COPY}",
     f"DROP VIEW v; CREATE VIEW v AS TABLE copy{{;| /}} {COPY}",
     "CREATE TABLE high PARTITION OF t FOR VALUES FROM (5000) TO (6000)",
     "ALTER TABLE t DETACH PARTITION rest{;| /} INSERT INTO copy SELECT id, a FROM rest",

@@ -21,7 +21,7 @@ use meridian_kv_api::{
     Kv, KvError, KvTxn, LockWait, Locking, Newer, ReadBound, ReadLock, ReadOnlyOptions, RetryReason,
     ScanRequest,
 };
-use meridian_schema::{DdlServices, TableLocks};
+use meridian_schema::{DdlServices, Drained, TableLocks};
 use meridian_services::notices::Notices;
 use meridian_services::planted::{Bug, has};
 use meridian_types::{Key, Span};
@@ -333,11 +333,7 @@ impl Guarded {
         let parents =
             guards.iter().map(|guard| &guard.table).filter(|t| is_whole && t.partitioning.is_some());
         let tables = due.iter().map(|(table, _)| *table).chain(parents).map(|table| table.id).collect();
-        let services = self.state.lock().services.clone().expect("a guard has come with the services");
-        let drained = services.drain(tables, &*self.kv, LockWait::Wait).await.map_err(|error| {
-            self.state.lock().refusal = Some(error);
-            KvError::LockTimeout
-        })?;
+        let drained = self.drain(tables).await?;
         for (table, rows) in &due {
             if self.lock(rows, Locking::SHARED).await? >= NOTICE_ROWS {
                 self.notices.tell(Severity::Notice, writers_wait(table));
@@ -355,6 +351,15 @@ impl Guarded {
         Ok(())
     }
 
+    /// Waits for the open writers of guarded tables.
+    async fn drain(&self, tables: Vec<TableId>) -> Result<Drained, KvError> {
+        let services = self.state.lock().services.clone().expect("a guard has come with the services");
+        services.drain(tables, &*self.kv, LockWait::Wait).await.map_err(|error| {
+            self.state.lock().refusal = Some(error);
+            KvError::LockTimeout
+        })
+    }
+
     /// Locks the table of `key` for a write if it is small, as a tool's table of versions is.
     async fn lock_if_small(&self, key: &Key) -> Result<bool, KvError> {
         let catalog = self.state.lock().catalog.clone();
@@ -368,7 +373,16 @@ impl Guarded {
         if !self.is_small(&rows).await? {
             return Ok(false);
         }
+        let guarded = |is_meant: &dyn Fn(&TableRef) -> bool| -> Vec<TableId> {
+            self.state.lock().guards.iter().map(|g| &g.table).filter(|t| is_meant(t)).map(|t| t.id).collect()
+        };
+        let own = guarded(&|other| other.id == table.id);
+        // A writer of another partition may go on to this one.
+        let parents = guarded(&|other| table.partition.is_some() && other.partitioning.is_some());
+        drop(self.drain(parents).await?);
+        let drained = self.drain(own).await?;
         self.lock(&rows, Locking { newer: Newer::Fits, ..Locking::UPDATE }).await?;
+        drained.locked();
         if !self.kv.catch_up().await? {
             // The old snapshot will do if it shows this table as it is. Otherwise this read is a conflict.
             lock_span(&*self.kv, rows, Locking::UPDATE).await?;
