@@ -150,6 +150,7 @@ impl DdlServices {
         }
         let writing = Duration::from_micros(MICROS_PER_CHANGE * changes.len() as u64);
         let (mut ahead, mut retry_of) = ((self.pace.usually_ahead() + writing).min(AHEAD_MAX), None);
+        let mut has_given_way = false;
         for tried in 0..ATTEMPTS_MAX {
             self.cancel.check()?;
             // A retry may follow a recall that has found an autonomy which `before` lacks.
@@ -171,7 +172,12 @@ impl DdlServices {
                 committer: Committer::Lone { ahead: &mut ahead },
                 caution: if tried == 0 { 0 } else { tried + 1 },
             };
-            let outcome = commit.run().await;
+            let closed = if has_given_way { self.close_ahead(&closing, &*txn).await } else { Ok(()) };
+            let outcome = match closed {
+                Ok(()) => commit.run().await,
+                Err(error) => Err(error.into()),
+            };
+            has_given_way |= closing.is_open();
             retry_of = txn.id();
             txn.rollback().await;
             match outcome {

@@ -68,6 +68,11 @@ impl Closing {
         Ok(())
     }
 
+    /// `true` if it has tables that it has not yet closed.
+    pub(crate) fn is_open(&self) -> bool {
+        self.open_closure().is_some()
+    }
+
     fn open_closure(&self) -> Option<&dyn Closure> {
         self.closure.as_deref().filter(|_| !self.is_closed.load(Ordering::Relaxed))
     }
@@ -132,6 +137,14 @@ impl DdlServices {
         self.session.note_waits_for(&[]);
         closing.is_closed.store(closed.is_ok(), Ordering::Relaxed);
         closed
+    }
+
+    /// Closes the tables before `txn` has its claims. PREPARE TRANSACTION needs those, so writers that end with it leave no
+    /// gap otherwise. The closure may lapse during the wait for the claims, and so does not replace [`Self::close`].
+    pub(crate) async fn close_ahead(&self, closing: &Closing, txn: &dyn KvTxn) -> Result<()> {
+        self.close(closing, txn).await?;
+        closing.is_closed.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn await_gap(&self, closing: &Closing, closure: &dyn Closure, txn: &dyn KvTxn) -> Result<()> {
