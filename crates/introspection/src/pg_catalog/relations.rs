@@ -11,7 +11,7 @@ use super::maker::{Maker, flag, int, letter, oid, text, texts, vector};
 use super::types::{collation_of, opclass_of, token_type};
 use super::user_types::composites;
 use super::{Context, Rows, role_oid, system_tables};
-use crate::functions::index_def;
+use crate::functions::{index_def, shown_text};
 
 /// The access method of tables.
 pub(super) const HEAP: u32 = 2;
@@ -523,7 +523,8 @@ pub(super) fn pg_indexes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables() {
         for i in listed(t) {
             let def = index_def(t, i, Some(&schema.name), None, ctx.scope);
-            rows.push([text(&*schema.name), text(&*t.name), text(&*i.name), text(def)]);
+            let def = shown_text(&def, ctx.scope.snapshot, ctx.scope.session);
+            rows.push([text(&*schema.name), text(&*t.name), text(&*i.name), text(&*def)]);
         }
     }
     rows.finish()
