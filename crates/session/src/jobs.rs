@@ -39,22 +39,7 @@ pub(crate) async fn commit_within_lease(running: &Running, kv: &dyn KvTxn) -> Re
     Ok(())
 }
 
-impl Session {
-    /// `PAUSE JOB`, `RESUME JOB`, `CANCEL JOB`.
-    pub(crate) async fn control_job(
-        &mut self,
-        action: JobAction,
-        job: i64,
-    ) -> Result<&'static str, SqlError> {
-        let (wish, tag) = match action {
-            JobAction::Pause => (JobWish::Pause, "PAUSE JOB"),
-            JobAction::Resume => (JobWish::Run, "RESUME JOB"),
-            JobAction::Cancel => (JobWish::Cancel, "CANCEL JOB"),
-        };
-        self.ddl_services().wish(JobId::new(u64::try_from(job).unwrap_or(u64::MAX)), wish).await?;
-        Ok(tag)
-    }
-}
+impl Session {}
 
 impl Client {
     /// The context that another node needs to continue this session's job.
@@ -78,4 +63,19 @@ impl Client {
             schedule,
         }
     }
+}
+
+/// `PAUSE JOB`, `RESUME JOB`, `CANCEL JOB`.
+pub(crate) async fn control_job(
+    services: &DdlServices,
+    action: JobAction,
+    job: i64,
+) -> Result<&'static str, SqlError> {
+    let (wish, tag) = match action {
+        JobAction::Pause => (JobWish::Pause, "PAUSE JOB"),
+        JobAction::Resume => (JobWish::Run, "RESUME JOB"),
+        JobAction::Cancel => (JobWish::Cancel, "CANCEL JOB"),
+    };
+    services.wish(JobId::new(u64::try_from(job).unwrap_or(u64::MAX)), wish).await?;
+    Ok(tag)
 }

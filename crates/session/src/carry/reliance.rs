@@ -101,12 +101,17 @@ fn runs_code(catalog: &CatalogSnapshot, id: ObjectId) -> bool {
 }
 
 /// The changes that a client's statement must hold off from its start; `None` if it can run again, or reads no rows.
-pub(crate) fn exposure_of_statement(session: &Session, call: &Call) -> Option<Impact> {
+pub(crate) fn exposure_of_statement(
+    client: &Client,
+    txn: &Txn,
+    call: &Call,
+    snapshot: impl Fn() -> Arc<CatalogSnapshot>,
+) -> Option<Impact> {
     let planned = &call.plan.planned;
-    let t = session.txn.open().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
-    let cannot_run_again = || session.client.view.has_outside_effects() || !t.can_be_marked();
+    let t = txn.open().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
+    let cannot_run_again = || client.view.has_outside_effects() || !t.can_be_marked();
     let with_code = |otherwise| {
-        let catalog = session.snapshot();
+        let catalog = snapshot();
         if planned.uses.iter().any(|id| runs_code(&catalog, *id)) { Impact::ALL } else { otherwise }
     };
     let impact = match &planned.plan {
@@ -115,17 +120,15 @@ pub(crate) fn exposure_of_statement(session: &Session, call: &Call) -> Option<Im
             matches!(**ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }).then(|| with_code(Impact::READS))
         }
         StatementPlan::Session(command) => match &**command {
-            SessionStatement::Declare { query, .. } => exposure(&session.client, t, query),
-            SessionStatement::LockTable { .. } => {
-                reads_committed(&session.client, t).then_some(Impact::READS)
-            }
+            SessionStatement::Declare { query, .. } => exposure(client, t, query),
+            SessionStatement::LockTable { .. } => reads_committed(client, t).then_some(Impact::READS),
             SessionStatement::SetConstraints { .. } => Some(Impact::ALL),
             // Without code it looks only for the keys of constraints, and the carry does that again.
             SessionStatement::Copy(_) if copies_in(planned) => Some(with_code(Impact::ACTIONS)),
-            SessionStatement::Copy(_) if cannot_run_again() => exposure(&session.client, t, planned),
+            SessionStatement::Copy(_) if cannot_run_again() => exposure(client, t, planned),
             _ => (is_routine(planned) && cannot_run_again()).then_some(Impact::ALL),
         },
-        _ if call.suspends.is_some() || cannot_run_again() => exposure(&session.client, t, planned),
+        _ if call.suspends.is_some() || cannot_run_again() => exposure(client, t, planned),
         _ => None,
     };
     impact.filter(|_| t.can_rely())
@@ -244,7 +247,7 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
     let impact = t.attempt.carry.spoiled_by;
     let reliance = rely(&mut session.client, &session.txn, impact, used).await?;
     if is_past_limit(&session.client, &session.txn) {
-        Box::pin(refuse_if_overtaken(session, &reliance)).await?;
+        Box::pin(refuse_if_overtaken(&mut session.client, &mut session.txn, &reliance)).await?;
     }
     let t = &mut session.txn;
     if !t.is_block() && !t.has_more {
@@ -255,11 +258,10 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-async fn refuse_if_overtaken(session: &mut Session, reliance: &Reliance) -> Result<()> {
-    let Some(newest) = newest_catalog(&mut session.client).await else { return Ok(()) };
-    let has_outside_effects = session.client.view.has_outside_effects();
-    let may_retry = session.client.settings.effective().transparent_retries;
-    let t = &mut session.txn;
+async fn refuse_if_overtaken(client: &mut Client, t: &mut Txn, reliance: &Reliance) -> Result<()> {
+    let Some(newest) = newest_catalog(client).await else { return Ok(()) };
+    let has_outside_effects = client.view.has_outside_effects();
+    let may_retry = client.settings.effective().transparent_retries;
     let snapshot = t.snapshot_timestamp();
     let Some(lease) = &mut t.attempt.lease else { return Ok(()) };
     let (old, new) = (lease.committed().clone(), newest.snapshot());

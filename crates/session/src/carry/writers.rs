@@ -15,6 +15,7 @@ use meridian_datum::Result;
 use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::{KvError, Reads};
 use meridian_plan::PlannedStatement;
+use meridian_schema::DdlServices;
 use meridian_services::reliances::registry::{Courtesy, Reliance};
 use meridian_types::Gate;
 use smallvec::SmallVec;
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 
 use super::reliance::{LOOK_EVERY, is_past_limit};
 use crate::client::Client;
-use crate::session::Session;
 use crate::txn::Txn;
 
 /// A waiting writer searches for a deadlock after this time, and then at intervals that double up to the longest.
@@ -75,9 +75,13 @@ pub(crate) fn try_list(
 
 /// Waits until [`try_list`] succeeds. A session that goes first, and waits for this one, lets it in.
 #[boxed]
-pub(crate) async fn await_opening(session: &mut Session, target: Option<TableId>) -> Result<()> {
-    let (services, begun, mut next_search) = (session.ddl_services(), Instant::now(), FIRST_SEARCH);
-    let (client, txn, mut courtesy) = (&mut session.client, &mut session.txn, Courtesy::Closures);
+pub(crate) async fn await_opening(
+    services: DdlServices,
+    client: &mut Client,
+    txn: &mut Txn,
+    target: Option<TableId>,
+) -> Result<()> {
+    let (begun, mut next_search, mut courtesy) = (Instant::now(), FIRST_SEARCH, Courtesy::Closures);
     let (reliances, info) = (client.shared.reliances.clone(), client.info.clone());
     let listed = services.cancel.guard(async {
         loop {

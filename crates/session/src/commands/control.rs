@@ -214,7 +214,9 @@ impl Session {
                 crate::audit::set_cluster_setting(&mut self.client, name, value.as_deref()).await?;
                 "SET"
             }
-            SessionStatement::Job { action, job } => self.control_job(*action, *job).await?,
+            SessionStatement::Job { action, job } => {
+                crate::jobs::control_job(&self.ddl_services(), *action, *job).await?
+            }
             SessionStatement::Backup(statement) => {
                 Box::pin(self.client.run_backup(
                     self.ddl_services(),

@@ -48,12 +48,14 @@ impl Session {
             if let target @ Some(_) = writers::target(&mut self.txn, &call.plan.planned)
                 && writers::try_list(&self.client, &mut self.txn, target, Courtesy::Closures).is_some()
             {
-                writers::await_opening(self, target).await?;
+                writers::await_opening(self.ddl_services(), &mut self.client, &mut self.txn, target).await?;
                 Box::pin(carry::catch_up(self)).await?;
                 call.refresh(self)?;
                 continue;
             }
-            if let Some(impact) = carry::exposure_of_statement(self, call) {
+            if let Some(impact) =
+                carry::exposure_of_statement(&self.client, &self.txn, call, || self.snapshot())
+            {
                 self.txn.attempt.carry.routine = routine(call);
                 Box::pin(carry::rely_ahead(self, impact, &call.plan.planned)).await?;
                 call.refresh(self)?;
@@ -82,7 +84,8 @@ impl Session {
             }
             if matches!(outcome, Ok(Flow::Done))
                 && writers::try_list(&self.client, &mut self.txn, None, Courtesy::Closures).is_some()
-                && let Err(error) = writers::await_opening(self, None).await
+                && let Err(error) =
+                    writers::await_opening(self.ddl_services(), &mut self.client, &mut self.txn, None).await
             {
                 self.client.withdraw_tag(sink);
                 outcome = Err(error);
