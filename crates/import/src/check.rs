@@ -4,12 +4,12 @@ use meridian_publisher::Connection;
 
 use crate::error::Result;
 use crate::findings::{Findings, Weight};
-use crate::link::{self, Link, THIS_DATABASE};
+use crate::link::Link;
 use crate::server::Server;
 use crate::sides::Sides;
-use crate::sql::{LABEL, user_relations};
-use crate::tables::{self, Name, Tables};
-use crate::{database, long_keys, objects, programs, roles, routes};
+use crate::sql::{LABEL, THIS_DATABASE, user_relations};
+use crate::tables::{Name, Tables};
+use crate::{database, link, long_keys, objects, programs, roles, routes, tables};
 
 /// The oldest release whose system tables have all that the import asks for.
 const OLDEST_SOURCE: u32 = 14;

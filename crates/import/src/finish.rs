@@ -7,19 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::check::wrong_server;
-use crate::compare::{self, Digest, Seen, Sequences};
+use crate::compare::{Digest, Seen, Sequences};
 use crate::error::{ImportError, Result};
 use crate::findings::{Findings, Weight};
-use crate::link::{Link, THIS_DATABASE};
+use crate::link::Link;
 use crate::record::Record;
 use crate::renames::Renames;
 use crate::schema::Schema;
 use crate::server::{BEGIN, Server};
 use crate::sides::Sides;
-use crate::sql::{LABEL, user_relations};
-use crate::tables::{self, Name, Tables};
+use crate::sql::{LABEL, THIS_DATABASE, user_relations};
+use crate::tables::{Name, Tables};
 use crate::witness::Witness;
-use crate::{database, long_keys, objects, progress, rehearsal, remainder, roles, settings, views};
+use crate::{
+    compare, database, long_keys, objects, progress, rehearsal, remainder, roles, settings, tables, views,
+};
 
 /// The source is watched for writers at least so long. Asynchronous commits reach its log within this time, too.
 const QUIET: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use crate::error::{ImportError, Result};
 use crate::record::Record;
 use crate::server::Server;
 use crate::sides::Sides;
-use crate::sql::literal;
+use crate::sql::{THIS_DATABASE, literal};
 use crate::tables::Name;
 
 /// The source's own settings must not change the text of a value, hide a row, or end a long copy.
@@ -33,8 +33,6 @@ const SLOT_IN_USE: &str = "55006";
 /// A slot's reader is asked to end so often, with this pause.
 const DROP_TRIES: u32 = 150;
 const DROP_PAUSE: Duration = Duration::from_millis(200);
-
-pub(crate) const THIS_DATABASE: &str = "(SELECT oid FROM pg_database WHERE datname = current_database())";
 
 pub(crate) struct Link {
     /// Letters, digits and underscores, which need no quotes.

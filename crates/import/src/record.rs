@@ -5,9 +5,8 @@
 
 use crate::error::Result;
 use crate::findings::{Ids, id_of};
-use crate::link::THIS_DATABASE;
 use crate::sides::Sides;
-use crate::sql::ident;
+use crate::sql::{THIS_DATABASE, ident};
 
 /// The beginning of the settings' names.
 pub(crate) const PREFIX: &str = "meridian_import.";

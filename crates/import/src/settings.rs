@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::error::Result;
 use crate::findings::{Findings, Weight};
-use crate::link::THIS_DATABASE;
-use crate::record::{self, Record};
+use crate::record;
+use crate::record::Record;
 use crate::server::Server;
 use crate::sides::Sides;
-use crate::sql::{ident, literal};
+use crate::sql::{THIS_DATABASE, ident, literal};
 
 /// Settings whose stored value is a list of quoted names.
 const LISTS: [&str; 4] =

@@ -29,3 +29,5 @@ pub(crate) fn user_relations() -> String {
 
 /// The name of a row of [`user_relations`], with only the quotes that it needs.
 pub(crate) const LABEL: &str = "format('%I.%I', n.nspname, o.relname)";
+
+pub(crate) const THIS_DATABASE: &str = "(SELECT oid FROM pg_database WHERE datname = current_database())";
