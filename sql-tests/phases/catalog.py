@@ -33,7 +33,7 @@ PARTS = {
     "sim/tests": [Part("", FULL, SPARE)],
 }
 # The other programs read only their own folder and `deploy`.
-READ_EVERYTHING = {"cli/src", "sql-tests/tests", "types/tests"}
+READ_EVERYTHING = {"cli/src", "sql-tests/tests"}
 
 
 def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]:

@@ -2,5 +2,6 @@
 
 mod faults;
 mod features;
+mod gates;
 mod layers;
 mod sql_files;

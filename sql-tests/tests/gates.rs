@@ -1,5 +1,4 @@
 //! No code asks for a gate that is open wherever this build runs: its old way is never taken, and can go.
-
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -34,7 +33,7 @@ fn no_code_asks_for_a_gate_that_is_open_everywhere() {
     assert!(!open.is_empty());
     assert_eq!(questions("if a {\n  b.has(Gate::Versions)", &open).count(), 1, "a question is found");
     let mut files = Vec::new();
-    let crates = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("..");
+    let crates = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../crates");
     for entry in fs::read_dir(crates).unwrap() {
         let src = entry.unwrap().path().join("src");
         if src.is_dir() {
