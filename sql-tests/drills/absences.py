@@ -44,22 +44,25 @@ IS_SPREAD = """SELECT count(*) >= 2 FROM meridian.shards WHERE (coalesce(end_key
     AND cardinality(replicas) = 3 AND (SELECT count(DISTINCT node % 3) FROM unnest(replicas) node) = 3"""
 
 
-def fault(url: str, text: str, must_fail: bool) -> str | None:
+def fault(url: str, text: str, needs: set[str], away: str) -> str | None:
+    # The primary region is not needed at once: a replica of a GLOBAL table answers for as long as it is ahead.
+    may_fail, must_fail = away in needs, needs == ANY
     try:
-        sql(url, f"SET statement_timeout = '{5 if must_fail else 90}s'", *text.split(" / "))
+        sql(url, f"SET statement_timeout = '{5 if may_fail else 90}s'", *text.split(" / "))
     except psycopg.Error as error:
-        return None if must_fail and error.sqlstate in ("57P03", "57014") else f"{text}: {error.sqlstate} {error}"
+        return None if may_fail and error.sqlstate in ("57P03", "57014") else f"{text}: {error.sqlstate} {error}"
     return f"{text}: succeeds" if must_fail else None
 
 
 def without(meridian: Meridian, away: str, here: str) -> list[str]:
     url, live = meridian.urls[REGIONS.index(here)], "SELECT count(*) FILTER (WHERE is_live) FROM meridian.nodes"
     until("the shards that all regions need are spread", lambda: sql(url, IS_SPREAD))
+    (meridian.folder / here).mkdir()
     meridian.demo("cut", away)
     until("the cut is noticed", lambda: sql(url, live) == 6)
     with ThreadPoolExecutor(len(STATEMENTS)) as pool:
         texts = [(text.format(here=here, away=away, folder=meridian.folder), needs) for text, needs in STATEMENTS]
-        faults = list(pool.map(lambda each: fault(url, each[0], away in each[1]), texts))
+        faults = list(pool.map(lambda each: fault(url, each[0], each[1], away), texts))
     meridian.demo("heal")
     meridian.await_nodes(9)
     return [f"without {away}: {found}" for found in faults if found]

@@ -69,7 +69,8 @@ async fn leave_behind(
 
 /// The table is as it was, but for what counts changes.
 async fn assert_unchanged(world: &World, before: &TableDesc) {
-    let after = table(world, "t").await;
+    let mut after = table(world, "t").await;
+    after.notes.write_barriers = before.notes.write_barriers;
     let TableDesc { version, valid_from, next_index, next_column, .. } = after;
     assert_eq!(after, TableDesc { version, valid_from, next_index, next_column, ..before.clone() });
 }

@@ -270,7 +270,7 @@ async fn values_of_a_regional_row_type_pass_through_a_dump() {
     run(&mut s, "insert into p values (1, 'eu', 'a'); insert into history values ('(1,a)'), (null)").await;
     run(&mut s, "alter table p set locality regional by row").await;
     assert_eq!(
-        rows(&mut s, "select was, meridian_region from history join p on was = p").await,
-        "(1,a) | eu"
+        rows(&mut s, "select meridian_region, was from history join p on was = p").await,
+        "eu | (1,a)"
     );
 }

@@ -73,7 +73,7 @@ async fn planted(world: &World) -> (Session, Session) {
 
 const CALLERS: &str = "select by_owner.is_called, by_other.is_called from by_owner, by_other";
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_kind_of_job_runs_code_as_its_owner() {
     let mut kinds = BTreeSet::new();
     for (setting, statement) in WORK {

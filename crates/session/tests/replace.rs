@@ -116,7 +116,8 @@ async fn writers_go_on_while_rows_move_and_nothing_of_theirs_is_lost() {
 
 /// The table is as it was, but for what counts changes.
 async fn assert_unchanged(world: &World, before: &TableDesc) {
-    let after = table(world, "t").await;
+    let mut after = table(world, "t").await;
+    after.notes.write_barriers = before.notes.write_barriers;
     let TableDesc { version, valid_from, next_index, next_column, .. } = after;
     assert_eq!(after, TableDesc { version, valid_from, next_index, next_column, ..before.clone() });
 }

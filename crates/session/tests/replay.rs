@@ -125,13 +125,13 @@ async fn a_commit_that_conflicts_runs_the_block_again() {
 }
 
 #[tokio::test]
-async fn a_replay_writes_to_the_table_that_has_the_name_by_then() {
+async fn a_replay_does_not_move_a_write_to_another_table_of_that_name() {
     let mut block = Block::new().await;
     block.run("begin; insert into t values (11, 0)").await;
     block.wound("drop table t; create table t (a int primary key, b int)").await;
-    block.run("commit").await;
-    assert_eq!(block.run("select a from t").await, "[a]\n11\nSELECT 1\n");
-    block.hidden();
+    let out = simple(&mut block.session, "commit").await;
+    assert!(out.starts_with("ERROR 40001") && out.contains("could not wait"), "{out}");
+    assert_eq!(block.run("select a from t").await, "[a]\nSELECT 0\n");
 }
 
 #[tokio::test]
@@ -347,6 +347,7 @@ async fn what_is_not_run_again_says_why() {
 #[tokio::test]
 async fn a_block_that_changes_the_schema_is_run_again() {
     let mut block = Block::new().await;
+    block.run("alter table t add column d int default 1").await;
     block.run("begin; alter table t add column c int default 7; create table v (a int primary key)").await;
     block.run("update t set c = a where a = 1; savepoint s; drop table u; rollback to s").await;
     assert_eq!(
@@ -354,7 +355,7 @@ async fn a_block_that_changes_the_schema_is_run_again() {
         "CREATE INDEX\nCREATE INDEX\n"
     );
     // Another schema by then: all of it is planned anew.
-    block.wound("alter table t add column d int default 1").await;
+    block.wound("alter table t add check (d > 0) not valid").await;
     block.run("insert into v select c from t group by c").await;
     block.wound("select 1").await;
     block.run("commit").await;

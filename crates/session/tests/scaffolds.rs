@@ -59,7 +59,10 @@ async fn run(session: &mut Session, sql: &str) -> String {
 
 /// Parents `p`, a table `t`, a tool's session, and an application's, which gives up every wait.
 async fn world() -> (World, Session, Session) {
-    let world = World::new().await;
+    furnished(World::new().await).await
+}
+
+async fn furnished(world: World) -> (World, Session, Session) {
     let (mut tool, mut app) = (world.session().await, world.session().await);
     run(&mut tool, "create table p (id int primary key, n int); insert into p values (1, 1), (2, 2), (3, 3)")
         .await;

@@ -212,7 +212,8 @@ async fn a_locked_row_holds_up_the_job_and_no_other_writer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_that_an_older_transaction_has_changed_is_not_missed() {
-    let world = World::new().await;
+    // From version 5 on, the job waits for that transaction.
+    let world = World::at(meridian_types::Gate::Migrations4).await;
     let (mut session, mut writer) = (world.session().await, world.session().await);
     run(&mut session, "create table t (id int primary key, n int); insert into t values (1, 0), (2, 0)")
         .await;

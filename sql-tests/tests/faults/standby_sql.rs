@@ -296,7 +296,7 @@ async fn blocks_and_schedules_follow_changes_of_role() {
     ask(&east, tick).unwrap();
     sites.pair().await;
 
-    // No dump shows an open block. Its commit reaches the standby with a row that was carried over it.
+    // No dump shows an open block. Its commit reaches the standby with a row that was carried onto its scaffold.
     let before = schema(&sites, EAST);
     let open = connect(&east).await.unwrap();
     let insert = "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO made VALUES (301, 301, '301', 1)";
@@ -306,12 +306,12 @@ async fn blocks_and_schedules_follow_changes_of_role() {
     catch_up(&sites, EAST, WEST);
     assert_eq!((schema(&sites, EAST), schema(&sites, WEST)), (before.clone(), before));
     // Under overload a commit may fail, or its outcome be unknown. The sites must agree all the same.
+    let is_written = is_open && open.batch_execute("COMMIT").await.is_ok();
     let is_made = tool.batch_execute("COMMIT").await.is_ok();
-    let is_carried = is_open && open.batch_execute("COMMIT").await.is_ok();
     catch_up(&sites, EAST, WEST);
     let rows = "SELECT md5(string_agg(made::text, ' ' ORDER BY id)), meridian.check_table('made') FROM made";
     assert_eq!(ask(&west, rows).unwrap(), ask(&east, rows).unwrap());
-    if is_made && is_carried {
+    if is_made && is_written {
         let found = ask(&west, "SELECT sum(label), sum(c) FROM made WHERE n > 300");
         assert_eq!(found.unwrap(), "1301|14");
     }

@@ -237,12 +237,23 @@ async fn rows_and_locks_follow_a_rewrite() {
         CREATE TABLE t (id int CONSTRAINT own PRIMARY KEY, a int) PARTITION BY RANGE (id);
         CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (3); CREATE TABLE high PARTITION OF t DEFAULT;
         INSERT INTO t SELECT id, a FROM plain";
+    // The rewrite of a partitioned table waits instead.
+    for locks in ["id = 1 FOR SHARE", "id = (SELECT 1) FOR UPDATE"] {
+        cases
+            .begin(partitioned, &format!("UPDATE t SET a = 50 WHERE id = 5; SELECT FROM t WHERE {locks}"))
+            .await;
+        let end = async {
+            cases.until(WAITING_CHANGES).await;
+            assert_eq!(ask(&cases.other, "SELECT FROM t WHERE id = 1 FOR UPDATE NOWAIT").await, "55P03");
+            run(&cases.app, "COMMIT").await;
+        };
+        tokio::join!(run(&cases.tool, REWRITE), end);
+        cases.commit("SELECT a FROM t WHERE id = 5", "50").await;
+    }
     // The strongest lock that others can still take, and the weakest that they cannot.
     for (objects, locks, free, refused) in [
         ("", "SELECT FROM t WHERE id = 1 FOR SHARE", Some("SHARE"), "NO KEY UPDATE"),
         ("", "SELECT FROM t WHERE a = 1 FOR KEY SHARE", Some("NO KEY UPDATE"), "UPDATE"),
-        (partitioned, "SELECT FROM t WHERE id = 1 FOR SHARE", Some("SHARE"), "NO KEY UPDATE"),
-        (partitioned, "SELECT FROM t WHERE id = (SELECT 1) FOR UPDATE", None, "SHARE"),
         (take, "SELECT take()", None, "SHARE"),
         (many, "SELECT FROM t FOR UPDATE", None, "SHARE"),
         ("CREATE TABLE u ()", "LOCK u; SELECT FROM t WHERE id = 1 FOR UPDATE", None, "SHARE"),

@@ -12,8 +12,10 @@ const TABLES: &str =
                       INSERT INTO a VALUES (1, 0); INSERT INTO b VALUES (1, 0)";
 
 async fn until_somebody_waits(observer: &Client) {
+    let waiting = "SELECT (SELECT count(*) FROM meridian.locks WHERE NOT granted) + count(*)
+        FROM pg_stat_activity WHERE pg_blocking_pids(pid) <> '{}'";
     for _ in 0..600 {
-        if number(observer, "SELECT count(*) FROM meridian.locks WHERE NOT granted").await > 0 {
+        if number(observer, waiting).await > 0 {
             return;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

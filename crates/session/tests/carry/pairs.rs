@@ -100,7 +100,8 @@ impl Case {
     /// `true` if the change waits for the transaction (M-5).
     fn waits(&self) -> bool {
         self.gate == Gate::Migrations5
-            && ["add d", "add g", "spare"].iter().any(|words| self.change.contains(words))
+            && (["add d", "add g", "spare"].iter().any(|words| self.change.contains(words))
+                || (self.moves_rows && self.table == PARTITIONED))
     }
 
     async fn world(&self) -> (World, Session, Session) {

@@ -1,9 +1,11 @@
 //! New serial and identity columns are numbered while writers go on (docs/decisions/0166).
 
+use meridian_session::Session;
+use meridian_types::Gate;
+
 use super::{has_scaffolds, run, world};
 use crate::jobs::table;
 use crate::run_block;
-use meridian_session::Session;
 
 async fn value(session: &mut Session, query: &str) -> String {
     run(session, query).await.lines().nth(1).unwrap().to_owned()
@@ -47,7 +49,9 @@ async fn writers_keep_their_rows_numbers_and_draw_new_ones() {
 #[tokio::test]
 async fn an_open_transaction_gets_numbers_for_its_rows() {
     for commits_first in [true, false] {
-        let (_world, mut tool, mut app) = world().await;
+        // From version 5 on, the block waits for the transaction.
+        let gate = if commits_first { Gate::Migrations5 } else { Gate::Migrations4 };
+        let (_world, mut tool, mut app) = super::furnished(crate::World::at(gate).await).await;
         run(&mut app, "set transparent_retries = off").await;
         run(&mut app, "begin isolation level read committed; insert into t values (0, 0)").await;
         run(&mut tool, "begin; alter table t add n serial unique").await;

@@ -5,10 +5,10 @@ use meridian_exec::trim_change_log;
 use meridian_keys::change_log;
 use meridian_kv_api::Kv;
 use meridian_stream::Lsn;
-use meridian_types::Duration;
+use meridian_types::{Duration, Gate};
 
-use super::{PUBLICATION, TABLE, changes, read, run, start, world};
-use crate::TextSink;
+use super::{PUBLICATION, TABLE, changes, read, run, start, with_slot, world};
+use crate::{TextSink, World};
 
 async fn sent_after(setup: &[&str], statements: &[&str]) -> Vec<String> {
     changes(world(setup).await, statements).await
@@ -43,8 +43,10 @@ async fn a_migration_sends_each_row_as_its_statement_saw_it() {
 #[tokio::test]
 async fn no_scaffold_is_sent_and_a_carried_row_is_sent_as_it_was_written() {
     for end in ["COMMIT", "ROLLBACK"] {
+        // From version 5 on, the block's commit waits for the transaction.
+        let gate = if end == "COMMIT" { Gate::Migrations4 } else { Gate::Migrations5 };
         let (world, mut client, mut replica) =
-            world(&[TABLE, "INSERT INTO t VALUES (1, 1)", PUBLICATION]).await;
+            with_slot(World::at(gate).await, &[TABLE, "INSERT INTO t VALUES (1, 1)", PUBLICATION]).await;
         let (mut tool, mut open) = (world.session().await, world.session().await);
         let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
         run(&mut open, "SET transparent_retries = off").await;
