@@ -17,7 +17,8 @@ SCHEMA = [
     "CREATE TABLE visit (key text PRIMARY KEY, n int) LOCALITY REGIONAL BY ROW",
     "CREATE TABLE country (id int PRIMARY KEY) LOCALITY GLOBAL",
     "INSERT INTO country VALUES (1)",
-    *(f"CREATE TABLE of_{home} (id serial PRIMARY KEY, n int) LOCALITY REGIONAL BY TABLE IN {home}" for home in REGIONS),
+    *(f"CREATE TABLE of_{home} (id serial PRIMARY KEY, n int) LOCALITY REGIONAL BY TABLE IN {home}"
+      for home in REGIONS),
 ]
 # Transactions, and the regions whose absence fails them. The client is in `here`.
 STATEMENTS = [
@@ -25,7 +26,7 @@ STATEMENTS = [
     ("INSERT INTO of_{here} (n) VALUES (1) / UPDATE of_{here} SET n = 2 / DELETE FROM of_{here}", NONE),
     ("SELECT pg_advisory_xact_lock(1) / NOTIFY news / CREATE TEMP TABLE scratch AS SELECT 1", NONE),
     ("CREATE ROLE leaver / ALTER ROLE leaver LOGIN / DROP ROLE leaver", NONE),
-    ("BACKUP TABLE of_{here} INTO 'file://{folder}/{here}' / BACKUP TABLE of_{here} INTO 'file://{folder}/{here}'", NONE),
+    (" / ".join(2 * ["BACKUP TABLE of_{here} INTO 'file://{folder}/{here}'"]), NONE),
     (
         "CREATE TABLE new_{here} (id int PRIMARY KEY) LOCALITY REGIONAL BY TABLE IN {here}"
         " / INSERT INTO new_{here} VALUES (1) / ALTER TABLE new_{here} ADD n int / CREATE INDEX ON new_{here} (n)",
@@ -70,8 +71,9 @@ def without(meridian: Meridian, away: str, here: str) -> list[str]:
 
 def main() -> int:
     with Meridian(int(sys.argv[1]) if sys.argv[1:] else 16500) as meridian:
-        meridian.spawn("demo", meridian.binary, "demo", "--regions", ",".join(REGIONS), "--nodes", "9", "--data", "demo",
-                       "--pg-port", str(meridian.port + SQL), "--http-port", str(meridian.port + HTTP))
+        meridian.spawn("demo", meridian.binary, "demo", "--regions", ",".join(REGIONS), "--nodes", "9",
+                       "--data", "demo", "--pg-port", str(meridian.port + SQL),
+                       "--http-port", str(meridian.port + HTTP))
         meridian.await_nodes(9)
         sql(meridian.urls[0], *SCHEMA)
         for url, here in zip(meridian.urls, REGIONS, strict=False):
