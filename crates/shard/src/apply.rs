@@ -499,8 +499,8 @@ impl State {
     ) -> Effect {
         if let Some(prepared) = self.unresolved(&txn) {
             if let Outcome::Committed(s) = outcome {
-                let record = prepared.record.clone();
-                self.write_versions(&txn, s, &record.writes, read, batch);
+                let writes = prepared.record.writes.clone();
+                self.write_versions(&txn, s, &writes, read, batch);
             } else {
                 self.drop_staged(&txn, batch);
                 self.drop_hidden(&txn, batch);

@@ -186,7 +186,11 @@ impl Decoder {
 
     pub(crate) fn keys(&mut self) -> Decoded<Vec<Key>> {
         let count = self.count()?;
-        (0..count).map(|_| self.key()).collect()
+        let mut keys = Vec::with_capacity(count);
+        for _ in 0..count {
+            keys.push(self.key()?);
+        }
+        Ok(keys)
     }
 
     pub(crate) fn txn(&mut self) -> Decoded<TxnId> {

@@ -144,6 +144,10 @@ fn size_of_writes(writes: &[Write]) -> usize {
     writes.iter().map(|w| w.key.as_bytes().len() + w.value.as_ref().map_or(0, Bytes::len) + 8).sum()
 }
 
+fn size_of_keys(keys: &[Key]) -> usize {
+    keys.iter().map(|key| key.as_bytes().len() + 2).sum()
+}
+
 impl Command {
     pub(crate) fn encode(&self, origin: Ballot) -> Bytes {
         let writes = match self {
@@ -155,12 +159,15 @@ impl Command {
             Command::Hide(hidden) => &hidden.writes,
             _ => &Vec::new(),
         };
-        let file = match self {
+        let rest = match self {
+            Command::Resolve { others, .. } => size_of_keys(others),
+            Command::Prepare(record) => record.size_of_keys(),
+            Command::ForgetAll { txns } => 20 * txns.len(),
             Command::FillFile { file, .. } => file.len(),
             Command::HideFile { keys, file, .. } => file.len() + 2 * keys.start.as_bytes().len() + 64,
             _ => 0,
         };
-        let mut e = Encoder::with_capacity(64 + size_of_writes(writes) + file);
+        let mut e = Encoder::with_capacity(64 + size_of_writes(writes) + rest);
         e.varint(origin.round).varint(u64::from(origin.node.get()));
         match self {
             Command::Commit { txn, s, writes, staged_chunks } => {
@@ -447,6 +454,10 @@ impl Command {
 }
 
 impl PrepareRecord {
+    fn size_of_keys(&self) -> usize {
+        self.coordinator.as_bytes().len() + size_of_keys(&self.participants)
+    }
+
     fn encode_fields(&self, e: &mut Encoder) {
         e.txn(&self.txn).timestamp(self.prepare_ts).timestamp(self.max_ts).key(&self.coordinator);
         e.varint(u64::from(self.staged_chunks)).writes(&self.writes);
@@ -475,7 +486,7 @@ impl PrepareRecord {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut e = Encoder::with_capacity(64 + size_of_writes(&self.writes));
+        let mut e = Encoder::with_capacity(64 + size_of_writes(&self.writes) + self.size_of_keys());
         self.encode_fields(&mut e);
         e.finish()
     }
@@ -506,7 +517,7 @@ impl StagedChunk {
 
 impl OutcomeRecord {
     pub(crate) fn encode(&self) -> Bytes {
-        let mut e = Encoder::with_capacity(48);
+        let mut e = Encoder::with_capacity(48 + size_of_keys(&self.participants));
         e.txn(&self.txn).outcome(self.outcome).keys(&self.participants);
         e.finish()
     }

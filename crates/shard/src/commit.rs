@@ -545,7 +545,7 @@ impl Replica {
 
     /// Drops staged chunks whose transaction is gone.
     pub(crate) fn roll_back_orphans(&mut self, cx: &mut Step<'_>) {
-        while self.can_propose() {
+        while self.leader.as_ref().is_some_and(|leader| !leader.orphans.is_empty()) && self.can_propose() {
             let leader = self.leader_mut();
             if !leader.serving || leader.frozen.is_some() {
                 return;

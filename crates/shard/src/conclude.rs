@@ -50,7 +50,9 @@ impl Replica {
         };
         let writes = prepared.record.writes.clone();
         // Recovery tells the first part before the others.
-        others.sort_by_key(|other| *other != prepared.record.coordinator);
+        if let Some(at) = others.iter().position(|other| *other == prepared.record.coordinator) {
+            others[..=at].rotate_right(1);
+        }
         if !self.can_propose() || self.leader_mut().frozen.is_some() {
             return cx.reply(id, Err(ShardError::Overloaded));
         }

@@ -276,7 +276,7 @@ impl RocksEngine {
     fn rocks_batch(&self, batch: &WriteBatch) -> rocksdb::WriteBatch {
         let overhead = 32 * batch.mutations().len();
         let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(batch.bytes() + overhead);
-        for mutation in batch.mutations() {
+        for mutation in crate::write_order::of(batch) {
             match mutation {
                 Mutation::Put { family, key, value } => {
                     assert!(key[..] < INFINITY[..], "a key lies beyond the end of every span");

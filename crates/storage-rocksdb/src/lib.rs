@@ -57,6 +57,7 @@ mod space;
 mod table_file;
 mod wal_ahead;
 mod wal_check;
+mod write_order;
 
 pub use build_flags::missing_build_flags;
 pub use encryption::{EncryptedFile, KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};

@@ -233,6 +233,7 @@ impl Options {
     fn family_in_blocks(&self, family: Family, data_block: usize) -> rocksdb::Options {
         let mut options = rocksdb::Options::default();
         options.set_compression_type(DBCompressionType::Lz4);
+        options.set_compression_options(WINDOW_BITS, -UPPER_ACCELERATION, 0, 0);
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache.0);
         table.set_cache_index_and_filter_blocks(true);
@@ -291,7 +292,7 @@ impl Options {
         options.set_max_bytes_for_level_base(16 * MIB as u64);
         options.set_target_file_size_base(4 * MIB as u64);
         options.set_target_file_size_multiplier(2);
-        options.set_compression_options(WINDOW_BITS, -UPPER_ACCELERATION, 0, 0);
+
         options.set_bottommost_compression_type(DBCompressionType::Lz4);
         options.set_bottommost_compression_options(WINDOW_BITS, -1, 0, 0, true);
         // Sorted files that are taken in come many at a time, small, and side by side: they are no sign that compactions

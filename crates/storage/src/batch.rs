@@ -120,6 +120,10 @@ impl WriteBatch {
     pub fn append(&mut self, mut other: WriteBatch) {
         let ingests = matches!(other.mutations.first(), Some(Mutation::Ingest { .. }));
         assert!(self.is_empty() || !ingests, "a file is taken in before all else of its batch");
+        if self.is_empty() && !self.revives_rows && !self.replaces_rows {
+            *self = other;
+            return;
+        }
         // Each log entry's batch ends with its group's applied slot, of which only the last counts.
         if let (
             Some(Mutation::Put { family, key, value }),
