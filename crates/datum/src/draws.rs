@@ -47,9 +47,14 @@ impl Draws {
         self.is_seeded.store(true, Ordering::Relaxed);
     }
 
+    /// `true` once `setseed` was called.
+    pub fn is_seeded(&self) -> bool {
+        self.is_seeded.load(Ordering::Relaxed)
+    }
+
     /// The next bits of xoroshiro128**, which PostgreSQL uses too. `None` without a seed.
     pub(crate) fn seeded_bits(&self) -> Option<u64> {
-        if !self.is_seeded.load(Ordering::Relaxed) {
+        if !self.is_seeded() {
             return None;
         }
         let mut state = self.state();

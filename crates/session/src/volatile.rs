@@ -32,7 +32,7 @@ pub(crate) struct VolatileSources {
     row_ids: Arc<AtomicU64>,
     /// See [`EvalContext::session_salt`].
     salt: u64,
-    draws: Arc<Draws>,
+    pub(crate) draws: Arc<Draws>,
     /// For `clock_timestamp()`.
     clock: Clock,
 }

@@ -140,6 +140,7 @@ fn portable_session(
         && matches!(session.client.origin, Origin::Client)
         && session.temporary.is_none()
         && session.listening.is_none()
+        && !session.client.volatile.draws.is_seeded()
         && !session.client.is_replication
         && session.past.current.is_none()
         && !session.portals.any(|_| true)

@@ -61,6 +61,17 @@ fn requests_take_one_trip(globe: &mut Globe, america: &Sql) -> Result<(), String
 }
 
 fn the_session_stays_the_same(globe: &mut Globe, america: &Sql) -> Result<(), String> {
+    let database = globe.run(america, "SELECT current_database()")?.text();
+    let seeded = globe.connect(AMERICA, &database)?;
+    for _ in 0..3 {
+        globe.run(&seeded, "SELECT setseed(0.5)")?;
+        expect(
+            globe,
+            &seeded,
+            "SELECT random()::numeric(5, 4) FROM bin a JOIN bin b USING (id) LIMIT 1",
+            "0.9852",
+        )?;
+    }
     let inserted = globe.run(america, "INSERT INTO log DEFAULT VALUES RETURNING id, origin")?.text();
     expect(globe, america, "SELECT lastval(), 'us-east'", &inserted)?;
     globe.run(america, "SELECT set_config('app.bins', count(*)::text, false) FROM bin")?;
