@@ -214,7 +214,7 @@ impl SessionLocks {
                 return Err(too_many());
             }
         }
-        let incarnation = self.incarnation().await.map_err(sql_error)?;
+        let incarnation = cancel.guard(self.incarnation()).await?.map_err(sql_error)?;
         let request = {
             let mut state = self.state.lock();
             state.number += 1;
