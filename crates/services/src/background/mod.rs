@@ -57,6 +57,8 @@ pub(crate) struct LastLook {
     progress: Mutex<jobs::Progress>,
     failures: Mutex<replication::Failures>,
     losses: Mutex<replication::Losses>,
+    /// The misplaced tables of a version of the catalog.
+    misplaced: Mutex<(u64, Vec<String>)>,
 }
 
 impl LastLook {
@@ -123,6 +125,10 @@ impl Background {
     /// Logs the names when they change, since a node's status carries only their number.
     fn misplaced_tables(&self) -> Vec<String> {
         let catalog = self.shared.catalog.latest();
+        let mut last = self.shared.background.misplaced.lock();
+        if last.0 == catalog.version() {
+            return last.1.clone();
+        }
         let names: Vec<String> = (catalog.tables().filter(|table| catalog.is_misplaced(table)))
             .filter_map(|table| {
                 let schema = catalog.schema_by_id(table.schema)?;
@@ -130,9 +136,10 @@ impl Background {
                 Some(format!("{}.{}.{}", database.name, schema.name, table.name))
             })
             .collect();
-        if !names.is_empty() && self.overview().is_none_or(|last| last.misplaced_tables != names) {
+        if !names.is_empty() && last.1 != names {
             tracing::warn!(tables = ?names, "tables are misplaced; repeat SET LOCALITY REGIONAL BY ROW");
         }
+        *last = (catalog.version(), names.clone());
         names
     }
 
