@@ -3,16 +3,19 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::context::Statement;
-use crate::disclosure::{KeyViewer, reads_all};
-use crate::table::IndexWriter;
-use meridian_catalog::{ClusterTable, Relation, SessionTable, TableRef, VirtualSource, VirtualTable};
+use meridian_catalog::{
+    ClusterTable, IndexId, Relation, SessionTable, TableRef, VirtualSource, VirtualTable,
+};
 use meridian_datum::{
     ArrayValue, CastContext, DataType, Datum, Interval, Result, SqlError, SqlState, TimeZone, cast,
 };
 use meridian_kv_api::{ClockInfo, LockInfo, MoveInfo, ShardInfo};
 use meridian_plan::physical::ClusterFunction;
 use meridian_types::{Key, NodeId, Timestamp};
+
+use crate::context::Statement;
+use crate::disclosure::{KeyViewer, reads_all};
+use crate::table::IndexWriter;
 
 /// The rows of a virtual table, all columns in order.
 pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Result<Vec<Vec<Datum>>> {
@@ -264,8 +267,8 @@ fn integer(d: &Datum, what: &str) -> Result<u64> {
     value.ok_or_else(|| SqlError::invalid_parameter(format!("{what} must be a number that is not negative")))
 }
 
-/// A table by its name as text, qualified or not.
-fn find_table(stmt: &Statement, name: &Datum) -> Result<TableRef> {
+/// A table, or an index with its table, by its name as text, qualified or not.
+fn find_stored(stmt: &Statement, name: &Datum) -> Result<(TableRef, Option<IndexId>)> {
     let Some(name) = name.as_str() else {
         return Err(SqlError::invalid_parameter("a table's name is needed"));
     };
@@ -274,9 +277,58 @@ fn find_table(stmt: &Statement, name: &Datum) -> Result<TableRef> {
         None => (None, name),
     };
     match stmt.session.resolve(&stmt.catalog, schema, table) {
-        Some(Relation::Table(t)) => Ok(t),
-        _ => Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))),
+        Some(Relation::Table(table)) => Ok((table, None)),
+        Some(Relation::Index(table, index)) => Ok((table, Some(index))),
+        _ => Err(no_relation(name)),
     }
+}
+
+fn no_relation(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+}
+
+fn find_table(stmt: &Statement, name: &Datum) -> Result<TableRef> {
+    match find_stored(stmt, name)? {
+        (table, None) => Ok(table),
+        _ => Err(no_relation(name.as_str().unwrap_or_default())),
+    }
+}
+
+/// The keys that the arguments of `split_at` or `merge_at` name, one for each region. Without values, an index names
+/// its start.
+fn borders(stmt: &Statement, function: &str, args: &[Datum], types: &[DataType]) -> Result<Vec<Key>> {
+    let (table, named) = find_stored(stmt, args.first().unwrap_or(&Datum::Null))?;
+    let index = named.and_then(|id| table.index(id)).unwrap_or(&table.primary);
+    if named.is_some() && table.partitioning.is_some() {
+        let message = format!("\"{}\" is a partitioned index", index.name);
+        return Err(
+            SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint("Name the index of a partition.")
+        );
+    }
+    let is_secondary = index.id != IndexId::PRIMARY;
+    if is_secondary && args.len() == 1 {
+        let span = meridian_keys::index_span(
+            meridian_keys::TableId::new(table.storage.0.into()),
+            meridian_keys::IndexId::new(index.id.0),
+        );
+        return Ok(vec![span.start]);
+    }
+    // The keys of other indexes begin with a token.
+    let columns = if index.is_inverted() || index.near.is_some() { &[] } else { &index.columns[..] };
+    if args.len() < 2 || args.len() - 1 > columns.len() {
+        let (least, kind, name) =
+            if is_secondary { (0, "index", &index.name) } else { (1, "table", &table.name) };
+        let message =
+            format!("{function} needs {least} to {} key values of {kind} \"{name}\"", columns.len());
+        return Err(SqlError::invalid_parameter(message));
+    }
+    let mut values = Vec::with_capacity(args.len() - 1);
+    for ((value, from), column) in args[1..].iter().zip(&types[1..]).zip(columns) {
+        let to = table.part_type(table.ordinal(column.column));
+        values.push(cast(&stmt.eval, value.clone(), from, to, CastContext::Explicit)?);
+    }
+    let writer = IndexWriter::new(&stmt.catalog, &table, index)?;
+    writer.places(&writer.homes(stmt), &values)
 }
 
 fn zone_row(zone: &TimeZone, now: i64) -> Vec<Datum> {
@@ -304,21 +356,7 @@ pub(super) async fn cluster_function(
     match function {
         ClusterFunction::SplitAt | ClusterFunction::MergeAt => {
             let splits = function == ClusterFunction::SplitAt;
-            let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;
-            let writer = IndexWriter::new(&stmt.catalog, &table, &table.primary)?;
-            let columns = table.key_ordinals();
-            if args.len() < 2 || args.len() - 1 > columns.len() {
-                let name = if splits { "split_at" } else { "merge_at" };
-                let message =
-                    format!("{name} needs 1 to {} key values of table \"{}\"", columns.len(), table.name);
-                return Err(SqlError::invalid_parameter(message));
-            }
-            let mut values = Vec::with_capacity(args.len() - 1);
-            for ((value, from), &ordinal) in args[1..].iter().zip(&types[1..]).zip(&columns) {
-                let to = &table.columns[ordinal].ty;
-                values.push(cast(&stmt.eval, value.clone(), from, to, CastContext::Explicit)?);
-            }
-            for at in writer.places(&writer.homes(stmt), &values)? {
+            for at in borders(stmt, if splits { "split_at" } else { "merge_at" }, args, types)? {
                 stmt.wait(if splits { stmt.cluster.split_at(at) } else { stmt.cluster.merge_at(at) }).await?;
             }
         }
