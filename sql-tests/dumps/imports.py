@@ -129,7 +129,11 @@ class Trial:
         expected["roles and settings"] = [self.sql(self.source, SURROUNDINGS)]
         found["roles and settings"] = [self.sql(self.target, SURROUNDINGS)]
         for heading in sorted(expected.keys() | found.keys()):
-            lines = list(difflib.unified_diff(expected.get(heading, []), found.get(heading, []), n=0, lineterm=""))
+            sides = [expected.get(heading, []), found.get(heading, [])]
+            if heading.startswith("Name: SCHEMA public; Type: ACL"):
+                # The target has this schema already, and so lists its grants in another order.
+                sides = [sorted(side) for side in sides]
+            lines = list(difflib.unified_diff(sides[0], sides[1], n=0, lineterm=""))
             if lines:
                 self.fault("\n  ".join([f"status 0, but this differs: {heading}", *lines[3:9]]))
 
