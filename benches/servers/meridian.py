@@ -47,12 +47,13 @@ class Meridian(Group):
     def masters(self) -> list[str]:
         return [self.at(TIME, master) for master in range(3)]
 
-    def start_node(self, node: int, **variables: str) -> None:
+    def start_node(self, node: int, *flags: str, **variables: str) -> None:
         """Also starts a node again that has ended. The variables are added to its environment."""
         peers = ",".join(self.at(PEERS, peer) for peer in range(self.size))
         self.spawn(f"node{node}", self.binary, "start", "--insecure", "--data", f"node{node}", "--join", peers,
                    "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
-                   "--time-masters", ",".join(self.masters()), env=os.environ | self.variables.get(node, {}) | variables)
+                   "--time-masters", ",".join(self.masters()), *flags,
+                   env=os.environ | self.variables.get(node, {}) | variables)
 
     def start_world(self, nodes: int, *flags: str) -> None:
         self.spawn("demo", self.binary, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",

@@ -364,6 +364,7 @@ pub async fn run(megabytes: i64, mishaps: &[Mishap], seed: u64) -> Grown {
     let (mut wrong, codes) = watched.finish("growth").await;
     let bytes = soak.until_bytes_are_even().await.map(|bytes| bytes >> 20);
     if megabytes >= EVEN_WORK_FROM {
+        client.batch_execute("SET CLUSTER SETTING shards.requests_max = 1000").await.unwrap();
         let (at, work) = (begun.elapsed(), soak.until_work_is_even(batches).await);
         println!(
             "{at:.0?}: readers; after {:.0?} nodes lead for so many rows a second: {work:?}",

@@ -436,6 +436,9 @@ pub(crate) struct RecoverArgs {
     /// The nodes that will never come back.
     #[arg(long, required = true, value_delimiter = ',')]
     pub(crate) lost: Vec<u32>,
+    /// Also give up the rows that only these nodes had, such as those of a whole region.
+    #[arg(long)]
+    pub(crate) give_up: bool,
     /// Do not ask.
     #[arg(long)]
     pub(crate) yes: bool,

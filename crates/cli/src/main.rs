@@ -175,7 +175,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
             meridian_server::node_decommission(&args.target.into(), args.node, args.yes).await
         }
         Command::Node(NodeCommand::Recover(args)) => {
-            meridian_server::node_recover(&args.target.into(), &args.lost, args.yes).await
+            meridian_server::node_recover(&args.target.into(), &args.lost, args.yes, args.give_up).await
         }
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await

@@ -6,6 +6,8 @@
 //! That needs one pass over each, in any order, and no memory; only where the sums differ is the culprit looked for.
 //! Two independent hashes of 64 bits make it as good as impossible that a difference goes unnoticed by chance.
 
+mod losses;
+
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -238,11 +240,16 @@ impl<'a> Check<'a> {
         Ok((page.rows, page.resume))
     }
 
-    fn rows_of(&self, page: &KeyValues) -> Result<Vec<Vec<Datum>>> {
+    fn batch_of(&self, page: &KeyValues) -> Result<meridian_datum::Batch> {
         let mut batch = self.rows.batch(page.len());
         for (key, value) in page.iter() {
             let _: Decoded = self.rows.read(key, value, &mut batch)?;
         }
+        Ok(batch)
+    }
+
+    fn rows_of(&self, page: &KeyValues) -> Result<Vec<Vec<Datum>>> {
+        let batch = self.batch_of(page)?;
         Ok((0..batch.len()).map(|r| batch.row(r)).collect())
     }
 
@@ -257,7 +264,7 @@ impl<'a> Check<'a> {
     /// Looks for the row or the entry by which an index and its table differ.
     #[boxed]
     async fn culprit(&self, index: &Index<'_>) -> Result<Disagreement> {
-        let Entries { table, index: desc, writer } = &index.entries;
+        let writer = &index.entries.writer;
         let mut rest = Some(self.row_span.clone());
         while let Some(span) = rest {
             let (page, next) = self.row_page(span).await?;
@@ -280,41 +287,58 @@ impl<'a> Check<'a> {
             let twin = self.twin(index).await?;
             return Ok(twin.map_or(Disagreement::NoRow(Vec::new()), Disagreement::NoEntry));
         }
+        let mut rest = Some(index.span.clone());
+        while let Some(span) = rest {
+            let (strays, next) = self.strays(index, span).await?;
+            if let Some((_, stray)) = strays.into_iter().next() {
+                return Ok(stray);
+            }
+            rest = next;
+        }
+        Err(SqlError::internal("the sums of an index and its table differ, and each row and entry agrees"))
+    }
+
+    /// Reads a page of an index. Returns the entries that belong to no row, and the rest of the span.
+    async fn strays(
+        &self,
+        index: &Index<'_>,
+        span: Span,
+    ) -> Result<(Vec<(Key, Disagreement)>, Option<Span>)> {
+        let Entries { table, index: desc, writer } = &index.entries;
         // A token is not a value of a column.
         let mut columns = if desc.is_inverted() { Vec::new() } else { table.index_ordinals(desc) };
         let own = columns.len();
         columns.extend(table.locator_ordinals());
         let reader = IndexReader::new(&self.statement.catalog, table, desc, &columns)?;
         let primary = IndexWriter::new(&self.statement.catalog, self.table, &self.table.primary)?;
-        let mut rest = Some(index.span.clone());
-        while let Some(span) = rest {
-            let (page, next) = self.page(span).await?;
-            let entries = page.iter().map(|(k, v)| reader.read_row(k, v)).collect::<Result<Vec<_>>>()?;
-            let keys =
-                entries.iter().map(|e| primary.key_of_values(&e[own..])).collect::<Result<Vec<_>>>()?;
-            let found = self.values(keys.clone()).await?;
-            for (((entry, primary_key), value), (key, _)) in
-                entries.into_iter().zip(keys).zip(found).zip(page.iter())
-            {
-                let row = match value {
-                    None => None,
-                    Some(value) => {
-                        let page =
-                            ScanPage { rows: std::iter::once((primary_key, value)).collect(), resume: None };
-                        let page = inline_page(self.txn, &self.rows, &self.row_span, page).await?;
-                        self.rows_of(&page.rows)?.pop()
-                    }
-                };
-                let is_own = row.is_some_and(|row| {
-                    writer.existing_keys(&row).is_ok_and(|keys| keys.iter().any(|k| k.as_bytes() == key))
-                });
-                if !is_own {
-                    return Ok(Disagreement::NoRow(columns.iter().copied().zip(entry).collect()));
+        let mut strays = Vec::new();
+        let (page, next) = self.page(span).await?;
+        let entries = page.iter().map(|(k, v)| reader.read_row(k, v)).collect::<Result<Vec<_>>>()?;
+        let keys = entries.iter().map(|e| primary.key_of_values(&e[own..])).collect::<Result<Vec<_>>>()?;
+        let found = self.values(keys.clone()).await?;
+        for (((entry, primary_key), value), (key, _)) in
+            entries.into_iter().zip(keys).zip(found).zip(page.iter())
+        {
+            let row = match value {
+                None => None,
+                Some(value) => {
+                    let page =
+                        ScanPage { rows: std::iter::once((primary_key, value)).collect(), resume: None };
+                    let page = inline_page(self.txn, &self.rows, &self.row_span, page).await?;
+                    self.rows_of(&page.rows)?.pop()
                 }
+            };
+            let is_own = row.is_some_and(|row| {
+                writer.existing_keys(&row).is_ok_and(|keys| keys.iter().any(|k| k.as_bytes() == key))
+            });
+            if !is_own {
+                strays.push((
+                    Key::copy_from(key),
+                    Disagreement::NoRow(columns.iter().copied().zip(entry).collect()),
+                ));
             }
-            rest = next;
         }
-        Err(SqlError::internal("the sums of an index and its table differ, and each row and entry agrees"))
+        Ok((strays, next))
     }
 
     /// A row that shares its entry with another one. Keys are counted by their hashes first, so that no more of them are

@@ -51,8 +51,12 @@ pub struct Analyzed {
 
 impl Analyzed {
     /// The lines of EXPLAIN ANALYZE. The session supplies the trips, because those of the commit come later.
-    pub fn lines(&self, trips: Option<Trips>) -> Vec<String> {
-        let outcome = Outcome { trips, ..self.outcome.clone() };
+    pub fn lines(&self, trips: &Trips, spans_regions: bool) -> Vec<String> {
+        let outcome = Outcome {
+            trips: spans_regions.then(|| trips.clone()),
+            spread: Some(trips.spread),
+            ..self.outcome.clone()
+        };
         let facts = Facts {
             run: Some((&self.stats, &outcome)),
             cache: self.verdict.as_deref(),
@@ -154,8 +158,15 @@ impl Statement {
             }
             let mut traffic = traffic();
             traffic.iter_mut().for_each(|traffic| traffic.remote_bytes += stmt.distribution.received());
-            let outcome =
-                Outcome { rows, written, took: started.elapsed(), traffic, trips: None, serialized };
+            let outcome = Outcome {
+                rows,
+                written,
+                took: started.elapsed(),
+                traffic,
+                trips: None,
+                spread: None,
+                serialized,
+            };
             let (planned, catalog, settings) =
                 (stmt.planned.clone(), stmt.catalog.clone(), stmt.changed_settings(form));
             Ok(Analyzed {

@@ -10,6 +10,7 @@ mod folders;
 mod heap;
 mod pipes;
 mod poller;
+mod processors;
 pub mod tcp;
 mod threads;
 
@@ -20,4 +21,5 @@ pub use folders::sync_with_parents;
 pub use heap::{CountingAllocator, release_freed_memory, use_small_pages};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};
+pub use processors::ProcessorTimes;
 pub use threads::{give_way, give_way_as, give_way_to_jobs, is_low_thread, thread_time};

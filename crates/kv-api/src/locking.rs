@@ -38,6 +38,8 @@ pub struct Locking {
     /// The store may answer from a near replica, and check the key at the commit instead of locking it. See
     /// [`Locking::GLOBAL_PARENT`].
     pub is_deferrable: bool,
+    /// The caller asks only whether the key exists, so its value may read as empty.
+    pub ignores_value: bool,
 }
 
 /// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`crate::Reads::Snapshot`] and
@@ -56,8 +58,13 @@ pub enum Newer {
 
 impl Locking {
     /// A plain read.
-    pub const PLAIN: Locking =
-        Locking { lock: ReadLock::None, wait: LockWait::Wait, newer: Newer::Fits, is_deferrable: false };
+    pub const PLAIN: Locking = Locking {
+        lock: ReadLock::None,
+        wait: LockWait::Wait,
+        newer: Newer::Fits,
+        is_deferrable: false,
+        ignores_value: false,
+    };
     /// Shared, waiting.
     pub const SHARED: Locking = Locking { lock: ReadLock::Shared, ..Locking::PLAIN };
     /// Exclusive, waiting.
@@ -66,8 +73,9 @@ impl Locking {
     pub const ROW: Locking = Locking { newer: Newer::Counts, ..Locking::EXCLUSIVE };
     /// Like [`Locking::ROW`], for a row that keeps its keys.
     pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
-    /// For a row that another one refers to. The value of an existing row may read as empty.
-    pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
+    /// For a row that another one refers to.
+    pub const KEY_SHARE: Locking =
+        Locking { lock: ReadLock::KeyShare, ignores_value: true, ..Locking::SHARED };
     /// Like [`Locking::KEY_SHARE`], for a row of a GLOBAL table. The key exists when the transaction commits, but other
     /// transactions may meet no lock on it. They must lock the spans of its children instead.
     pub const GLOBAL_PARENT: Locking = Locking { is_deferrable: true, ..Locking::KEY_SHARE };

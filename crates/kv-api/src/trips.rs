@@ -5,11 +5,15 @@
 //!
 //! A spawned task has no meter unless it [inherits](inherit) one. Background work is therefore never counted.
 
+mod spread;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+
+pub use self::spread::{Hop, Spread, note_blocked, note_commit};
 
 tokio::task_local! {
     static METER: Option<Arc<Meter>>;
@@ -99,30 +103,35 @@ impl fmt::Display for Trip {
 
 /// Round trips with their counts, in the order of their first occurrence. No count is zero.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Trips(Vec<(Trip, u64)>);
+pub struct Trips {
+    abroad: Vec<(Trip, u64)>,
+    /// The costs that arise in any cluster.
+    pub spread: Spread,
+}
 
 impl Trips {
     pub fn total(&self) -> u64 {
-        self.0.iter().map(|(_, count)| count).sum()
+        self.abroad.iter().map(|(_, count)| count).sum()
     }
 
     pub fn counts(&self) -> &[(Trip, u64)] {
-        &self.0
+        &self.abroad
     }
 
     pub fn extend(&mut self, more: &Trips) {
-        more.0.iter().for_each(|(trip, count)| self.add(trip, *count));
+        self.spread += more.spread;
+        more.abroad.iter().for_each(|(trip, count)| self.add(trip, *count));
     }
 
     fn add(&mut self, trip: &Trip, count: u64) {
-        match self.0.iter_mut().find(|(known, _)| known == trip) {
+        match self.abroad.iter_mut().find(|(known, _)| known == trip) {
             Some((_, sum)) => *sum += count,
-            None => self.0.push((trip.clone(), count)),
+            None => self.abroad.push((trip.clone(), count)),
         }
     }
 
     fn remove_one(&mut self, trip: &Trip) {
-        self.0.retain_mut(|(known, count)| {
+        self.abroad.retain_mut(|(known, count)| {
             *count -= u64::from(known == trip);
             *count > 0
         });
@@ -132,7 +141,7 @@ impl Trips {
 /// As in `3 (2 lock in europe-west, 1 quorum)`.
 impl fmt::Display for Trips {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let causes: Vec<String> = self.0.iter().map(|(trip, count)| format!("{count} {trip}")).collect();
+        let causes: Vec<String> = self.abroad.iter().map(|(trip, count)| format!("{count} {trip}")).collect();
         if causes.is_empty() {
             f.write_str("0")
         } else {
@@ -152,6 +161,7 @@ struct Meter {
     /// See [`guard_commit`].
     guards_commit: AtomicBool,
     state: Mutex<State>,
+    spread: spread::Sums,
 }
 
 #[derive(Debug, Default)]
@@ -193,18 +203,20 @@ pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
 
 /// The trips since the last [`take`].
 pub fn so_far() -> Trips {
-    with(|meter| meter.state.lock().trips.clone()).unwrap_or_default()
+    with(|meter| Trips { spread: meter.spread.so_far(), ..meter.state.lock().trips.clone() })
+        .unwrap_or_default()
 }
 
 /// Returns and resets the trips. Takes no lock if there are none.
 pub fn take() -> Trips {
     let take = |meter: &Arc<Meter>| {
+        let spread = meter.spread.take();
         if meter.count.load(Relaxed) == meter.taken.load(Relaxed) {
-            return Trips::default();
+            return Trips { spread, ..Trips::default() };
         }
         let mut state = meter.state.lock();
         meter.taken.store(meter.count.load(Relaxed), Relaxed);
-        std::mem::take(&mut state.trips)
+        Trips { spread, ..std::mem::take(&mut state.trips) }
     };
     with(take).unwrap_or_default()
 }
@@ -292,7 +304,9 @@ impl Shared {
     /// Runs the work, or a wait for it. The caller is charged the trips of the work that end meanwhile.
     pub async fn join<F: Future>(&self, work: F) -> F::Output {
         let (wait, before) = (Wait::begin(), self.0.count.load(Relaxed));
+        let (hop, hops) = (Hop::begin_if(true), self.0.spread.hops.load(Relaxed));
         let output = METER.scope(Some(Arc::clone(&self.0)), work).await;
+        hop.end_after(self.0.spread.hops.load(Relaxed) - hops);
         let count = self.0.count.load(Relaxed) - before;
         if let Some(wait) = wait.filter(|_| count > 0) {
             let last = self.0.state.lock().last.clone();

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use async_trait::boxed;
 use futures::stream::{FuturesUnordered, StreamExt};
+use meridian_kv_api::trips::Hop;
 use meridian_kv_api::{KvError, RetryReason};
 use meridian_rpc::{Call, CallError};
 use meridian_shard::{AbortReason, Outcome, ReadMode, Request, Response, ShardError, UnfitReason};
@@ -33,6 +34,7 @@ use crate::gateway::Core;
 use crate::limits;
 use crate::meta::{ROOT_GROUP, Wanted};
 use crate::planted::Planted;
+use crate::round::Attempt;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
 use crate::wait_limits::WaitLimits;
@@ -155,6 +157,8 @@ pub(crate) struct Tries {
     /// When a leader first refused the request because of its disk.
     no_room: Option<Instant>,
     pub(crate) wait_limits: WaitLimits,
+    /// The first attempt, if a [round](crate::round) has made it.
+    first: Option<Box<Attempt>>,
 }
 
 impl Tries {
@@ -163,11 +167,22 @@ impl Tries {
     }
 
     pub(crate) fn within(within: Duration) -> Self {
-        Tries { within, failing: None, count: 0, no_room: None, wait_limits: WaitLimits::default() }
+        Tries {
+            within,
+            failing: None,
+            count: 0,
+            no_room: None,
+            wait_limits: WaitLimits::default(),
+            first: None,
+        }
     }
 
     pub(crate) fn with(wait_limits: &WaitLimits) -> Self {
         Tries { wait_limits: wait_limits.clone(), ..Tries::new() }
+    }
+
+    pub(crate) fn after(self, first: Option<Attempt>) -> Self {
+        Tries { first: first.map(Box::new), ..self }
     }
 
     /// Backs off exponentially, or fails once the time limit is reached.
@@ -226,18 +241,30 @@ impl Core {
         request: Request,
         wait_limits: &WaitLimits,
     ) -> Option<Result<Response, CallError>> {
-        let mut pending = match self.client.call(node, group, request) {
-            Call::Ready(answer) => {
-                return Some(answer.expect("a call that was just made is not taken yet"));
-            }
-            pending => pending,
-        };
+        self.answer_of(node, group, self.client.call(node, group, request), wait_limits).await
+    }
+
+    /// The wait of [`Core::call`].
+    async fn answer_of(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        mut pending: Call,
+        wait_limits: &WaitLimits,
+    ) -> Option<Result<Response, CallError>> {
+        if let Call::Ready(answer) = pending {
+            return Some(answer.expect("an answer is taken once"));
+        }
+        let hop = Hop::begin_if(node != self.node);
         let mut cancel_at = wait_limits.locks.map(|(_, timeout)| Instant::now() + timeout);
         loop {
             let check_at = Instant::now() + limits::LIVENESS_CHECK;
             tokio::select! {
                 biased;
-                answer = &mut pending => return Some(answer),
+                answer = &mut pending => {
+                    hop.end();
+                    return Some(answer);
+                }
                 () = wait_limits.stopped() => return None,
                 () = tokio::time::sleep_until(cancel_at.map_or(check_at, |at| at.min(check_at))) => {}
             }
@@ -285,11 +312,25 @@ impl Core {
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Response, Failure> {
         let (mut redirects, mut lost) = (0, 0);
+        // A commit that is sent to a dead node stays in doubt if its whole shard was given up.
+        if resend == Resend::IfRefused
+            && tries.first.is_none()
+            && let Some(node) = Some(self.leader_or_guess(shard)).filter(|node| self.has_left(*node))
+        {
+            shard.not_leader(node);
+            self.search(shard, tries).await?;
+        }
         loop {
-            tries.wait_limits.check().map_err(Failure::GaveUp)?;
-            let node = self.leader_or_guess(shard);
             let asked = Instant::now();
-            let Some(answer) = self.call(node, shard.group(), make(), &tries.wait_limits).await else {
+            let Attempt { node, call } = match tries.first.take() {
+                Some(first) => *first,
+                None => {
+                    tries.wait_limits.check().map_err(Failure::GaveUp)?;
+                    let node = self.leader_or_guess(shard);
+                    Attempt { node, call: self.client.call(node, shard.group(), make()) }
+                }
+            };
+            let Some(answer) = self.answer_of(node, shard.group(), call, &tries.wait_limits).await else {
                 return Err(match resend {
                     Resend::IfRefused => Failure::Unanswered,
                     Resend::Always => Failure::GaveUp(KvError::Stopped),

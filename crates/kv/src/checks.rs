@@ -10,6 +10,7 @@ use crate::call::{Failure, Resend, Tries};
 use crate::commit::Part;
 use crate::gateway::Core;
 use crate::limits::CHUNK_BYTES;
+use crate::round::Attempt;
 use crate::router::Shard;
 use crate::txn::Txn;
 use crate::wait_limits::WaitLimits;
@@ -91,13 +92,14 @@ impl Core {
     pub(crate) async fn ask_with_checks(
         &self,
         id: TxnId,
-        part: &Part,
+        (part, first): (&Part, Option<Attempt>),
         wait_limits: &WaitLimits,
         resend: Resend,
         make: &(dyn Fn(&Part) -> Request + Sync),
     ) -> Result<Response, Failure> {
-        let answer =
-            self.ask_to_log(&part.shard, &mut Tries::with(wait_limits), resend, &|| make(part)).await;
+        let answer = self
+            .ask_to_log(&part.shard, &mut Tries::with(wait_limits).after(first), resend, &|| make(part))
+            .await;
         if !matches!(answer, Err(Failure::Refused(ShardError::Unproven))) {
             return answer;
         }

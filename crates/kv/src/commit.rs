@@ -237,6 +237,8 @@ impl Core {
         bounds: Bounds,
         wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
+        let written = parts.iter().filter(|part| part.key.is_some()).count();
+        meridian_kv_api::trips::note_commit(written, parts.len() - written);
         // `Commit` cannot carry a lower bound for the timestamp; only `Decide` can.
         if let [part] = &mut parts[..]
             && bounds.min == Timestamp::ZERO

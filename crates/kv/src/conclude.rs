@@ -46,25 +46,21 @@ impl TwoPhase {
 
     /// Tells every part of the commit. The shards' recovery reaches those that do not answer.
     pub(crate) async fn conclude(&self, at: Timestamp) {
-        let (core, id) = (&self.core, self.id);
-        let told = self.parts().map(|part| async move {
+        let (core, id, parts) = (&self.core, self.id, Vec::from_iter(self.parts()));
+        let make = |part: &Part| {
             let Some(key) = &part.key else {
-                core.resolve(id, Outcome::Committed(at), part).await;
-                return true;
+                return Request::Resolve { id, outcome: Outcome::Committed(at), key: None };
             };
-            let others = || self.parts().filter_map(|other| other.key.clone()).filter(|other| other != key);
-            core.tell_part(part, &|| Request::Conclude {
-                id,
-                at,
-                key: key.clone(),
-                others: others().collect(),
-            })
-            .await
-        });
-        if join_all(told).await.into_iter().all(|was_told| was_told) {
-            self.parts()
-                .filter(|part| part.key.is_some())
-                .for_each(|part| core.forget_later(id, &part.shard));
+            let mut others = Vec::with_capacity(self.others.len());
+            others.extend(
+                self.parts().filter_map(|other| other.key.as_ref()).filter(|other| *other != key).cloned(),
+            );
+            Request::Conclude { id, at, key: key.clone(), others }
+        };
+        let told = core.tell_parts(&parts, &make).await;
+        let written = || parts.iter().zip(&told).filter(|(part, _)| part.key.is_some());
+        if written().all(|(_, was_told)| *was_told) {
+            written().for_each(|(part, _)| core.forget_later(id, &part.shard));
         }
     }
 }

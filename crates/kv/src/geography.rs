@@ -24,6 +24,12 @@ impl Core {
     pub(crate) fn is_up(&self, node: NodeId) -> bool {
         node == self.node || self.client.is_live(node)
     }
+
+    /// True for a node that is no longer in the address book.
+    pub(crate) fn has_left(&self, node: NodeId) -> bool {
+        let book = if self.is_up(node) { Vec::new() } else { self.client.known_nodes() };
+        !book.is_empty() && !book.contains(&node)
+    }
 }
 
 impl Geography for Core {

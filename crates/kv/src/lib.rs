@@ -76,6 +76,7 @@ mod rescue;
 mod reserved;
 mod resettle;
 mod residence;
+mod round;
 mod router;
 mod scrub;
 mod series;

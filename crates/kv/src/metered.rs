@@ -52,6 +52,23 @@ impl MeteredClient {
         }
     }
 
+    /// See [`ShardClient::call_all`].
+    pub(crate) fn call_all(&self, node: NodeId, parts: Vec<(GroupId, Request)>) -> Vec<Call> {
+        if !self.inner.spans_regions() {
+            return self.inner.call_all(node, parts);
+        }
+        let journeys: Vec<_> =
+            parts.iter().map(|(group, request)| self.journey(node, *group, request)).collect();
+        if journeys.iter().flatten().any(|journey| journey.wait.refuses_commit(&journey.trips)) {
+            return parts.into_iter().map(|(group, request)| self.call(node, group, request)).collect();
+        }
+        let follow = |(call, journey): (Call, Option<Journey>)| match journey {
+            Some(journey) => journey.follow(call),
+            None => call,
+        };
+        self.inner.call_all(node, parts).into_iter().zip(journeys).map(follow).collect()
+    }
+
     /// See [`ShardClient::call_tied`].
     pub(crate) fn call_tied(&self, node: NodeId, request: Request, tie: Tie) -> Call {
         match self.journey(node, tie.group, &request) {

@@ -19,12 +19,11 @@
 
 use std::sync::Arc;
 
-use futures::future::{join_all, try_join_all};
 use meridian_kv_api::{KvError, RetryReason};
-use meridian_shard::{Outcome, Request, Response, ShardError, Vote};
+use meridian_shard::{Outcome, ShardError};
 use meridian_types::{Key, Timestamp};
 
-use crate::call::{Failure, Resend, unexpected};
+use crate::call::{Failure, Resend};
 use crate::commit::{Bounds, Part};
 use crate::limits::{DATED_AHEAD_MAX, OUTCOME_WITHIN};
 use crate::two_phase::{TwoPhase, prepare_request};
@@ -89,12 +88,10 @@ impl TwoPhase {
     /// Collects the votes of shards that were only read. They log nothing, so recovery cannot ask them. Their bounds
     /// therefore go into the written shards' prepare records.
     async fn ask_readers(&self) -> Result<Bounds, Failure> {
-        let readers = self.others.iter().filter(|part| part.key.is_none());
-        let votes = readers.map(|part| async {
-            let make = |part: &Part| prepare_request(self.id, part, &self.outcome_key, self.bounds, &[]);
-            self.vote(part, Resend::Always, &make).await
-        });
-        let window = try_join_all(votes).await?.into_iter().fold(Vote::ANY, Vote::and);
+        let readers: Vec<&Part> = self.others.iter().filter(|part| part.key.is_none()).collect();
+        let make = |part: &Part| prepare_request(self.id, part, &self.outcome_key, self.bounds, &[]);
+        let window =
+            self.core.prepare_all(self.id, &readers, &self.wait_limits, Resend::Always, &make).await?;
         // The transaction may have read commits that were in flight, and must follow them. They are applied by now, so
         // their timestamps have passed.
         let since = self.bounds.since.max(window.prepare_ts);
@@ -103,31 +100,20 @@ impl TwoPhase {
 
     async fn ask_writers(&self, bounds: Bounds) -> Result<Timestamp, Failure> {
         let participants: Vec<Key> = self.others.iter().filter_map(|part| part.key.clone()).collect();
-        let coordinator = std::iter::once((&self.coordinator, &participants[..]));
-        let writers = self.others.iter().filter(|part| part.key.is_some()).map(|part| (part, &[][..]));
-        let votes = coordinator.chain(writers).map(|(part, participants)| async move {
-            let make = |part: &Part| prepare_request(self.id, part, &self.outcome_key, bounds, participants);
-            self.vote(part, Resend::IfRefused, &make).await
-        });
-        match try_join_all(votes).await {
-            Ok(votes) => match votes.into_iter().fold(Vote::ANY, Vote::and).outcome() {
+        let writers: Vec<&Part> =
+            [&self.coordinator].into_iter().chain(&self.others).filter(|part| part.key.is_some()).collect();
+        let make = |part: &Part| {
+            let named =
+                if part.shard.group() == self.coordinator.shard.group() { &participants[..] } else { &[] };
+            prepare_request(self.id, part, &self.outcome_key, bounds, named)
+        };
+        match self.core.prepare_all(self.id, &writers, &self.wait_limits, Resend::IfRefused, &make).await {
+            Ok(window) => match window.outcome() {
                 Outcome::Committed(commit_ts) => Ok(commit_ts),
                 Outcome::Aborted => Err(Failure::GaveUp(KvError::Retry { reason: RetryReason::NoTimestamp })),
             },
             Err(failure) if is_doubtful(&failure) => self.withdraw().await,
             Err(failure) => Err(failure),
-        }
-    }
-
-    async fn vote(
-        &self,
-        part: &Part,
-        resend: Resend,
-        make: &(dyn Fn(&Part) -> Request + Sync),
-    ) -> Result<Vote, Failure> {
-        match self.core.ask_with_checks(self.id, part, &self.wait_limits, resend, make).await? {
-            Response::Voted(vote) => Ok(vote),
-            other => Err(Failure::GaveUp(unexpected("Prepare", &other))),
         }
     }
 
@@ -164,7 +150,6 @@ impl TwoPhase {
     }
 
     async fn abort(self) {
-        let parts = self.others.iter().chain([&self.coordinator]);
-        join_all(parts.map(|part| self.core.resolve(self.id, Outcome::Aborted, part))).await;
+        self.core.resolve_all(self.id, Outcome::Aborted, &Vec::from_iter(self.parts())).await;
     }
 }

@@ -52,6 +52,12 @@ pub enum Planted {
     ShiftKeepsRuns,
     /// The past before a time shift can be read (breaks I-8: it shows the rows of another moment).
     ShiftKeepsPast,
+    /// The parts of a lost request count as refused (breaks I-9: a commit is reported as aborted).
+    LostIsRefused,
+    /// A transaction remembers the value of a row that it holds with a key-share lock (it misses an update).
+    RememberKeySharedValue,
+    /// A transaction remembers the locks of the last one that was rolled back (a child outlives its parent).
+    RememberReleasedLocks,
 }
 
 impl Core {

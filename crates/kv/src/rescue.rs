@@ -8,6 +8,8 @@
 //! The plan needs no shard map, which may be among the shards without a majority. Each step bears being done twice, so an
 //! interrupted recovery is asked for again.
 
+mod give_up;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -121,6 +123,13 @@ fn keys(span: &Span) -> String {
 }
 
 impl Plan {
+    fn check_map(&self) -> Result<(), KvError> {
+        if self.gone.iter().any(|span| span.start == Key::MIN) {
+            return refuse("no voter of the shard map is left: restore a backup into a new cluster".into());
+        }
+        Ok(())
+    }
+
     fn words(&self, now: Timestamp) -> Vec<String> {
         let rescue = |Rescue { shard, voter, complete, .. }: &Rescue| {
             let loss = match *complete {
@@ -151,11 +160,11 @@ impl ClusterAdmin {
     ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
         Box::pin(async move {
             let plan = plan(&self.survivors(lost).await?, lost);
-            if plan.gone.iter().any(|span| span.start == Key::MIN) {
-                return refuse(
-                    "no voter of the shard map is left: restore a backup into a new cluster".into(),
-                );
+            let known = self.nodes.nodes().await?;
+            if let Some(node) = lost.iter().find(|node| known.iter().all(|info| info.node != **node)) {
+                return refuse(format!("there is no node {node}"));
             }
+            plan.check_map()?;
             let is_unfinished = async || {
                 Ok::<_, KvError>(
                     annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some(),
@@ -167,6 +176,11 @@ impl ClusterAdmin {
                 "no shard can be brought back this way; `meridian node decommission` replaces a dead node"
                     .into(),
             );
+                if !plan.gone.is_empty() {
+                    lines.push(
+                        "with --give-up, the cluster goes on without the rows that are out of reach".into(),
+                    );
+                }
                 return refuse(lines.join("\n"));
             }
             let words = plan.words(self.gateway.core.now()?.latest());
@@ -198,10 +212,7 @@ impl ClusterAdmin {
                 }
             }
         }
-        match lost.iter().find(|node| nodes.iter().all(|info| info.node != **node)) {
-            Some(node) => refuse(format!("there is no node {node}")),
-            None => Ok(replicas),
-        }
+        Ok(replicas)
     }
 
     async fn carry_out(&self, plan: &Plan, lost: &[NodeId]) -> Result<(), KvError> {

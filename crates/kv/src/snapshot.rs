@@ -26,6 +26,7 @@ use std::task::Poll;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use meridian_kv_api::trips::Hop;
 use meridian_kv_api::{
     Batching, EarlierRead, FragmentPage, FragmentRequest, Geography, KvError, KvTxn, KvWrite, Locking,
     ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
@@ -40,7 +41,8 @@ use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
 use crate::gateway::Core;
 use crate::hedge::Kind;
 use crate::limits::{CLOSED_LAG, FOLLOWER_TIMEOUT};
-use crate::read::{self, Reader, value_of};
+use crate::read;
+use crate::read::{Reader, value_of};
 use crate::router::Shard;
 use crate::series::Series;
 use crate::site::Keys;
@@ -147,10 +149,26 @@ impl Snapshot {
             && shard.has_data_on(local)
     }
 
+    /// Calls a follower. The local one has asked its leader if it does not serve a fresh timestamp at once.
+    async fn call_follower(
+        &self,
+        node: NodeId,
+        shard: &Shard,
+        request: Request,
+    ) -> Result<Response, CallError> {
+        let hop =
+            Hop::begin_if(node == self.core.node && self.chosen().is_some_and(|chosen| !chosen.is_closed));
+        let answer = self.core.call_patiently(node, shard.group(), request).await;
+        if matches!(answer, Ok(Response::Read { was_queued: true, .. })) {
+            hop.end();
+        }
+        answer
+    }
+
     /// Reads at this node's follower. `None` if it is late or refuses; the leader then reports any real error.
     async fn read_locally(&self, shard: &Shard, ops: Vec<ReadOp>) -> Option<Vec<ReadResult>> {
         let mode = self.mode_at(self.common_timestamp()?);
-        let call = self.core.call_patiently(self.core.node, shard.group(), Request::Read { mode, ops });
+        let call = self.call_follower(self.core.node, shard, Request::Read { mode, ops });
         let Ok(Ok(response)) = tokio::time::timeout(LOCAL_PATIENCE, call).await else {
             self.has_lagged.store(true, Ordering::Relaxed);
             return None;
@@ -377,7 +395,7 @@ impl Snapshot {
         shard: &Shard,
         request: Request,
     ) -> Option<Result<Response, Failure>> {
-        let call = self.core.call_patiently(node, shard.group(), request);
+        let call = self.call_follower(node, shard, request);
         // The follower may have to ask a distant leader, which may wait for a commit.
         let leader = shard.leader().filter(|leader| self.core.is_distant(*leader));
         let to_leader = leader.and_then(|leader| self.core.round_trip(leader)).unwrap_or_default();

@@ -32,6 +32,8 @@ use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Bounds, Part};
 use crate::gateway::Core;
 use crate::limits::BACKGROUND_WITHIN;
+use crate::planted::Planted;
+use crate::round::{Attempt, Round};
 use crate::wait_limits::WaitLimits;
 
 /// Builds a shard's `Prepare`. `participants` is empty except for the coordinator of a one-round commit.
@@ -117,25 +119,20 @@ impl TwoPhase {
 
     /// First phase. The coordinator stages its writes meanwhile.
     async fn prepare(&mut self) -> Result<Vote, Failure> {
-        let (core, id, coordinator) = (&self.core, self.id, &self.outcome_key);
-        let bounds = self.bounds;
-        let wait_limits = &self.wait_limits;
-        let votes = try_join_all(self.others.iter_mut().map(|part| async move {
-            core.stage(id, part, wait_limits).await?;
-            let make = |part: &Part| prepare_request(id, part, coordinator, bounds, &[]);
-            loop {
-                match core.ask_with_checks(id, part, wait_limits, Resend::Always, &make).await {
-                    Ok(Response::Voted(vote)) => return Ok(vote),
-                    Ok(other) => return Err(Failure::GaveUp(unexpected("Prepare", &other))),
-                    // The leader changed. Resend: if the record reached the log, the new leader votes from it.
-                    Err(Failure::Refused(ShardError::OutcomeUnknown)) => {}
-                    Err(failure) => return Err(failure),
-                }
-            }
-        }));
+        let (core, id, wait_limits, bounds) = (&self.core, self.id, &self.wait_limits, self.bounds);
+        let votes = async {
+            try_join_all(
+                self.others
+                    .iter_mut()
+                    .filter(|part| part.is_big())
+                    .map(|part| core.stage(id, part, wait_limits)),
+            )
+            .await?;
+            let make = |part: &Part| prepare_request(id, part, &self.outcome_key, bounds, &[]);
+            core.prepare_all(id, &Vec::from_iter(&self.others), wait_limits, Resend::Always, &make).await
+        };
         let (votes, ()) = futures::try_join!(votes, core.stage(id, &mut self.coordinator, wait_limits))?;
-        let own = Vote { prepare_ts: bounds.min, max_ts: bounds.max };
-        let window = votes.into_iter().fold(own, Vote::and);
+        let window = votes.and(Vote { prepare_ts: bounds.min, max_ts: bounds.max });
         if window.prepare_ts > window.max_ts {
             return Err(Failure::GaveUp(KvError::Retry { reason: RetryReason::NoTimestamp }));
         }
@@ -155,7 +152,7 @@ impl TwoPhase {
         };
         let answer = self
             .core
-            .ask_with_checks(self.id, &self.coordinator, &self.wait_limits, Resend::IfRefused, &make)
+            .ask_with_checks(self.id, (&self.coordinator, None), &self.wait_limits, Resend::IfRefused, &make)
             .await;
         if let Ok(Response::Committed { waited, .. }) = &answer {
             self.wait_limits.note_commit_wait(*waited);
@@ -180,7 +177,7 @@ impl TwoPhase {
 
     pub(crate) async fn tell_all(self, outcome: Outcome) {
         let (core, id) = (&self.core, self.id);
-        let told = join_all(self.others.iter().map(|part| core.resolve(id, outcome, part))).await;
+        let told = core.resolve_all(id, outcome, &Vec::from_iter(&self.others)).await;
         match outcome {
             Outcome::Aborted => core.roll_back(id, [self.coordinator.touched()]),
             Outcome::Committed(_) => {
@@ -203,12 +200,74 @@ impl Core {
     /// Sends the outcome to a participant. Returns `false` on failure; the participant's recovery then asks the
     /// coordinator.
     pub(crate) async fn resolve(&self, id: TxnId, outcome: Outcome, part: &Part) -> bool {
-        self.tell_part(part, &|| Request::Resolve { id, outcome, key: part.key.clone() }).await
+        self.resolve_all(id, outcome, &[part]).await == [true]
     }
 
-    /// Sends an idempotent request to a part, wherever its key has moved. Returns `false` on failure.
-    pub(crate) async fn tell_part(&self, part: &Part, make: &(dyn Fn() -> Request + Sync)) -> bool {
-        let mut tries = Tries::within(BACKGROUND_WITHIN);
+    /// Like [`Core::resolve`], for each of the parts.
+    pub(crate) async fn resolve_all(&self, id: TxnId, outcome: Outcome, parts: &[&Part]) -> Vec<bool> {
+        self.tell_parts(parts, &|part| Request::Resolve { id, outcome, key: part.key.clone() }).await
+    }
+
+    /// Sends `Prepare` to all parts at once. Returns the intersection of their votes, or the first failure.
+    pub(crate) async fn prepare_all(
+        &self,
+        id: TxnId,
+        parts: &[&Part],
+        wait_limits: &WaitLimits,
+        resend: Resend,
+        make: &(dyn Fn(&Part) -> Request + Sync),
+    ) -> Result<Vote, Failure> {
+        let responses = match self.begin_round(parts, wait_limits, make).await {
+            Round::Answered(responses) => responses,
+            Round::Open(attempts) => {
+                let asks = attempts.into_iter().enumerate().map(|(at, mut first)| async move {
+                    loop {
+                        match self
+                            .ask_with_checks(id, (parts[at], first.take()), wait_limits, resend, make)
+                            .await
+                        {
+                            // The leader changed. If the record has reached the log, the new leader votes from it.
+                            Err(Failure::Refused(ShardError::OutcomeUnknown)) if resend == Resend::Always => {
+                            }
+                            Err(Failure::Unanswered) if self.has(Planted::LostIsRefused) => {
+                                return Err(Failure::Moved);
+                            }
+                            answer => return answer,
+                        }
+                    }
+                });
+                try_join_all(asks).await?
+            }
+        };
+        responses.into_iter().try_fold(Vote::ANY, |window, response| match response {
+            Response::Voted(vote) => Ok(window.and(vote)),
+            other => Err(Failure::GaveUp(unexpected("Prepare", &other))),
+        })
+    }
+
+    /// Sends an idempotent request to all parts at once. Returns for each whether it has succeeded.
+    pub(crate) async fn tell_parts(
+        &self,
+        parts: &[&Part],
+        make: &(dyn Fn(&Part) -> Request + Sync),
+    ) -> Vec<bool> {
+        let Round::Open(attempts) = self.begin_round(parts, &WaitLimits::default(), make).await else {
+            return vec![true; parts.len()];
+        };
+        let tell = |(at, first): (usize, _)| async move {
+            self.tell_part(parts[at], first, &|| make(parts[at])).await
+        };
+        join_all(attempts.into_iter().enumerate().map(tell)).await
+    }
+
+    /// Goes on with one part, wherever its key has moved.
+    async fn tell_part(
+        &self,
+        part: &Part,
+        first: Option<Attempt>,
+        make: &(dyn Fn() -> Request + Sync),
+    ) -> bool {
+        let mut tries = Tries::within(BACKGROUND_WITHIN).after(first);
         match (self.ask(&part.shard, &mut tries, Resend::Always, make).await, &part.key) {
             (Ok(_), _) => true,
             (Err(Failure::Moved), Some(key)) => {

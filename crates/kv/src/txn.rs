@@ -12,6 +12,7 @@
 
 mod far_locks;
 mod gated;
+mod held;
 mod hold;
 mod late_locks;
 mod lead;
@@ -34,10 +35,10 @@ use crate::commit::{Bounds, Sent};
 use crate::gateway::Core;
 use crate::heartbeat::LiveTxn;
 use crate::load::Load;
+use crate::planted::Planted;
 use crate::router::Shard;
 use crate::series::Series;
 use crate::wait_limits::WaitLimits;
-
 pub(crate) use far_locks::WarmKeys;
 pub(crate) use locking::LockingReader;
 
@@ -75,6 +76,7 @@ pub(crate) struct TxnState {
     pub(crate) late: late_locks::LateLocks,
     parents: votes::DeferredParents,
     far: far_locks::FarLocks,
+    held: held::HeldRows,
     lock_timeout: Option<Duration>,
     phase: Phase,
     is_listed: bool,
@@ -163,7 +165,7 @@ impl Txn {
         });
         let unborn = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
         let voting = votes::Voting::new(&core, options);
-        let state = TxnState {
+        let mut state = TxnState {
             buffer: WriteBuffer::new(),
             touched: SmallVec::new(),
             bounds: Bounds::NONE,
@@ -173,10 +175,14 @@ impl Txn {
             late: Default::default(),
             parents: Default::default(),
             far: Default::default(),
+            held: Default::default(),
             lock_timeout: None,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
         };
+        if core.has(Planted::RememberReleasedLocks) {
+            state.held.pass_on();
+        }
         let live = LiveTxn::new(state, options.priority);
         let keeps_age = options.retry_of.is_some() || options.reads == Reads::Locked;
         let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
@@ -267,6 +273,9 @@ impl Txn {
             state.sent = None;
             state.late.end_statement();
             state.far = Default::default();
+            if self.core.has(Planted::RememberReleasedLocks) {
+                state.held.pass_on();
+            }
             std::mem::take(&mut state.touched)
         };
         self.unlist();

@@ -2,7 +2,7 @@
 //!
 //! - Leaders follow their clients: a shard that another node asks for nearly alone is given to that
 //!   node, while the cluster setting `leaders.follow_clients` is on. Rows that are at home in a region are led there.
-//! - A shard that is asked for too much is split at the key that halves it, if another machine can
+//! - A hot shard of an overloaded node is split at the key that halves it, if another machine can
 //!   lead a half, or threads wait for its lock. Otherwise that would make transactions longer and nothing quicker.
 //! - Shards of GLOBAL tables close timestamps ahead (`global.rs`).
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 use meridian_catalog::CatalogCache;
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Urgency};
 use meridian_kv_api::{Cluster, Kv, KvError};
-use meridian_node::{Node, Remedy};
+use meridian_node::{LoadLimit, Node, Remedy};
 use meridian_rpc::ShardClient;
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId};
@@ -46,7 +46,11 @@ impl Leading {
                 Some(Duration::ZERO.into())
             };
             global.look(&self.node, &self.catalog, ahead);
-            for (group, remedy) in self.node.look_at_load(self.settings.shard_requests_max()) {
+            let limit = LoadLimit {
+                rows: self.settings.shard_requests_max(),
+                heeds_processors: !self.settings.limits_requests(),
+            };
+            for (group, remedy) in self.node.look_at_load(limit) {
                 if let Err(error) = self.ease(group, remedy).await {
                     tracing::debug!(group = group.get(), %error, "a busy shard stays as it is");
                 }

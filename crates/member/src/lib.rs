@@ -14,6 +14,7 @@
 mod autonomy;
 mod bootstrap;
 mod copies;
+mod give_up;
 mod global;
 mod goals;
 pub mod health;

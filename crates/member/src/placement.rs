@@ -139,9 +139,9 @@ struct Placer {
     is_calm: bool,
 }
 
-/// The work of a shard in rows a second, smoothed over the looks.
+/// The work of a shard in microseconds a second, smoothed over the looks.
 struct Work {
-    rows: u64,
+    micros: u64,
     is_shared: bool,
     leader: Option<NodeId>,
     /// Reports before this moment may be of another leader or span.
@@ -173,18 +173,22 @@ impl Placer {
         let led = led.filter(|_| group != ROOT_GROUP);
         let leader = led.map(|(leader, _)| leader);
         let work =
-            self.work.entry(group).or_insert(Work { rows: 0, is_shared: false, leader, valid_from: now });
+            self.work.entry(group).or_insert(Work { micros: 0, is_shared: false, leader, valid_from: now });
         if work.leader != leader {
             (work.leader, work.valid_from) = (leader, now + MEASURED_AFTER);
         }
         if let Some((_, reported)) = led.filter(|_| now >= work.valid_from) {
-            let rows = reported.reads + reported.writes;
-            work.rows = if work.rows == 0 || rows == 0 { rows } else { work.rows.midpoint(rows) };
+            let micros = reported.micros;
+            work.micros = if work.micros == 0 || micros == 0 { micros } else { work.micros.midpoint(micros) };
             work.is_shared = reported.is_shared;
             self.halves.extend(reported.split_at.clone().map(|at| (group, at)));
         }
-        (work.rows, work.is_shared)
+        (work.micros, work.is_shared)
     }
+}
+
+fn is_overloaded(report: &NodeReport) -> bool {
+    report.load.iter().flat_map(|load| &load.replicas).any(|replica| replica.work.is_overloaded)
 }
 
 impl Placing {
@@ -232,7 +236,10 @@ impl Placing {
         let reports = self.nodes.reports().await?;
         self.note_nodes(placer, &reports, &self.cluster.leaving().await?, now);
         self.note_shards(placer, &reports, now).await?;
-        placer.known.survey(self.settings.shard_requests_max(), now);
+        placer.known.survey(
+            reports.iter().filter(|report| is_overloaded(report)).map(|report| report.node).collect(),
+            now,
+        );
         let is_away = |step: &Move| step.to.is_some_and(|to| placer.known.state(to) != NodeState::Live);
         for (step, stop) in placer.stops.values().filter(|(step, _)| is_away(step)) {
             tracing::info!(group = step.group.get(), "a replica's new node is away: the move ends");
@@ -281,7 +288,7 @@ impl Placing {
             placer
                 .work
                 .entry(group)
-                .and_modify(|work| (work.rows, work.valid_from) = (work.rows / 2, now + MEASURED_AFTER));
+                .and_modify(|work| (work.micros, work.valid_from) = (work.micros / 2, now + MEASURED_AFTER));
         }
         for (group, to) in hand_overs {
             match self.cluster.lead_from(group, to).await {

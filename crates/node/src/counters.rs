@@ -43,7 +43,7 @@ counters! {
     ticks,
     /// Requests of gateways on this node.
     local_calls,
-    /// Requests of gateways elsewhere.
+    /// Requests that this node's gateway has sent to other nodes.
     remote_calls,
     /// Calls to other nodes that took a link instead of the gRPC stream.
     link_calls,

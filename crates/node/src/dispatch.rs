@@ -5,9 +5,9 @@ use std::sync::Arc;
 use meridian_keys::local;
 use meridian_paxos::Message;
 use meridian_rpc::Call;
-use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SnapshotPart};
+use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, ShardCall, SnapshotPart};
 use meridian_rpc::probes::{LinkReport, Probed};
-use meridian_shard::{ClosedTimestamp, Input, ReadMode, ReadOp, Request, Response, ShardError};
+use meridian_shard::{ClosedTimestamp, Input, Outcome, ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_storage::{Family, WriteBatch};
 use meridian_types::{Ballot, GroupId, NodeId};
 use tokio::sync::oneshot;
@@ -31,7 +31,6 @@ impl<'a> Dispatch<'a> {
 
     /// A call to a replica on this node: a step on the caller's thread.
     pub(crate) fn call_local(self, group: GroupId, request: Request) -> Call {
-        self.inner.counters.local_calls.add(1);
         if let Some(census) = self.inner.replicas.answer_census(&request) {
             return Call::Ready(Some(Ok(census)));
         }
@@ -65,6 +64,18 @@ impl<'a> Dispatch<'a> {
         }
     }
 
+    fn receive_call(self, from: NodeId, ShardCall { id, group, request, trace, is_low }: ShardCall) {
+        if let Some(parent) = trace {
+            let context =
+                self.inner.peers.traces().begin_serving(parent, self.inner.node, (from, id), group, &request);
+            meridian_trace::with(context, || self.serve_call(from, id, group, request));
+        } else if crate::scans::is_long(id, &request) {
+            self.inner.scans.queue_scan(self.inner, (from, id), group, request, None, is_low);
+        } else {
+            self.serve_call(from, id, group, request);
+        }
+    }
+
     /// A call that came from another node.
     pub(crate) fn serve_call(self, peer: NodeId, call: u64, group: GroupId, request: Request) {
         if let Some(census) = self.inner.replicas.answer_census(&request) {
@@ -74,14 +85,17 @@ impl<'a> Dispatch<'a> {
             let result = Err(ShardError::UnknownGroup { group });
             return self.inner.peers.send(peer, PeerMessage::Answer { id: call, result });
         };
-        let is_unhurried = matches!(request, Request::Conclude { .. });
+        let is_unhurried = matches!(
+            request,
+            Request::Conclude { .. }
+                | Request::ForgetAll { .. }
+                | Request::Resolve { outcome: Outcome::Committed(_), key: None, .. }
+        );
         // `request` registers the waiter under the replica's lock, before another thread can reply.
         let waiter = || Waiter::Remote { peer, call, is_unhurried };
         let begun = self.inner.replicas.request(self.inner, &cell, request, peer, waiter);
         match begun {
-            RequestState::Ready(result) => {
-                self.inner.peers.send(peer, PeerMessage::Answer { id: call, result })
-            }
+            RequestState::Ready(result) => self.inner.peers.answer(peer, call, result, is_unhurried),
             RequestState::Waiting(id) => {
                 self.inner.peers.note_waiting(peer, call, group, id);
                 // If another thread has already replied, it missed this entry, so remove it here.
@@ -157,24 +171,8 @@ impl<'a> Dispatch<'a> {
                 self.inner.scans.queue_scan(self.inner, (from, id), tie.group, request, Some(tie), false)
             }
             PeerMessage::Started { gateway, number } => self.inner.scans.on_started(gateway, number),
-            PeerMessage::Call { id, group, request, trace: None, is_low }
-                if crate::scans::is_long(id, &request) =>
-            {
-                self.inner.scans.queue_scan(self.inner, (from, id), group, request, None, is_low);
-            }
-            PeerMessage::Call { id, group, request, trace: None, .. } => {
-                self.serve_call(from, id, group, request)
-            }
-            PeerMessage::Call { id, group, request, trace: Some(parent), .. } => {
-                let context = self.inner.peers.traces().begin_serving(
-                    parent,
-                    self.inner.node,
-                    (from, id),
-                    group,
-                    &request,
-                );
-                meridian_trace::with(context, || self.serve_call(from, id, group, request));
-            }
+            PeerMessage::Call(call) => self.receive_call(from, call),
+            PeerMessage::Calls(parts) => parts.into_iter().for_each(|part| self.receive_call(from, part)),
             PeerMessage::Answer { id, result } => {
                 if let Some((group, result)) = self.inner.peers.on_answer(id, result) {
                     self.close_here(group, result);

@@ -73,6 +73,9 @@ pub trait Driver: Send + Sync {
     /// The number of cores that background work may count on.
     fn cores(&self) -> usize;
 
+    /// The used share of the processor time that was to be had since the last call, in per cent.
+    fn processor_share(&self) -> u64;
+
     /// Ends the workers of a node that has stopped. Returns once no disk job runs, and background work `is_quiet`
     /// or cannot run beside the caller.
     fn stop(&self, is_quiet: &dyn Fn() -> bool);

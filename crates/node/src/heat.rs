@@ -6,15 +6,18 @@
 //!   m n o p q r s                                    rising     no split: what comes is behind all that was
 //!   a x f m c t                                      spread     a split at the key that halves them
 //! ```
-//! One request in [`SAMPLE_EVERY`] leaves a key behind, so that a busy shard pays next to nothing.
+//! Requests leave a key behind in proportion to their cost, and so seldom that a busy shard pays next to nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_keys::{IndexId, IndexKey, index_span, root_row};
-use meridian_shard::{LoadShape, ReadOp, Request, ShardWork};
+use meridian_shard::{LoadShape, ReadOp, ReadResult, Request, ShardWork, Write};
 use meridian_types::{Key, NodeId, Span, Timestamp};
 
-/// Of so many requests one is sampled.
+/// The samples of a second, once the load is known.
+const SAMPLES_A_SECOND: u64 = 100;
+/// Until then one of so many small reads is sampled, and always one of so many commits.
 const SAMPLE_EVERY: u64 = 16;
 
 /// Samples that are kept, and without how many nothing is said of them.
@@ -28,6 +31,38 @@ pub(crate) const LOOKS: u32 = 5;
 
 /// Less in a second has no shape worth a look at the samples.
 const BUSY: u64 = 100;
+
+/// Microseconds of a leader's processor time, from profiles. Only their ratios matter. A clock around a step would miss
+/// the larger part, which is spent in the kernel, the log and the engine for many shards at once.
+const READ_MICROS: u64 = 15;
+const READ_ROW_MICROS: u64 = 3;
+const COMMIT_MICROS: u64 = 60;
+const WRITTEN_ROW_MICROS: u64 = 8;
+/// The further time at each side of a commit that a split has divided.
+const DIVIDED_MICROS: u64 = 50;
+/// So many rows of a scan cost as much as one that is read by key.
+const SCANNED_PER_ROW: usize = 16;
+/// The most that one page counts, so that a backup or an index build moves no shards.
+const PAGE_ROWS_MAX: usize = 16;
+
+/// The rows of a replica's scans, in rows that are read by key. They are known only outside of the replica's lock.
+#[derive(Debug, Default)]
+pub(crate) struct Scanned(AtomicU64);
+
+impl Scanned {
+    pub(crate) fn note(&self, results: &[ReadResult]) {
+        for result in results {
+            let ReadResult::Rows { rows, .. } = result else { return };
+            if rows.len() >= SCANNED_PER_ROW {
+                self.0.fetch_add((rows.len() / SCANNED_PER_ROW).min(PAGE_ROWS_MAX) as u64, Ordering::Relaxed);
+            }
+        }
+    }
+
+    pub(crate) fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
 
 /// A way to ease a leader's load.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,7 +86,16 @@ pub(crate) struct Heat {
     looked_at: Timestamp,
     /// The same a second, as the last look has shown.
     rates: (u64, u64),
+    /// The cost since the last look, and in a second.
+    spent: Cost,
+    cost: Cost,
+    /// The first and last written keys of sampled commits.
+    extents: VecDeque<(Key, Key)>,
+    /// The last look has found the node short of processor time.
+    pub(crate) is_overloaded: bool,
     requests: u64,
+    /// Microseconds of the requests since the last sample.
+    unsampled: u64,
     samples: VecDeque<Key>,
     /// The same of the writes alone, among which reads cannot hide a rise.
     write_requests: u64,
@@ -60,6 +104,12 @@ pub(crate) struct Heat {
     hot: u32,
     /// Looks in a row that found the replica's lock busy.
     pub(crate) contended: u32,
+}
+
+#[derive(Debug, Default)]
+struct Cost {
+    micros: u64,
+    commits: u64,
 }
 
 /// The number of rows that a request is about, whether it writes them, and the key of one of them.
@@ -108,9 +158,24 @@ impl Heat {
     /// A request has come to the leader.
     pub(crate) fn note(&mut self, request: &Request) {
         self.requests += 1;
-        let Some((count, is_write, key)) = rows(request, self.requests / SAMPLE_EVERY) else { return };
+        let Some((count, is_write, key)) = rows(request, self.requests + self.requests / SAMPLE_EVERY) else {
+            return;
+        };
         *if is_write { &mut self.writes } else { &mut self.reads } += count;
-        if self.requests.is_multiple_of(SAMPLE_EVERY) {
+        self.spent.commits += u64::from(is_write);
+        let micros = if is_write {
+            COMMIT_MICROS + count * WRITTEN_ROW_MICROS
+        } else {
+            READ_MICROS + count * READ_ROW_MICROS
+        };
+        self.spent.micros += micros;
+        self.unsampled += micros;
+        let step = match self.is_warm() {
+            true => self.cost.micros / SAMPLES_A_SECOND,
+            false => SAMPLE_EVERY * (READ_MICROS + READ_ROW_MICROS),
+        };
+        if self.unsampled >= step {
+            self.unsampled %= step.max(1);
             keep(&mut self.samples, key);
         }
         if is_write {
@@ -119,8 +184,34 @@ impl Heat {
                 && let Some((.., key)) = rows(request, self.write_requests / SAMPLE_EVERY)
             {
                 keep(&mut self.written, key);
+                self.keep_extent(request);
             }
         }
+    }
+
+    fn keep_extent(&mut self, request: &Request) {
+        let (Request::Commit { writes, .. }
+        | Request::Prepare { writes, .. }
+        | Request::Decide { writes, .. }) = request
+        else {
+            return;
+        };
+        if self.extents.len() == SAMPLES_MIN {
+            self.extents.pop_front();
+        }
+        let copy = |write: &Write| Key::copy_from(write.key.as_bytes());
+        self.extents.extend(writes.first().map(copy).zip(writes.last().map(copy)));
+    }
+
+    /// Adds the rows of [`Scanned`].
+    pub(crate) fn note_scanned(&mut self, rows: u64) {
+        self.reads += rows;
+        self.spent.micros += rows * READ_ROW_MICROS;
+    }
+
+    /// The rows of a second, as of the last look.
+    pub(crate) fn rows(&self) -> u64 {
+        self.rates.0 + self.rates.1
     }
 
     /// Counts what has come since the last look, at `now` (monotonic). To be called about every second.
@@ -129,10 +220,13 @@ impl Heat {
         let rate =
             |count: u64| u64::try_from(u128::from(count) * 1_000_000_000 / elapsed).unwrap_or(u64::MAX);
         self.rates = (rate(self.reads), rate(self.writes));
+        let Cost { micros, commits } = std::mem::take(&mut self.spent);
+        self.cost = Cost { micros: rate(micros), commits: rate(commits) };
         (self.reads, self.writes, self.looked_at) = (0, 0, now);
         if self.rates == (0, 0) {
             self.samples.clear();
             self.written.clear();
+            self.extents.clear();
         }
     }
 
@@ -162,7 +256,8 @@ impl Heat {
         };
         let shape = if reads + writes >= BUSY { shape() } else { None };
         let split_at = if reads + writes >= BUSY { self.split_point(shard) } else { None };
-        ShardWork { reads, writes, is_shared, shape, split_at, ..ShardWork::default() }
+        let (micros, is_overloaded) = (self.cost.micros, self.is_overloaded && reads + writes > 0);
+        ShardWork { reads, writes, micros, is_overloaded, is_shared, shape, split_at, ..ShardWork::default() }
     }
 
     /// The first index whose written keys rise, as those of `uuidv7()` do, whatever is read and whatever other indexes get.
@@ -209,11 +304,18 @@ impl Heat {
             .collect();
         let borders = tables.into_iter().map(|table| index_span(table, IndexId::PRIMARY).start);
         let border = borders.max_by_key(lesser_part)?;
-        if 4 * lesser_part(&border) >= samples.len() {
+        // The node sheds the lesser part, and pays more for each commit that the split divides.
+        let pays = |at: &Key| {
+            let divided = self.extents.iter().filter(|(first, last)| first < at && at <= last).count();
+            let price =
+                self.cost.commits * DIVIDED_MICROS * divided as u64 / self.extents.len().max(1) as u64;
+            self.cost.micros * lesser_part(at) as u64 / samples.len() as u64 >= price
+        };
+        if 4 * lesser_part(&border) >= samples.len() && pays(&border) {
             return Some(border);
         }
         match self.shape(&self.busiest_index(shard))? {
-            LoadShape::Spread(key) => Some(key),
+            LoadShape::Spread(key) => Some(key).filter(pays),
             LoadShape::Key(_) | LoadShape::Rising(_) => None,
         }
     }
@@ -344,5 +446,27 @@ mod tests {
         assert!(!heat.is_hot(4_000));
         heat.look(Timestamp::from_nanos(1_500_000_000));
         assert_eq!(heat.work(&user_span(), true), ShardWork { is_shared: true, ..ShardWork::default() });
+    }
+
+    #[test]
+    fn a_split_is_weighed_against_the_commits_that_it_divides() {
+        for (distance, splits) in [(1, true), (500, false)] {
+            let mut heat = Heat::default();
+            for n in 0..4_000 {
+                let id = n * 337 % 499;
+                let txn =
+                    meridian_types::TxnId { first_start: Timestamp::ZERO, node: NodeId::new(1), seq: 0 };
+                heat.note(&Request::Commit {
+                    txn: meridian_shard::TxnRef { id: txn, registration: None },
+                    writes: [id, id + distance].map(|id| Write { key: row(id), value: None }).to_vec(),
+                    staged_chunks: 0,
+                    max_ts: Timestamp::MAX,
+                    since: Timestamp::MAX,
+                    reads: Default::default(),
+                });
+            }
+            heat.look(Timestamp::from_nanos(1_000_000_000));
+            assert_eq!(heat.split_point(&user_span()).is_some(), splits, "{distance}");
+        }
     }
 }

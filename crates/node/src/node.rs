@@ -3,12 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_paxos::MemberKind;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, TURNS_MAX, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
-use meridian_storage::{Durability, Engine, Space, StorageError};
+use meridian_storage::{Durability, Engine, Space, StorageError, WriteBatch};
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
 use tokio::sync::mpsc;
 
@@ -18,11 +17,10 @@ use crate::counters::Counters;
 use crate::disk::log_store::LogState;
 use crate::dispatch::{Dispatch, Handler};
 use crate::driver::Driver;
-use crate::heat::{LOOKS, Remedy};
 use crate::inner::Inner;
 use crate::peers::traces::Traces;
 use crate::replicas::RecoveryHandler;
-use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::cell::Cell;
 use crate::upkeep::garbage::Horizons;
 
 /// What a node is made of.
@@ -148,12 +146,34 @@ impl Node {
     /// already is left alone, and so is one that this node has voted in before: its state was lost or removed since, and
     /// comes back as a snapshot if at all.
     pub fn bootstrap_group(&self, descriptor: &ShardDescriptor, campaign: bool) -> Result<(), StorageError> {
+        self.create_group(
+            descriptor,
+            &meridian_shard::initial_state(descriptor, Timestamp::ZERO, true),
+            campaign,
+        )
+    }
+
+    /// Like [`Node::bootstrap_group`], for a group that takes over the keys of a lost one. It begins with `rows` at `at`.
+    pub fn replace_group(
+        &self,
+        descriptor: &ShardDescriptor,
+        at: Timestamp,
+        rows: &[Write],
+    ) -> Result<(), StorageError> {
+        self.create_group(descriptor, &meridian_shard::replacement_state(descriptor, at, rows), true)
+    }
+
+    fn create_group(
+        &self,
+        descriptor: &ShardDescriptor,
+        state: &WriteBatch,
+        campaign: bool,
+    ) -> Result<(), StorageError> {
         let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
         let place = self.inner.snapshots.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
         if place.is_some() && self.inner.replicas.cells().get(descriptor.group).is_none() && is_new {
-            let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
-            self.inner.disk.write_data(&state, Durability::Synced)?;
+            self.inner.disk.write_data(state, Durability::Synced)?;
             let cell = self.inner.replicas.load(descriptor.group)?.expect("its state was just written");
             self.inner.replicas.insert(&self.inner, &cell);
         }
@@ -411,45 +431,6 @@ impl Node {
         self.inner.replicas.cells().led_groups()
     }
 
-    /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
-    /// hot above `rows_max` rows a second.
-    pub fn look_at_load(&self, rows_max: u64) -> Vec<(GroupId, Remedy)> {
-        let (inner, now) = (&self.inner, self.inner.clock.mono());
-        let mut warm = std::collections::BTreeSet::new();
-        let remedy = |cell: Arc<Cell>| {
-            let core = &mut *cell.core.lock();
-            core.heat.look(now);
-            warm.extend(core.heat.is_warm().then_some(cell.group));
-            let is_busy = core.traffic.look(inner.options.window_reads_min);
-            core.heat.contended = if is_busy { core.heat.contended % LOOKS + 1 } else { 0 };
-            let (is_hot, is_contended) = (core.heat.is_hot(rows_max), core.heat.contended == LOOKS);
-            let wanted = core.demand.look(inner.node, now);
-            // A load would not outlive a split or a hand-over.
-            if !(is_hot || is_contended || wanted.is_some())
-                || core.phase != Phase::Serving
-                || core.replica.has_loads()
-            {
-                return None;
-            }
-            let shard = core.replica.descriptor();
-            let at = if is_hot || is_contended { core.heat.split_point(&shard.span) } else { None };
-            let voter = wanted.filter(|to| shard.replicas.contains(&(*to, MemberKind::Voter)));
-            Some((
-                cell.group,
-                at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
-            ))
-        };
-        let remedies = inner
-            .replicas
-            .cells()
-            .leaders_in_turn(&inner.load_looks)
-            .into_iter()
-            .filter_map(remedy)
-            .collect();
-        inner.replicas.cells().set_warm(warm);
-        remedies
-    }
-
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
     /// ([`meridian_shard::Replica::close_ahead`]).
     pub fn close_ahead(&self, group: GroupId, by: Duration) {
@@ -512,14 +493,32 @@ impl ShardClient for Node {
 
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
         let me = self.inner.node;
-        let call = |request| match node == me {
+        self.inner.counters.local_calls.add((node == me).into());
+        Traces::call((me, node), group, request, |request| match node == me {
             true => Dispatch::new(&self.inner).call_local(group, request),
             false => self.inner.peers.call(node, group, request),
+        })
+    }
+
+    fn call_all(&self, node: NodeId, parts: Vec<(GroupId, Request)>) -> Vec<Call> {
+        let (me, peers) = (self.inner.node, &self.inner.peers);
+        self.inner.counters.local_calls.add((node == me).into());
+        let mut remote = Vec::with_capacity(if node == me { 0 } else { parts.len() });
+        let mut lane = None;
+        let mut open = |group, request| {
+            if node == me {
+                return Dispatch::new(&self.inner).call_local(group, request);
+            }
+            let lane = *lane.get_or_insert_with(|| peers.lane_to(node, &request));
+            let (part, call) = peers.open_call(node, lane, group, request);
+            remote.push(part);
+            call
         };
-        match meridian_trace::current() {
-            Some(parent) => Traces::call(parent, (me, node), group, request, call),
-            None => call(request),
-        }
+        let traced =
+            |(group, request)| Traces::call((me, node), group, request, |request| open(group, request));
+        let calls = parts.into_iter().map(traced).collect();
+        peers.send_calls(node, remote);
+        calls
     }
 
     fn call_tied(&self, node: NodeId, request: Request, tie: meridian_rpc::Tie) -> Call {

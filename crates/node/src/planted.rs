@@ -20,6 +20,10 @@ pub enum Planted {
     UnsyncedBase,
     /// A read is answered although its replica's rows were removed or replaced meanwhile (breaks I-8).
     IgnoreRowsEpoch,
+    /// Snapshot reads count as no work (a table that is only read never reaches new nodes).
+    SnapshotReadsAreFree,
+    /// Any load overloads a node (new nodes make a light load dearer).
+    AlwaysOverloaded,
     /// A turn sends the messages of a batch before its sync (breaks I-3).
     AnswerBeforeSync,
     /// A turn takes the sync of another's batch for that of its own, which is still queued (breaks I-3).

@@ -280,6 +280,11 @@ impl Driver for Simulated {
         1
     }
 
+    /// Simulated work takes no time.
+    fn processor_share(&self) -> u64 {
+        0
+    }
+
     /// A task has no other thread to wait for: it finds the node stopped when it goes on.
     fn stop(&self, _: &dyn Fn() -> bool) {
         let jobs = self.jobs.lock().take();

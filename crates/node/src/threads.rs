@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use futures::future::BoxFuture;
-use meridian_kernel::Poller;
+use meridian_kernel::{Poller, ProcessorTimes};
 use meridian_rpc::peer::{Links, Transport, set_current_turn};
 use meridian_storage::StorageError;
 use meridian_types::Duration;
@@ -78,6 +78,7 @@ pub struct Threads {
     pools: Mutex<Option<BTreeMap<DiskOp, Arc<Pool>>>>,
     starter: Starter,
     cores: usize,
+    processor_times: Mutex<Option<ProcessorTimes>>,
 }
 
 impl Threads {
@@ -94,6 +95,7 @@ impl Threads {
             workers: Mutex::default(),
             pools: Mutex::new(Some(BTreeMap::new())),
             starter: Starter::new(),
+            processor_times: Mutex::default(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
         })
     }
@@ -270,6 +272,15 @@ impl Driver for Threads {
 
     fn cores(&self) -> usize {
         self.cores
+    }
+
+    fn processor_share(&self) -> u64 {
+        // Without the kernel's counters, rows alone decide whether the node is overloaded.
+        let Some(now) = ProcessorTimes::read() else { return 100 };
+        self.processor_times
+            .lock()
+            .replace(now)
+            .map_or(0, |earlier| now.share_since(&earlier, self.cores as u32))
     }
 
     fn stop(&self, is_quiet: &dyn Fn() -> bool) {

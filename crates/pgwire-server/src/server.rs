@@ -1,5 +1,7 @@
 //! The listener: accepting, limiting and ending connections.
 
+mod starting;
+
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

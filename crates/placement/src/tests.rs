@@ -267,8 +267,12 @@ fn what_several_nodes_ask_for_is_led_where_least_is_done() {
         node 3 a//m1 live 50";
     let eased = |shards: &str| {
         let mut cluster = cluster(&format!("{nodes}\n{shards}"));
-        let steps = cluster.hand_overs(Timestamp::from_nanos(1));
-        assert_eq!(cluster.hand_overs(Timestamp::from_nanos(2)).first(), None, "it stays for a while");
+        let later = Timestamp::from_nanos(10_000_000_000);
+        for now in [Timestamp::ZERO, later] {
+            cluster.survey(shards.contains("work=900").then_some(NodeId::new(1)).into_iter().collect(), now);
+        }
+        let steps = cluster.hand_overs(later);
+        assert_eq!(cluster.hand_overs(later.next()).first(), None, "it stays for a while");
         steps.first().map_or("nothing".to_owned(), |(group, to)| format!("{group}: {to}"))
     };
     assert_eq!(
@@ -285,7 +289,7 @@ fn what_several_nodes_ask_for_is_led_where_least_is_done() {
     assert_eq!(
         eased("shard 1 1 1 2 3 work=600 \n shard 2 1 1 2 3 work=300"),
         "nothing",
-        "it is not worth it"
+        "no node is overloaded"
     );
     assert_eq!(eased("shard 1 1 1 2 3 work=9000 \n shard 2 1 2 1 3 work=8000"), "nothing", "even enough");
     assert_eq!(

@@ -99,7 +99,7 @@ pub struct ShardView {
     pub leader: Option<NodeId>,
     /// Where they are to be.
     pub policy: Arc<Policy>,
-    /// Rows that it is asked for in a second.
+    /// The processor time of its leader's requests, in microseconds a second.
     pub work: u64,
     /// No single node asks for nearly all of them.
     pub is_shared: bool,

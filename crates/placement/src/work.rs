@@ -1,8 +1,8 @@
-//! Evens out the work of nodes, in rows a second (docs/decisions/0099).
+//! Evens out the processor time of leaders, once a load has been too much for a node (docs/decisions/0099 and 0175).
 //!
 //! ```text
 //!   another voter does much less than the leader        hand-over: nothing is copied
-//!   while the cluster is busy and has nodes to spare:
+//!   if the cluster has nodes to spare:
 //!     another node of the region does much less         a replica moves there, and leads
 //!     a follower is outside of its leader's set         it moves into the set
 //!     a shard is too much for any one node              it splits
@@ -13,7 +13,7 @@
 //! of the nodes' work falls.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_paxos::MemberKind;
 use meridian_types::{Duration, GroupId, NodeId, Timestamp};
@@ -23,18 +23,10 @@ use crate::cluster::Cluster;
 use crate::sets::SET_SIZE;
 use crate::view::{Move, NodeState, ShardView, Why};
 
-/// Leadership moves when its node does so much more than the mean, or the node that takes it so much less, in per cent,
+/// Leadership moves when its node does so much more than the mean, or the node that takes it so much less, in per cent.
 const OFF_PER_CENT: u64 = 15;
-
-/// and the two differ by so many rows a second, or in a busy cluster by half of the mean.
-const DIFFERENCE_MIN: u64 = 1_000;
-
 /// Leadership that was given for work stays for so long, and so long a cluster still counts as busy.
 pub(crate) const STAY: Duration = Duration::from_secs(60);
-
-/// A cluster is busy above this part of a hot shard's work for each node, with at least [`BUSY_NODES_MIN`] counted.
-const BUSY_PART: u64 = 50;
-const BUSY_NODES_MIN: u64 = 10;
 
 /// A shorter burst moves no replica.
 const BUSY_AFTER: Duration = Duration::from_secs(10);
@@ -43,9 +35,15 @@ const BUSY_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     above_since: Option<Timestamp>,
-    busy_until: Timestamp,
+    /// When a node was last found overloaded.
+    above_at: Timestamp,
+    /// The cluster's work when it first overloaded a node, and when it was last half of that or more.
+    too_much: Option<(u64, Timestamp)>,
+    /// That load goes on.
+    is_loaded: bool,
+    /// It does, and there are more nodes than one set.
     is_busy: bool,
-    rows_max: u64,
+    overloaded: BTreeSet<NodeId>,
     /// Shards with less work are placed by their bytes.
     work_min: u64,
 }
@@ -65,20 +63,26 @@ fn yielding(shard: &ShardView) -> impl Iterator<Item = NodeId> {
 }
 
 impl Cluster {
-    /// Takes stock after the reports of one look. A shard is hot above `rows_max` rows a second.
-    pub fn survey(&mut self, rows_max: u64, now: Timestamp) {
+    /// Takes stock after the reports of one look, in which these nodes were short of processor time.
+    pub fn survey(&mut self, overloaded: BTreeSet<NodeId>, now: Timestamp) {
         self.form_sets();
         let total: u64 = self.working().map(|shard| shard.work).sum();
         let (nodes, survey) = (self.areas.cluster().live.len(), &mut self.survey);
-        let is_above = total > rows_max.saturating_mul(BUSY_NODES_MIN.max(nodes as u64)) / BUSY_PART;
-        survey.above_since = is_above.then(|| survey.above_since.unwrap_or(now));
-        if survey.above_since.is_some_and(|since| now.since(since) >= BUSY_AFTER) {
-            survey.busy_until = now + STAY;
+        if !overloaded.is_empty() && total > 0 {
+            survey.above_at = now;
+            if now.since(*survey.above_since.get_or_insert(now)) >= BUSY_AFTER {
+                survey.too_much = Some((survey.too_much.map_or(total, |(work, _)| work.min(total)), now));
+            }
+        } else if now.since(survey.above_at) >= BUSY_AFTER {
+            survey.above_since = None;
         }
+        // Spreading ends the overload, so the load's own size tells whether it goes on.
+        let lasting = survey.too_much.map(|(work, at)| (work, if total >= work / 2 { now } else { at }));
+        survey.too_much = lasting.filter(|(_, at)| now.since(*at) < STAY);
         // The rest of a load that has ended is not worth spreading.
-        let goes_on = total > rows_max / BUSY_PART;
-        survey.is_busy = now < survey.busy_until && goes_on && nodes > SET_SIZE;
-        survey.rows_max = rows_max;
+        survey.is_loaded = survey.too_much.is_some_and(|(work, _)| total > work / 4);
+        survey.is_busy = survey.is_loaded && nodes > SET_SIZE;
+        survey.overloaded = overloaded;
         survey.work_min = total / self.shards.len().max(2 * nodes).max(1) as u64 / 2;
     }
 
@@ -130,10 +134,10 @@ impl Cluster {
 
     /// A shard, and a node that does less than its leader and had better lead it: of the two that differ most.
     pub(crate) fn ease(&self, now: Timestamp) -> Option<(GroupId, NodeId)> {
-        let work = self.led();
+        let work = self.survey.is_loaded.then(|| self.led())?;
         let mean = work.values().sum::<u64>().checked_div(work.len() as u64)?;
         let off = mean * OFF_PER_CENT / 100;
-        let least = if self.survey.is_busy { DIFFERENCE_MIN.min(mean / 2) } else { DIFFERENCE_MIN };
+        let least = 2 * off;
         let mut best = None;
         for shard in self.working() {
             let may_go = shard.is_shared && !shard.is_loading && !self.stays(shard, now);
@@ -193,7 +197,7 @@ impl Cluster {
         let shards = self.movable(&self.busy).filter(|shard| self.is_placed_by_work(shard.group));
         let mut givers: Vec<_> = shards
             .filter_map(|shard| shard.leader.and_then(|leader| Some((shard, leader, *led.get(&leader)?))))
-            .filter(|(shard, _, load)| shard.is_shared || *load > self.survey.rows_max)
+            .filter(|(shard, leader, _)| shard.is_shared || self.survey.overloaded.contains(leader))
             .collect();
         givers.sort_by_key(|(shard, _, load)| Reverse((*load, shard.work)));
         givers

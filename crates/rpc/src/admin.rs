@@ -503,5 +503,14 @@ pub trait AdminHandler: Send + Sync + 'static {
     }
 
     /// Says what it costs to go on without the `lost` nodes, a line for each loss; with `is_confirmed` it also does so.
-    async fn recover(&self, lost: Vec<NodeId>, is_confirmed: bool) -> Result<Vec<String>, AdminError>;
+    async fn recover(&self, lost: Vec<NodeId>, options: RecoverOptions) -> Result<Vec<String>, AdminError>;
+}
+
+/// The options of `meridian node recover`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RecoverOptions {
+    /// Otherwise nothing changes, and the answer says what would.
+    pub is_confirmed: bool,
+    /// Shards without a replica are replaced by ones without their rows.
+    pub gives_up: bool,
 }

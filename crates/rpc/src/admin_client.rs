@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
-    NodeStatus, SessionStatus, Signal, TransactionStatus,
+    NodeStatus, RecoverOptions, SessionStatus, Signal, TransactionStatus,
 };
 use crate::grpc::tunnels::{Connector, Detour};
 use crate::grpc::{MESSAGE_BYTES_MAX, PeerEndpoint, endpoint};
@@ -388,9 +388,12 @@ impl AdminClient {
 
     /// What it costs to go on without the `lost` nodes; with `is_confirmed` the node also does so.
     #[boxed]
-    pub async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
-        let request =
-            proto::RecoverRequest { lost: lost.iter().map(|node| node.get()).collect(), is_confirmed };
+    pub async fn recover(&self, lost: &[NodeId], options: RecoverOptions) -> Result<Vec<String>, AdminError> {
+        let request = proto::RecoverRequest {
+            lost: lost.iter().map(|node| node.get()).collect(),
+            is_confirmed: options.is_confirmed,
+            gives_up: options.gives_up,
+        };
         Ok(self.ask(self.client.get().recover(request)).await?.losses)
     }
 

@@ -74,6 +74,12 @@ pub trait ShardClient: Send + Sync {
     /// Sends `request` to the replica of `group` on `node`.
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call;
 
+    /// Sends one request with a part for each of several replicas on `node`, and returns their calls in the same order.
+    /// The parts must be small, and of one transaction. Needs `Gate::Replication5`.
+    fn call_all(&self, node: NodeId, parts: Vec<(GroupId, Request)>) -> Vec<Call> {
+        parts.into_iter().map(|(group, request)| self.call(node, group, request)).collect()
+    }
+
     /// Sends one of two tied scans. The answer may be [`Response::Yielded`].
     fn call_tied(&self, node: NodeId, request: Request, tie: crate::Tie) -> Call {
         self.call(node, tie.group, request)

@@ -119,24 +119,30 @@ pub struct PeerMarks {
     pub shift: meridian_types::Duration,
 }
 
+/// A request to one replica on another node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShardCall {
+    /// Names the answer; unique over all incarnations of the sender.
+    pub id: u64,
+    /// Whose replica.
+    pub group: GroupId,
+    pub request: Request,
+    /// The caller's span, where the client traces the statement.
+    pub trace: Option<meridian_trace::Context>,
+    /// The call serves a statement of low priority. Older nodes ignore it.
+    pub is_low: bool,
+}
+
 /// A message between two nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerMessage {
     /// Replication.
     Paxos(Envelope),
     /// A request to a shard replica on the receiver.
-    Call {
-        /// Names the answer; unique over all incarnations of the sender.
-        id: u64,
-        /// Whose replica.
-        group: GroupId,
-        /// What.
-        request: Request,
-        /// The caller's span, where the client traces the statement.
-        trace: Option<meridian_trace::Context>,
-        /// The call serves a statement of low priority. Older nodes ignore it.
-        is_low: bool,
-    },
+    Call(ShardCall),
+    /// One request for several replicas on the receiver. Each part is answered by itself, so none waits for another.
+    /// It has at least one part, and all ids name the same lane. Needs `Gate::Replication5`.
+    Calls(Vec<ShardCall>),
     /// A scan that another replica is asked for too. Needs `Gate::Reads3`.
     TiedCall {
         /// Names the answer, as for any call.
@@ -236,7 +242,10 @@ impl PeerMessage {
         MESSAGE_OVERHEAD
             + match self {
                 PeerMessage::Paxos(envelope) => paxos_weight(&envelope.message),
-                PeerMessage::Call { request, .. } | PeerMessage::TiedCall { request, .. } => {
+                PeerMessage::Calls(parts) => {
+                    parts.iter().map(|part| MESSAGE_OVERHEAD + request_weight(&part.request)).sum()
+                }
+                PeerMessage::Call(ShardCall { request, .. }) | PeerMessage::TiedCall { request, .. } => {
                     request_weight(request)
                 }
                 PeerMessage::Answer { result: Ok(Response::Read { results, .. }), .. } => {
@@ -270,6 +279,15 @@ impl PeerMessage {
         match self {
             PeerMessage::Paxos(envelope) => Some(envelope.group),
             PeerMessage::Closed(groups) => groups.first().map(|closed| closed.group),
+            _ => None,
+        }
+    }
+
+    /// For the messages of a caller: the lane that they take.
+    pub fn calling_lane(&self) -> Option<Lane> {
+        match self {
+            PeerMessage::Call(ShardCall { id, .. }) | PeerMessage::Cancel { id } => Some(Lane::of_call(*id)),
+            PeerMessage::Calls(parts) => parts.first().map(|part| Lane::of_call(part.id)),
             _ => None,
         }
     }

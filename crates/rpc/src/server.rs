@@ -1,16 +1,16 @@
 //! The gRPC server of a node, and of a time master.
 
-use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::future::Future;
 use std::sync::Arc;
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_loops::listener::Listener;
 use meridian_types::{NodeId, Span};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 
-use crate::admin::{AdminError, AdminHandler, CatalogNews, Command, Departure, Signal};
+use crate::admin::{AdminError, AdminHandler, CatalogNews, Command, Departure, RecoverOptions, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
 use crate::caller::settle;
 use crate::grpc::{KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES};
@@ -395,8 +395,11 @@ impl Admin for AdminService {
             ..Command::changing("Recover", request.get_ref())
         };
         report(&*self.0, &request, command).await?;
-        let proto::RecoverRequest { lost, is_confirmed } = request.into_inner();
-        let losses = self.0.recover(lost.into_iter().map(NodeId::new).collect(), is_confirmed).await;
+        let proto::RecoverRequest { lost, is_confirmed, gives_up } = request.into_inner();
+        let losses = self
+            .0
+            .recover(lost.into_iter().map(NodeId::new).collect(), RecoverOptions { is_confirmed, gives_up })
+            .await;
         Ok(Response::new(proto::RecoverReply { losses: losses.map_err(status_of)? }))
     }
 

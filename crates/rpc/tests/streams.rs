@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use meridian_kernel::Poller;
-use meridian_rpc::admin::CatalogNews;
-use meridian_rpc::admin::*;
+use meridian_rpc::admin::{CatalogNews, RecoverOptions, *};
 use meridian_rpc::peer::{GroupClosed, Lane, Mark, PeerHandler, PeerMessage, SendError, Transport, share_of};
 use meridian_rpc::*;
 use meridian_shard::{ClosedTimestamp, LockStatus, Request};
@@ -58,7 +57,7 @@ struct NoAdmin;
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
-    async fn recover(&self, _: Vec<NodeId>, _: bool) -> Result<Vec<String>, AdminError> {
+    async fn recover(&self, _: Vec<NodeId>, _: RecoverOptions) -> Result<Vec<String>, AdminError> {
         Err(AdminError::NotInitialised)
     }
     async fn init(&self) -> Result<InitReply, AdminError> {

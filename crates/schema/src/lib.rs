@@ -55,6 +55,7 @@ mod index;
 mod jobless;
 mod jobs;
 mod locks;
+mod losses;
 mod near;
 mod null_columns;
 mod older;
@@ -281,7 +282,7 @@ impl DdlServices {
     }
 
     async fn allocate(&self) -> Result<u32> {
-        CatalogStore::allocate_oid(&*self.cluster).await.map_err(catalog_error)
+        self.cancel.guard(CatalogStore::allocate_oid(&*self.cluster)).await?.map_err(catalog_error)
     }
 
     fn timestamp(&self) -> Result<Timestamp> {

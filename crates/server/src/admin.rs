@@ -16,8 +16,8 @@ use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
     AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, DataKeyInfo, Departure, InitReply,
-    JoinReply, JoinRequest, NodeAddress, NodeStatus, Rotation, SessionStatus, ShiftStatus, Signal,
-    TransactionStatus, Usage,
+    JoinReply, JoinRequest, NodeAddress, NodeStatus, RecoverOptions, Rotation, SessionStatus, ShiftStatus,
+    Signal, TransactionStatus, Usage,
 };
 use meridian_session::{AuditLog, ClusterSettings, OperatorCommand};
 use meridian_shard::LockStatus;
@@ -66,7 +66,7 @@ pub(crate) trait Running: Send + Sync {
     fn departure_losses(&self, _node: NodeId) -> Vec<String> {
         Vec::new()
     }
-    async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError>;
+    async fn recover(&self, lost: &[NodeId], options: RecoverOptions) -> Result<Vec<String>, AdminError>;
     /// Creates replicas that are not here yet.
     fn create(&self, request: &BootstrapRequest) -> Result<(), AdminError>;
     fn peers_changed(&self);
@@ -424,9 +424,9 @@ impl AdminHandler for Admin {
         Ok(self.running()?.signal_session(session, signal))
     }
 
-    async fn recover(&self, lost: Vec<NodeId>, is_confirmed: bool) -> Result<Vec<String>, AdminError> {
-        let losses = self.running()?.recover(&lost, is_confirmed).await?;
-        if is_confirmed {
+    async fn recover(&self, lost: Vec<NodeId>, options: RecoverOptions) -> Result<Vec<String>, AdminError> {
+        let losses = self.running()?.recover(&lost, options).await?;
+        if options.is_confirmed {
             self.forget(lost.into_iter().collect());
         }
         Ok(losses)

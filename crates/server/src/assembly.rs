@@ -1,17 +1,17 @@
 //! A member of a cluster on this machine: its folder, its address book, its SQL port.
 
-use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
 use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
 use meridian_rpc::admin::{
-    AdminError, BootstrapRequest, CatalogNews, Departure, NodeAddress, NodeStatus, SessionStatus, Signal,
-    TransactionStatus, Usage,
+    AdminError, BootstrapRequest, CatalogNews, Departure, NodeAddress, NodeStatus, RecoverOptions,
+    SessionStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_rpc::peer::Transport;
 use meridian_session::{SessionFactory, StatementStore};
@@ -42,6 +42,8 @@ const HAND_OVER_AGAIN: StdDuration = StdDuration::from_millis(50);
 
 /// How often it is looked whether the storage has failed.
 const LOOK_AT_STORAGE_EVERY: StdDuration = StdDuration::from_millis(200);
+/// Logins wait for a usual start. A node that takes longer may be cut off, and sends its clients on.
+const LOGINS_WAIT: StdDuration = StdDuration::from_secs(10);
 
 /// What a member is put together from.
 pub(crate) struct Parts {
@@ -227,7 +229,14 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     // It begins before SQL is served, since a time without a quorum belongs in the charts too.
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(recorder.run()));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
-    let sessions = store.serve(first, &shutdown).await?;
+    let refusals = async {
+        tokio::time::sleep(LOGINS_WAIT).await;
+        pg.refuse_logins().await
+    };
+    let sessions = tokio::select! {
+        sessions = store.serve(first, &shutdown) => sessions?,
+        never = refusals => match never {},
+    };
     sessions.services().memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
     tokio::spawn(sessions.services().clone().keep_statistics(shutdown.clone().cancelled_owned()));
@@ -371,8 +380,16 @@ impl Running for RunningMember {
         Ok(())
     }
 
-    async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
-        let losses = self.store.cluster.recover_from(lost, is_confirmed).await;
+    async fn recover(&self, lost: &[NodeId], options: RecoverOptions) -> Result<Vec<String>, AdminError> {
+        let losses = match (options.gives_up, self.sessions.get()) {
+            (false, _) => {
+                self.store.cluster.recover_from(lost, options.is_confirmed).await.map_err(Into::into)
+            }
+            (true, Some(sessions)) => self.store.give_up(sessions, lost, options.is_confirmed).await,
+            (true, None) => {
+                Err("this node does not know the schema yet: recover without --give-up first".into())
+            }
+        };
         let mut losses = losses.map_err(|e| AdminError::Failed { detail: e.to_string() })?;
         losses.extend(lost.iter().flat_map(|node| self.departure_losses(*node)));
         Ok(losses)

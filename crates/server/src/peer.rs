@@ -43,9 +43,11 @@ impl Distance {
     /// Runs a call between the delays of its two ways, and counts its trip.
     pub(crate) async fn travel<T>(&self, cause: Cause, call: impl Future<Output = T>) -> T {
         let wait = self.abroad.as_ref().and_then(|_| Wait::begin());
+        let hop = trips::Hop::begin_if(true);
         self.one_way().await;
         let answer = call.await;
         self.one_way().await;
+        hop.end();
         if let Some(wait) = wait {
             wait.end(&[Trip::new(cause, self.abroad.clone())]);
         }

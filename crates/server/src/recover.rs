@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_rpc::admin::AdminError;
+use meridian_rpc::admin::{AdminError, RecoverOptions};
 use meridian_types::NodeId;
 
 use crate::{ServerError, Target};
@@ -23,18 +23,22 @@ pub fn node_recover<'a>(
     target: &'a Target,
     lost: &'a [u32],
     is_confirmed: bool,
+    gives_up: bool,
 ) -> BoxFuture<'a, Result<(), ServerError>> {
     Box::pin(async move {
         let client = target.client(RECOVERY_TIMEOUT)?;
         let lost: Vec<NodeId> = lost.iter().copied().map(NodeId::new).collect();
-        for line in client.recover(&lost, false).await? {
+        for line in client.recover(&lost, RecoverOptions { is_confirmed: false, gives_up }).await? {
             println!("{line}");
         }
         println!("{WARNING}");
         if !is_confirmed && !ask() {
             return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
         }
-        client.recover(&lost, true).await?;
+        let findings = client.recover(&lost, RecoverOptions { is_confirmed: true, gives_up }).await?;
+        if gives_up {
+            findings.iter().for_each(|line| println!("{line}"));
+        }
         println!("recovered: start new nodes, and each shard gets three voters again");
         Ok(())
     })

@@ -56,7 +56,7 @@ impl Session {
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
         let commit = match crate::trips::spans_regions(&self.client) {
             true => crate::trips::Commit::begin(&self.client, &self.snapshot(), &self.txn)?,
-            false => None,
+            false => crate::trips::Commit::within_region(&self.client, &self.txn),
         };
         let committed = self.commit_store().await;
         if let Err(error) = &committed {

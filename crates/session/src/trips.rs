@@ -1,4 +1,4 @@
-//! The round trips between regions that statements wait for: in their statistics, in EXPLAIN ANALYZE, and under
+//! The round trips that statements wait for: in their statistics, in EXPLAIN ANALYZE, and under
 //! `enforce_home_region` (docs/decisions/0130).
 //!
 //! Invariant: a transaction that gets the error of `enforce_home_region` has not committed.
@@ -95,7 +95,7 @@ pub(crate) fn check_statement<T>(
     Err(error)
 }
 
-/// A commit in a cluster of several regions.
+/// A commit whose trips are counted.
 pub(crate) struct Commit {
     /// The statement that pays for it.
     shape: Option<Arc<Shape>>,
@@ -126,11 +126,20 @@ impl Commit {
             }
             trips::guard_commit();
         }
-        let shape = match t.is_explicit() {
-            true => t.attempt.kv.as_ref().map(|_| client.shared.statistics.commit().clone()),
+        Ok(Some(Commit { shape: Commit::payer(client, t), writes_global }))
+    }
+
+    /// The same in a cluster of one region, where a snapshot's commit costs nothing.
+    pub(crate) fn within_region(client: &Client, txn: &Txn) -> Option<Commit> {
+        let t = txn.open().filter(|t| t.attempt.kv.is_some() && !t.attempt.kv_read_only)?;
+        Some(Commit { shape: Commit::payer(client, t), writes_global: false })
+    }
+
+    fn payer(client: &Client, txn: &Txn) -> Option<Arc<Shape>> {
+        match txn.is_explicit() {
+            true => txn.attempt.kv.as_ref().map(|_| client.shared.statistics.commit().clone()),
             false => client.clock.last_shape.clone(),
-        };
-        Ok(Some(Commit { shape, writes_global }))
+        }
     }
 
     /// Replaces the error of a commit that the gateway has refused. An unknown outcome stays unknown.
@@ -194,13 +203,13 @@ pub(crate) fn send_analyzed(
     eval: &EvalContext,
     sink: &mut dyn ResultSink,
 ) -> Result<(), SqlError> {
-    let (start, trips) = (sink.position(), spans_regions(client).then(trips::so_far));
-    send_lines(&analyzed.lines(trips.clone()), &rows, eval, sink)?;
+    let (start, trips) = (sink.position(), trips::so_far());
+    send_lines(&analyzed.lines(&trips, spans_regions(client)), &rows, eval, sink)?;
     // A visit keeps no statistics, so its commit would find these trips again.
     if let Some(visit) = client.visit.as_ref() {
         visit.note_trips(&trips::take());
     }
-    if let Some(trips) = trips.filter(|_| txn.open().is_some_and(|t| !t.is_explicit())) {
+    if txn.open().is_some_and(|t| !t.is_explicit()) {
         let (end, bytes) = (sink.position(), sink.appended(start).map(<[u8]>::to_vec));
         let shown = ShownPlan { analyzed, rows, trips, of_commit: Trips::default(), start, end, bytes };
         client.clock.shown_plan = Some(Box::new(shown));
@@ -212,14 +221,17 @@ pub(crate) fn send_analyzed(
 /// trips. A notice names them if the answer has left already.
 pub(crate) fn amend_plan(client: &mut Client, txn: &Txn, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
     let Some(mut shown) = client.clock.shown_plan.take() else { return Ok(()) };
-    if shown.of_commit.total() == 0 {
+    if shown.of_commit == Trips::default() {
         return Ok(());
     }
     let is_last = sink.position() == shown.end && sink.appended(shown.start) == shown.bytes.as_deref();
     if is_last && shown.bytes.is_some() && sink.rewind(shown.start) {
         shown.trips.extend(&shown.of_commit);
-        let lines = shown.analyzed.lines(Some(shown.trips));
+        let lines = shown.analyzed.lines(&shown.trips, spans_regions(client));
         return send_lines(&lines, &shown.rows, &client.eval_context(txn), sink);
+    }
+    if shown.of_commit.total() == 0 {
+        return Ok(());
     }
     let message = format!("round trips of the commit: {}", shown.of_commit);
     client.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));

@@ -159,7 +159,7 @@ impl Serve {
             newest = newest.max(read_ts);
         }
         assert!(all.len() == self.ops.len(), "a part of a read is missing");
-        Response::Read { results: all, read_ts: newest, registration: self.registration }
+        Response::Read { results: all, read_ts: newest, registration: self.registration, was_queued: false }
     }
 
     /// Checks a finished read against the garbage-collection horizon, which may have risen during the read.
@@ -368,6 +368,10 @@ pub struct ShardWork {
     pub reads: u64,
     /// Rows that are written in a second.
     pub writes: u64,
+    /// An estimate of the processor time that these take in a second. Nodes of version 4 report none.
+    pub micros: u64,
+    /// The leader's node is short of processor time, and this shard has a part in that.
+    pub is_overloaded: bool,
     /// No single node sends nearly all of the requests.
     pub is_shared: bool,
     /// An open transaction has hidden versions here, and a leader change would abort it.

@@ -241,7 +241,15 @@ impl Replica {
         let Some(hold) = self.state.holds.get(&txn) else { return self.on_filled(slot, cx) };
         let results = vec![ReadResult::Value(Some(hold.encode(&txn)))];
         if let Some(id) = self.leader_mut().fills.remove(&slot) {
-            cx.reply(id, Ok(Response::Read { results, read_ts: Timestamp::ZERO, registration: None }));
+            cx.reply(
+                id,
+                Ok(Response::Read {
+                    results,
+                    read_ts: Timestamp::ZERO,
+                    registration: None,
+                    was_queued: false,
+                }),
+            );
         }
     }
 

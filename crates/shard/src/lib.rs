@@ -113,5 +113,8 @@ pub use planted::Planted;
 pub use reads::serve;
 pub use replica::Replica;
 pub use sift::Sifted;
-pub use state::{StoredPosition, dataless_rows, initial_state, is_kept_by_witness, recover, stored_position};
+pub use state::{
+    StoredPosition, dataless_rows, initial_state, is_kept_by_witness, recover, replacement_state,
+    stored_position,
+};
 pub use window::{Published, Window};

@@ -465,6 +465,8 @@ pub enum Response {
         read_ts: Timestamp,
         /// The transaction's registration, under locking.
         registration: Option<Registration>,
+        /// The read had to wait at the replica, as for a lock. The driver sets this.
+        was_queued: bool,
     },
     /// To `Stage`, `Hide` and `HideFile`.
     Staged {

@@ -420,7 +420,7 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
         results[*at] = ReadResult::Value(value.clone());
     }
     let read_ts = if serve.registration.is_some() { newest } else { serve.at };
-    Ok(Response::Read { results, read_ts, registration: serve.registration })
+    Ok(Response::Read { results, read_ts, registration: serve.registration, was_queued: false })
 }
 
 /// Serves a lock-free read through the page cache, if possible. A scan that misses may add a page.

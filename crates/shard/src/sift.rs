@@ -68,7 +68,7 @@ impl Serve {
 impl Sifted {
     /// The answer to the whole read, given the answer to its rest.
     pub fn complete(self, rest: Response) -> Response {
-        let Response::Read { results, read_ts, registration } = rest else {
+        let Response::Read { results, read_ts, registration, was_queued } = rest else {
             unreachable!("a read was answered with {rest:?}")
         };
         let mut late = results.into_iter();
@@ -78,7 +78,7 @@ impl Sifted {
         for (at, value) in self.overlay {
             results[at] = ReadResult::Value(value);
         }
-        Response::Read { results, read_ts, registration }
+        Response::Read { results, read_ts, registration, was_queued }
     }
 }
 

@@ -172,6 +172,17 @@ pub fn initial_state(descriptor: &ShardDescriptor, floor: Timestamp, holds_data:
     batch
 }
 
+/// The batch that initializes a group in the place of a lost one, with these rows at `at`. It has no earlier past.
+pub fn replacement_state(descriptor: &ShardDescriptor, at: Timestamp, rows: &[crate::Write]) -> WriteBatch {
+    let mut batch = initial_state(descriptor, at, true);
+    batch.put(Family::State, local::gc_horizon(descriptor.group), at.as_nanos().to_be_bytes().to_vec());
+    for row in rows {
+        assert!(descriptor.span.contains(row.key.as_bytes()), "a row lies outside of its shard");
+        meridian_mvcc::write_version(&mut batch, row.key.as_bytes(), at, row.value.as_deref());
+    }
+    batch
+}
+
 pub(crate) fn write_initial(
     batch: &mut WriteBatch,
     descriptor: &ShardDescriptor,

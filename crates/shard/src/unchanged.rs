@@ -157,7 +157,7 @@ impl Replica {
             looks_unwritten || known.unwrap_or(config.has(Planted::ForgottenIsUnchanged))
         };
         let results = ops.iter().map(|op| ReadResult::Changed(!is_unchanged(op))).collect();
-        Response::Read { results, read_ts: at, registration: None }
+        Response::Read { results, read_ts: at, registration: None, was_queued: false }
     }
 }
 

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
-use meridian_kv_api::trips::{Cause, Trip, Wait};
+use meridian_kv_api::trips::{Cause, Hop, Trip, Wait};
 use meridian_kv_api::{ClockInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
 use meridian_rpc::admin::{CatalogNews, NodeAddress};
@@ -51,9 +51,11 @@ impl WorldAdmin {
         cause: Cause,
         question: impl FnOnce(Face) -> BoxFuture<'static, T> + Send,
     ) -> Result<T, KvError> {
-        let regions = self.surroundings.globe.map(|_| (Globe::region_of(self.me), Globe::region_of(node)));
+        let regions =
+            self.surroundings.has_regions().then(|| (Globe::region_of(self.me), Globe::region_of(node)));
         let way = WAY + Duration::from_millis(regions.map_or(0, |(from, to)| one_way(from, to)));
         let abroad = regions.filter(|(from, to)| from != to).zip(Wait::begin());
+        let hop = Hop::begin_if(node != self.me);
         let unavailable = |detail: &str| KvError::Unavailable { detail: format!("node {node}: {detail}") };
         tokio::time::sleep(way).await;
         let face = self.surroundings.faces.lock().get(&node).cloned();
@@ -65,6 +67,7 @@ impl WorldAdmin {
         let answer = face.handle.spawn(question(face.clone()));
         let answer = tokio::time::timeout(PATIENCE, answer).await;
         tokio::time::sleep(way).await;
+        hop.end();
         if let Some(((_, region), wait)) = abroad {
             wait.end(&[Trip::new(cause, Some(region.into()))]);
         }

@@ -110,6 +110,12 @@ pub(crate) struct Host {
     process: Option<Process>,
 }
 
+impl Surroundings {
+    pub(crate) fn has_regions(&self) -> bool {
+        self.globe.is_some_and(|globe| (globe.nodes_per_region as usize) < self.book.len())
+    }
+}
+
 impl Host {
     pub(crate) fn new(request: BootstrapRequest, surroundings: &Surroundings, seed: u64) -> Host {
         let is_me = |n: &&NodeAddress| n.node == request.node;
@@ -210,7 +216,12 @@ impl Host {
             options: NodeOptions {
                 log_retain: if is_calm { NodeOptions::default().log_retain } else { self.log_retain },
                 page_rows_min: 1,
-                window_reads_min: 0,
+                // Reads through a window are counted in lumps, which are too coarse for a simulated load.
+                window_reads_min: if globe.is_some() && !self.surroundings.has_regions() {
+                    u64::MAX
+                } else {
+                    0
+                },
                 turns,
                 ..NodeOptions::default()
             },

@@ -110,12 +110,10 @@ impl State {
         message: PeerMessage,
     ) -> ControlFlow<Result<(), SendError>, PeerMessage> {
         let group = message.log_group();
-        let key = match (&message, group) {
-            (_, Some(group)) => log_key(from, to, share_of(group, self.log_links(from, to))),
-            (PeerMessage::Call { id, .. } | PeerMessage::Cancel { id }, _) => {
-                (from, to, Purpose::Calls(Lane::of_call(*id)))
-            }
-            (PeerMessage::Answer { id, .. }, _) => (to, from, Purpose::Calls(Lane::of_call(*id))),
+        let key = match (&message, message.calling_lane(), group) {
+            (.., Some(group)) => log_key(from, to, share_of(group, self.log_links(from, to))),
+            (_, Some(lane), _) => (from, to, Purpose::Calls(lane)),
+            (PeerMessage::Answer { id, .. }, ..) => (to, from, Purpose::Calls(Lane::of_call(*id))),
             _ => return ControlFlow::Continue(message),
         };
         let Some(link) = self.all_links.open.get_mut(&key) else {

@@ -281,7 +281,7 @@ impl State {
 /// Messages keep their order only if this is equal.
 fn connection_of(message: &PeerMessage) -> u8 {
     match message {
-        PeerMessage::Call { .. } | PeerMessage::Cancel { .. } => 1,
+        _ if message.calling_lane().is_some() => 1,
         PeerMessage::Answer { .. } => 2,
         _ if message.log_group().is_some() => 3,
         _ => 0,

@@ -51,6 +51,21 @@ impl World {
         World::start(nodes, rng, planted, true, "node", None, None)
     }
 
+    /// A calm cluster with a placer, in one region. Each node has a zone of its own, a millisecond from the others.
+    pub(crate) fn in_zones(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
+        let options = GlobeOptions { nodes_per_region: nodes, is_calm: true, planted };
+        let world = World::start(nodes, rng, planted, true, "node", None, Some(options));
+        world.network.state.lock().is_calm = true;
+        for a in world.node_ids() {
+            world
+                .node_ids()
+                .into_iter()
+                .filter(|b| *b != a)
+                .for_each(|b| world.network.set_distance(a, b, 1));
+        }
+        world
+    }
+
     /// A cluster with a placer, in three regions with the world's delays. Each node has a zone of its own.
     pub(crate) fn in_regions(options: GlobeOptions, rng: &mut SmallRng) -> World {
         let nodes = options.nodes_per_region * REGIONS.len() as u32;
@@ -85,7 +100,8 @@ impl World {
         globe: Option<GlobeOptions>,
     ) -> World {
         let address = |n: u32| {
-            let place = globe.map(|_| (Globe::region_of(NodeId::new(n)).to_owned(), format!("zone-{n}")));
+            let region = |globe: GlobeOptions| REGIONS[((n - 1) % (nodes / globe.nodes_per_region)) as usize];
+            let place = globe.map(|globe| (region(globe).to_owned(), format!("zone-{n}")));
             let (region, zone) = place.unwrap_or_default();
             NodeAddress { address: format!("{name}-{n}:7000"), region, zone, ..NodeAddress::default() }
         };

@@ -22,6 +22,8 @@ mod regions;
 mod regions_counters;
 #[path = "whole_nodes/residence.rs"]
 mod residence;
+#[path = "whole_nodes/scale.rs"]
+mod scale;
 #[path = "whole_nodes/sites.rs"]
 mod sites;
 #[path = "whole_nodes/wrong_clocks.rs"]

@@ -10,6 +10,7 @@ mod links;
 mod outages;
 mod reads;
 mod residence;
+mod scale;
 mod sites;
 mod turns;
 mod votes;

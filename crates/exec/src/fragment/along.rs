@@ -1,14 +1,15 @@
-//! A lookup of unique entries in another region that brings their rows along, and so saves a round trip
+//! A lookup of unique entries at a distant node that brings their rows along, and so saves a round trip
 //! (docs/decisions/0133). Like every fragment, it is only an optimisation.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc};
 use meridian_datum::Result;
 use meridian_keys::regional;
 use meridian_kv_api::{FragmentPage, KvTxn, LockWait, Locking, ReadLock, ScanRequest};
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Gate, Key, Span, Timestamp};
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -19,6 +20,8 @@ use crate::table::{IndexReader, Prefix, corrupted, in_region};
 
 /// The most keys of one lookup. The answer has no limit in bytes.
 const KEYS_MAX: usize = 64;
+/// A fragment takes more processor time than two calls, so it has to save a longer round trip than this.
+const ROUND_TRIP_MIN: Duration = Duration::from_micros(500);
 
 /// The rows that lookups in one index have brought along, until the operator asks for them.
 pub(crate) struct RowsAlong {
@@ -39,13 +42,38 @@ impl RowsAlong {
         if !index.unique || !table.is_regional(index) || index.id == IndexId::PRIMARY {
             return Ok(None);
         }
+        Self::new(catalog, table, index).map(Some)
+    }
+
+    /// The same for a table that does not lie by region. `None` unless one distant node leads entries and rows.
+    pub(crate) fn of_plain(stmt: &Statement, table: &TableDesc, index: &IndexDesc) -> Result<Option<Self>> {
+        let is_fit = index.unique
+            && index.id != IndexId::PRIMARY
+            && table.interleave.is_none()
+            && table.primary.buckets == 0;
+        if !is_fit || !stmt.catalog.has(Gate::Replication5) {
+            return Ok(None);
+        }
+        let geography = stmt.kv.geography();
+        let leader = |index| {
+            Prefix::of(&stmt.catalog, table, index)
+                .map(|prefix| geography.leader_of(&prefix.start().finish()))
+        };
+        let distant = leader(index)?
+            .filter(|node| geography.round_trip(*node).is_some_and(|trip| trip >= ROUND_TRIP_MIN));
+        (distant.is_some() && distant == leader(&table.primary)?)
+            .then(|| Self::new(&stmt.catalog, table, index))
+            .transpose()
+    }
+
+    fn new(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Self> {
         let lookup = wire::Lookup {
             keys: Vec::new(),
             prefix: Prefix::of(catalog, table, &table.primary)?.numbers(),
             descending: table.primary.columns.iter().map(|c| c.direction == Direction::Descending).collect(),
         };
         let entries = IndexReader::new(catalog, table, index, &table.key_ordinals())?;
-        Ok(Some(RowsAlong { entries, lookup, rows: Mutex::default() }))
+        Ok(RowsAlong { entries, lookup, rows: Mutex::default() })
     }
 
     /// The values of entries of one region. `None` if the caller has to read them itself.
@@ -115,7 +143,10 @@ pub(super) async fn serve(
     for wire::Pair { key, value } in &pairs {
         let values = reader.read_row(key, value)?;
         let bare = prefix.bare_key(values.iter().zip(directions.iter().copied()))?;
-        rows.push(in_region(&bare, &regional::split(&Key::copy_from(key)).map_err(corrupted)?.0)?);
+        rows.push(match prefix.is_regional() {
+            true => in_region(&bare, &regional::split(&Key::copy_from(key)).map_err(corrupted)?.0)?,
+            false => bare,
+        });
     }
     if !rows.is_empty() {
         pairs.extend(stored(txn, rows).await?);

@@ -81,11 +81,15 @@ impl<'a> IndexJoinOp<'a> {
         };
         let mut points = PointReader::new();
         if let Op::Scan(scan) = &plan.input.op
-            && plan.table.row_region.is_some()
             && matches!(scan.spans, Spans::Points(_))
         {
-            points.along =
-                RowsAlong::of(catalog, &plan.table, index_of(&plan.table, scan.index)?)?.map(Arc::new);
+            let index = index_of(&plan.table, scan.index)?;
+            let along = match plan.table.row_region {
+                Some(_) => RowsAlong::of(catalog, &plan.table, index)?,
+                None if plan.locking == Locking::PLAIN => RowsAlong::of_plain(ctx.stmt, &plan.table, index)?,
+                None => None,
+            };
+            points.along = along.map(Arc::new);
             points.along.iter().for_each(|along| input.bring_rows(along));
         }
         if let Some(others) = &plan.intersection {

@@ -65,6 +65,22 @@ impl PointReader {
         Ok(out)
     }
 
+    /// Like [`PointReader::read`], for entries that may bring their rows along.
+    pub(super) async fn look_up(
+        &mut self,
+        stmt: &Statement,
+        keys: &[Key],
+        locking: Locking,
+    ) -> Result<Vec<Option<Bytes>>> {
+        if let Some(along) = &self.along {
+            along.clear();
+            if let Some(values) = Box::pin(stmt.cancel.guard(along.look_up(stmt, keys, locking))).await? {
+                return Ok(values);
+            }
+        }
+        self.read_stored(stmt, keys, locking).await
+    }
+
     /// The values in the order of the keys; `None` where there is no row.
     pub(super) async fn read(
         &mut self,

@@ -261,7 +261,7 @@ impl<'a> ScanOp<'a> {
                 if keys.len() > 0 {
                     stmt.txn.expect_several_reads().map_err(crate::sql_error)?;
                 }
-                let values = self.points.read(stmt, &chunk, self.locking).await?;
+                let values = self.points.look_up(stmt, &chunk, self.locking).await?;
                 let found = chunk.into_iter().zip(values).filter_map(|(k, v)| Some((k, v?)));
                 Ok(Some(Stored::Found(found.collect())))
             }

@@ -33,7 +33,8 @@ pub struct StatementRecord {
     /// The place of the statement's class among those of the latency metrics.
     #[prost(uint32, tag = "4")]
     pub class: u32,
-    /// Executions, failures, retries, rows and plans.
+    /// Executions, failures, retries, rows and plans. From version 5 on also trips to other nodes, written and voting
+    /// shards of commits, and nanoseconds of waits for other transactions.
     #[prost(uint64, repeated, tag = "5")]
     pub counts: Vec<u64>,
     /// Nanoseconds of all runs, and then of each part of the latency.
@@ -132,6 +133,7 @@ impl StatementRecord {
             (&mut self.cached, &other.cached),
         ];
         for (own, more) in pairs {
+            own.resize(own.len().max(more.len()), 0);
             own.iter_mut().zip(more).for_each(|(own, more)| *own = own.saturating_add(*more));
         }
         for (cause, count) in other.trips {
@@ -176,6 +178,8 @@ impl StatementRecord {
         row.push(count(self.trips.values().sum()));
         row.push((!causes.is_empty()).then(|| causes.join(", ")).into());
         row.push(self.shown_id());
+        row.extend((5..8).map(|at| count(nth(&self.counts, at))));
+        row.push(seconds(nth(&self.counts, 8)));
         row
     }
 }

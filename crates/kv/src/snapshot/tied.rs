@@ -73,6 +73,7 @@ impl Snapshot {
                             results,
                             read_ts: Default::default(),
                             registration: None,
+                            was_queued: false,
                         })
                     }
                     Ok(Response::Yielded) => Reply::Yielded,

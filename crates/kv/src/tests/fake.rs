@@ -389,7 +389,7 @@ impl State {
                     }
                 };
                 let results = ops.into_iter().map(|op| self.read_op(op, at)).collect();
-                Ok(Response::Read { results, read_ts, registration })
+                Ok(Response::Read { results, read_ts, registration, was_queued: false })
             }
             Request::Stage { txn, writes, .. } => {
                 self.staged.entry((g, txn.id)).or_default().extend(writes);

@@ -10,7 +10,7 @@
 //!
 //! Invariant: no write leaves the gateway while a guess is open.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meridian_kv_api::{
@@ -35,8 +35,6 @@ const BATCH_KEYS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 /// Guesses from an older snapshot would be wrong more often.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(200);
-/// The most memory for [`LateLocks::parents`].
-const PARENTS_BYTES: usize = 8 << 20;
 
 /// The guesses of a transaction's current statement.
 #[derive(Default)]
@@ -54,9 +52,6 @@ pub(crate) struct LateLocks {
     guessed_bytes: usize,
     /// Covers the transaction's hidden writes, which no snapshot shows.
     hidden: SpanSet,
-    /// Keys that exist and are held with [`Locking::KEY_SHARE`], so that only this transaction can delete them.
-    parents: HashSet<Key>,
-    parents_bytes: usize,
 }
 
 impl LateLocks {
@@ -103,26 +98,9 @@ impl LateLocks {
         }
     }
 
-    /// The answer to a repeated check of a foreign key.
-    pub(super) fn parent(&self, key: &Key, locking: Locking) -> Option<Bytes> {
-        if locking != Locking::KEY_SHARE {
-            return None;
-        }
-        (self.parents.contains(key) && !self.hidden.contains(key)).then(Bytes::new)
-    }
-
-    /// Remembers what a locking read has found, if the statement is large enough to ask again.
-    pub(super) fn note_locked(&mut self, keys: &[Key], values: &[Option<Bytes>], locking: Locking) {
-        if locking != Locking::KEY_SHARE || !self.is_allowed || keys.len() + self.small_reads <= PROMPT_READS
-        {
-            return;
-        }
-        for (key, value) in keys.iter().zip(values) {
-            if value.is_some() && self.parents_bytes < PARENTS_BYTES {
-                self.parents_bytes += key.as_bytes().len() + 2 * size_of::<Key>();
-                self.parents.insert(key.clone());
-            }
-        }
+    /// True if the transaction may have a write of the key that is not in its buffer any more.
+    pub(super) fn may_have_hidden(&self, key: &Key) -> bool {
+        self.hidden.contains(key)
     }
 
     fn guessed(&self, key: &Key, locking: Locking) -> Option<Option<Bytes>> {
@@ -348,9 +326,8 @@ impl Txn {
                 return Err(CHANGED);
             }
             self.check_locked_read(reader.newest(), locking).await?;
-            let mut state = self.open()?;
-            state.late.note_locked(&keys, &found, locking);
-            state.late.guesses.retain(|(of, guesses)| *of != locking || !guesses.keys().eq(&keys));
+            self.note_held(&keys, &found, locking, reader.newest());
+            self.open()?.late.guesses.retain(|(of, guesses)| *of != locking || !guesses.keys().eq(&keys));
         }
     }
 }

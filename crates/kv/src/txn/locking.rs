@@ -7,7 +7,8 @@ use bytes::Bytes;
 use meridian_kv_api::{KvError, LockWait, Locking, ReadLock};
 use meridian_rpc::CallError;
 use meridian_shard::{
-    LockMode, ReadMode, ReadOp, ReadResult, Registration, Request, Response, TxnRef, WaitPolicy,
+    AbortReason, LockMode, ReadMode, ReadOp, ReadResult, Registration, Request, Response, ShardError, TxnRef,
+    WaitPolicy,
 };
 use meridian_types::{Gate, Key, Timestamp};
 use tokio::time::Instant;
@@ -16,9 +17,18 @@ use super::Txn;
 use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
 use crate::gateway::Core;
 use crate::ids::PRECEDENCE;
-use crate::read::{self, Reader, value_of};
+use crate::read;
+use crate::read::{Reader, value_of};
 use crate::router::Shard;
 use crate::wait_limits::WaitLimits;
+
+fn has_queued(response: &Response) -> bool {
+    matches!(response, Response::Read { was_queued: true, .. })
+}
+
+fn ends_a_wait(error: &ShardError) -> bool {
+    matches!(error, ShardError::LockTimeout | ShardError::Aborted { reason: AbortReason::Wounded { .. } })
+}
 
 impl Txn {
     pub(super) fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
@@ -60,13 +70,23 @@ impl Txn {
     ) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
         self.live.traffic.note(shard.group(), shard.leader() != Some(self.core.node), &response);
         match response {
-            Response::Read { results, registration: Some(registration), read_ts } => {
+            Response::Read { results, registration: Some(registration), read_ts, .. } => {
                 let mut state = self.live.state.lock();
                 state.bounds.since = self.core.latest();
                 state.register(shard.group(), registration)?;
                 Ok((results, read_ts))
             }
             other => Err(unexpected("a locking read", &other)),
+        }
+    }
+
+    /// Counts the time of a locking read. Beyond the way to its leader, a blocked one has waited for another transaction.
+    fn note_lock_time(&self, asked: Instant, shard: &Shard, was_blocked: bool) {
+        let took = asked.elapsed();
+        self.live.waited.note_locks(took);
+        if was_blocked {
+            let way = shard.leader().and_then(|leader| self.core.client.round_trip(leader));
+            meridian_kv_api::trips::note_blocked(took.saturating_sub(way.unwrap_or_default()));
         }
     }
 
@@ -91,7 +111,13 @@ impl Txn {
             answer = self.core.call(node, shard.group(), request, &wait_limits) => Some(answer),
             () = self.deadlock(mode) => None,
         };
-        self.live.waited.note_locks(asked.elapsed());
+        let was_blocked = match &answer {
+            None => true,
+            Some(Some(Ok(response))) => has_queued(response),
+            Some(Some(Err(CallError::Shard(error)))) => ends_a_wait(error),
+            Some(_) => false,
+        };
+        self.note_lock_time(asked, &shard, was_blocked);
         let response = match answer?.expect("nothing stops a read but its caller") {
             Ok(response) => response,
             Err(CallError::Shard(error)) if is_final(&error) => return Some(Err(error_of(error))),
@@ -141,16 +167,17 @@ impl Txn {
 
     /// Locks and reads one key at its leader (life of a write, step 3).
     pub(super) async fn get_stored(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
-        if let Some(result) = self.get_quickly(&key, locking).await {
-            let (value, newest) = self.note(result)?;
-            self.check_locked_read(newest, locking).await?;
-            return Ok(value);
-        }
-        let reader = LockingReader::new(self, locking);
         let keys = [key];
-        let values = Box::pin(read::points(&reader, &keys)).await;
-        let value = self.note(values.map(|mut values| values.pop().expect("one key has one value")))?;
-        self.check_locked_read(reader.newest(), locking).await?;
+        let (value, newest) = match self.get_quickly(&keys[0], locking).await {
+            Some(result) => self.note(result)?,
+            None => {
+                let reader = LockingReader::new(self, locking);
+                let mut values = self.note(Box::pin(read::points(&reader, &keys)).await)?;
+                (values.pop().expect("one key has one value"), reader.newest())
+            }
+        };
+        self.check_locked_read(newest, locking).await?;
+        self.note_held(&keys, std::slice::from_ref(&value), locking, newest);
         Ok(value)
     }
 }
@@ -227,7 +254,11 @@ impl Reader for LockingReader<'_> {
         };
         // Validation counts as commit time, not as lock wait.
         if !self.is_validation {
-            self.txn.live.waited.note_locks(asked.elapsed());
+            let was_blocked = match &response {
+                Ok(response) => has_queued(response),
+                Err(failure) => matches!(failure, Failure::Refused(error) if ends_a_wait(error)),
+            };
+            self.txn.note_lock_time(asked, shard, was_blocked);
         }
         let response = response?;
         let (results, newest) = self.txn.accept(shard, response).map_err(Failure::GaveUp)?;

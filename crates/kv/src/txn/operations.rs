@@ -22,15 +22,15 @@ use crate::site::Keys;
 use crate::{read, sweep};
 
 impl Txn {
-    /// The transaction's own write of `key`, if that answers the read. NOWAIT and SKIP LOCKED reads must still ask the
-    /// shard, to detect other lock holders.
-    fn own_write(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
+    /// The transaction's own write of `key`, or the row that it has locked, if that answers the read. NOWAIT and SKIP
+    /// LOCKED reads must still ask the shard, to detect other lock holders.
+    fn own_row(&self, key: &Key, locking: Locking) -> Result<Option<Option<Bytes>>, KvError> {
         let state = self.live.state.lock();
         state.check_open()?;
         if locking.wait != LockWait::Wait {
             return Ok(None);
         }
-        Ok(state.buffer.get(key).cloned().or_else(|| state.late.parent(key, locking).map(Some)))
+        Ok(state.buffer.get(key).cloned().or_else(|| state.held_value(key, locking).map(Some)))
     }
 
     /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
@@ -165,7 +165,7 @@ impl KvTxn for Txn {
     async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
         self.enter(Keys::Point(&key)).await?;
         let is_deferrable = std::mem::take(&mut locking.is_deferrable);
-        if let Some(value) = self.own_write(&key, locking)? {
+        if let Some(value) = self.own_row(&key, locking)? {
             return Ok(value);
         }
         if is_deferrable && Box::pin(self.defer_parents(std::slice::from_ref(&key))).await? {
@@ -216,7 +216,7 @@ impl KvTxn for Txn {
         let mut positions = Vec::new();
         let mut stored = Vec::new();
         for (i, key) in keys.into_iter().enumerate() {
-            match self.own_write(&key, locking)? {
+            match self.own_row(&key, locking)? {
                 Some(value) => values[i] = value,
                 None => {
                     positions.push(i);
@@ -249,7 +249,7 @@ impl KvTxn for Txn {
                 let reader = LockingReader::new(self, locking);
                 let read = self.note(read::points(&reader, &stored).await)?;
                 self.check_locked_read(reader.newest(), locking).await?;
-                self.live.state.lock().late.note_locked(&stored, &read, locking);
+                self.note_held(&stored, &read, locking, reader.newest());
                 read
             }
         };
@@ -332,6 +332,7 @@ impl KvTxn for Txn {
     fn end_statement(&self) {
         let mut state = self.live.state.lock();
         state.late.end_statement();
+        state.held.end_statement();
         state.far.mode = Default::default();
     }
 

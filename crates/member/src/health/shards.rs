@@ -19,7 +19,7 @@ pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
             alerts.push(Alert::of_shard(group, Cause::FewVoters, text));
         }
         let writes = rising_writes(replica);
-        if writes > RISING_WRITES_MAX {
+        if writes > RISING_WRITES_MAX || (writes > 0 && is_the_limit(replica, survey)) {
             let text = format!("takes {writes} rows a second with rising keys; see meridian.hot_ranges");
             alerts.push(Alert::of_shard(group, Cause::RisingKeys, text));
         }
@@ -39,6 +39,13 @@ pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
         alerts.push(Alert::of_cluster(Cause::Misplaced, text));
     }
     alerts
+}
+
+/// True for a shard that is most of an overloaded node's work, and that no split would ease.
+fn is_the_limit(shard: &ReplicaStatus, survey: &Survey<'_>) -> bool {
+    let led =
+        survey.shards.values().filter(|other| other.leader == shard.leader).map(|other| other.work.micros);
+    shard.work.is_overloaded && shard.work.split_at.is_none() && 2 * shard.work.micros >= led.sum()
 }
 
 /// The rows that a leader writes in a second if their keys rise, and otherwise 0. A load ends by itself, and counts as 0.
@@ -86,6 +93,24 @@ mod tests {
         assert!(said(3, &[1, 2]).contains("shard 1 has 2 of 3 voters"));
         assert!(!said(3, &[1, 2, 3]).contains("voters"));
         assert!(!said(1, &[1]).contains("voters"));
+    }
+
+    #[test]
+    fn rising_keys_are_an_alert_once_they_limit_their_node() {
+        for (is_overloaded, others, is_told) in [(true, 100, true), (false, 100, false), (true, 900, false)] {
+            let mut replicas = led_by_one(&[1]);
+            replicas[0].work.micros = others;
+            let shape = Some(LoadShape::Rising(meridian_types::Key::MIN));
+            replicas[1].work = meridian_shard::ShardWork {
+                writes: 300,
+                micros: 500,
+                is_overloaded,
+                shape,
+                ..Default::default()
+            };
+            let nodes = [seen(1, Some(NodeStatus { replicas, ..well() }))];
+            assert_eq!(format!("{:?}", alerts(&Survey::of(&nodes))).contains("rising keys"), is_told);
+        }
     }
 
     #[test]

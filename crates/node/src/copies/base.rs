@@ -135,7 +135,7 @@ impl CopyStore {
                 return None;
             }
             let serve = Serve::at(RequestId(0), ops(span), base, core.replica.marks_at(base));
-            Some((cell.clone(), Admitted { serve, epoch: cell.rows_epoch() }))
+            Some((cell.clone(), Admitted { serve, epoch: cell.rows_epoch(), was_queued: false }))
         })?;
         let host = &*self.host;
         let answer = match host.readers().try_read(host, &cell, &read) {

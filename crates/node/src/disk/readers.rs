@@ -42,6 +42,8 @@ pub(crate) struct Admitted {
     pub(crate) serve: Serve,
     /// The replica's rows epoch, taken at or before the admission.
     pub(crate) epoch: u64,
+    /// It was not admitted in the step of its arrival.
+    pub(crate) was_queued: bool,
 }
 
 /// A read whose parts are with the readers.
@@ -123,6 +125,7 @@ impl Readers {
                 results: Vec::new(),
                 read_ts: read.serve.newest,
                 registration: read.serve.registration,
+                was_queued: false,
             };
             return host.deliver(waiter, self.check(host, cell, &read, sifted.complete(nothing)));
         }
@@ -193,13 +196,17 @@ impl Readers {
         host: &dyn Host,
         cell: &Cell,
         read: &Admitted,
-        answer: Response,
+        mut answer: Response,
     ) -> Result<Response, ShardError> {
         // The horizon comes first: the one of a later epoch says nothing about this read's rows.
         let horizon = Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire));
         if cell.rows_epoch() != read.epoch && !host.has(Planted::IgnoreRowsEpoch) {
             self.counters.reads_outdated.add(1);
             return Err(ShardError::Overloaded);
+        }
+        if let Response::Read { was_queued, results, .. } = &mut answer {
+            *was_queued = read.was_queued;
+            cell.scanned.note(results);
         }
         read.serve.check_horizon(answer, horizon)
     }

@@ -16,13 +16,14 @@ use std::sync::Arc;
 use meridian_paxos::Envelope;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{
-    GroupClosed, Lane, Links, PeerMessage, SendError, Transport, current_turn, share_of,
+    GroupClosed, Lane, Links, PeerMessage, SendError, ShardCall, Transport, current_turn, share_of,
 };
 use meridian_rpc::{Call, CallError, Tie};
 use meridian_shard::{Request, RequestId, Response, ShardError};
 use meridian_storage::StorageError;
 use meridian_types::{GroupId, NodeId, Timestamp};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use self::calls::{Calls, OnReply};
@@ -198,18 +199,56 @@ impl Peers {
 /// This node's calls to replicas on other nodes.
 impl Peers {
     pub(crate) fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
-        self.counters.remote_calls.add(1);
-        let (sender, answer) = oneshot::channel();
-        // Register first: the reply may arrive before `send` returns.
-        let id = self.begin_call(node, &request, OnReply::Tell(sender));
-        let (trace, is_low) = (meridian_trace::current(), meridian_kernel::is_low_thread());
-        let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace, is_low }) {
-            Ok(()) => return Call::Pending { node, answer },
-            Err(SendError::Full) => ShardError::Overloaded.into(),
-            Err(SendError::Disconnected) => CallError::Unreachable { node },
-        };
+        let (part, call) = self.open_call(node, self.lane_to(node, &request), group, request);
+        let id = part.id;
+        let Err(error) = self.send_request(node, PeerMessage::Call(part)) else { return call };
         self.calls.end(id);
         Call::Ready(Some(Err(error)))
+    }
+
+    /// The lane of this thread's calls.
+    pub(crate) fn lane_to(&self, node: NodeId, request: &Request) -> Lane {
+        self.links().map_or(Lane::STREAM, |links| links.lane_to(node, request))
+    }
+
+    /// Registers a call before it is sent, since its answer may arrive before the sending returns. It takes `lane`
+    /// unless its transaction is bound to another.
+    pub(crate) fn open_call(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        group: GroupId,
+        request: Request,
+    ) -> (ShardCall, Call) {
+        let (sender, answer) = oneshot::channel();
+        let id = self.calls.begin(node, lane, &request, OnReply::Tell(sender));
+        let (trace, is_low) = (meridian_trace::current(), meridian_kernel::is_low_thread());
+        (ShardCall { id, group, request, trace, is_low }, Call::Pending { node, answer })
+    }
+
+    /// Sends registered calls as one request for each lane. If that fails, their callers get the error.
+    pub(crate) fn send_calls(&self, node: NodeId, mut parts: Vec<ShardCall>) {
+        while let Some(lane) = parts.first().map(|part| Lane::of_call(part.id)) {
+            let others = parts.extract_if(.., |part| Lane::of_call(part.id) != lane).collect();
+            let ids: SmallVec<[u64; 16]> = parts.iter().map(|part| part.id).collect();
+            if let Err(error) = self.send_request(node, PeerMessage::Calls(parts)) {
+                for call in ids.into_iter().filter_map(|id| self.calls.end(id)) {
+                    if let OnReply::Tell(sender) = call.then {
+                        drop(sender.send(Err(error.clone())));
+                    }
+                }
+            }
+            parts = others;
+        }
+    }
+
+    fn send_request(&self, node: NodeId, request: PeerMessage) -> Result<(), CallError> {
+        self.counters.remote_calls.add(1);
+        self.counters.link_calls.add((request.calling_lane() != Some(Lane::STREAM)).into());
+        self.transport.send(node, request).map_err(|error| match error {
+            SendError::Full => ShardError::Overloaded.into(),
+            SendError::Disconnected => CallError::Unreachable { node },
+        })
     }
 
     /// Sends one of two tied scans.
@@ -227,19 +266,12 @@ impl Peers {
     /// Asks the leader to close a timestamp for a local reader. If the request is lost, the replica asks again.
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
         let request = Request::CloseTimestamp { at };
-        let id = self.begin_call(leader, &request, OnReply::Close(group));
-        let message = PeerMessage::Call { id, group, request, trace: None, is_low: false };
+        let id = self.calls.begin(leader, self.lane_to(leader, &request), &request, OnReply::Close(group));
+        self.counters.link_calls.add((Lane::of_call(id) != Lane::STREAM).into());
+        let message = PeerMessage::Call(ShardCall { id, group, request, trace: None, is_low: false });
         if self.transport.send(leader, message).is_err() {
             self.calls.end(id);
         }
-    }
-
-    /// Chooses the lane of a call, and returns its id.
-    fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
-        let lane = self.links().map_or(Lane::STREAM, |links| links.lane_to(node, request));
-        let id = self.calls.begin(node, lane, request, then);
-        self.counters.link_calls.add((Lane::of_call(id) != Lane::STREAM).into());
-        id
     }
 
     /// Passes an answer to its caller. The answer to [`Peers::ask_to_close`] is returned with its group instead.
@@ -303,16 +335,21 @@ impl Peers {
             Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
             Waiter::Remote { peer, call, is_unhurried } => {
                 self.take_waiting(peer, call);
-                // A refusal is urgent: the caller has to try elsewhere.
-                let links = self.links().filter(|_| is_unhurried && answer.is_ok());
-                let message = PeerMessage::Answer { id: call, result: answer };
-                let Some(links) = links else { return self.send(peer, message) };
-                self.traces.sends(peer, &message);
-                match links.queue_unhurried(peer, message) {
-                    Some(message) => self.send(peer, message),
-                    None => self.counters.messages_sent.add(1),
-                }
+                self.answer(peer, call, answer, is_unhurried);
             }
+        }
+    }
+
+    /// Answers another node's call. An unhurried answer leaves with the next frame.
+    pub(crate) fn answer(&self, peer: NodeId, call: u64, answer: Answer, is_unhurried: bool) {
+        // A refusal is urgent: the caller has to try elsewhere.
+        let links = self.links().filter(|_| is_unhurried && answer.is_ok());
+        let message = PeerMessage::Answer { id: call, result: answer };
+        let Some(links) = links else { return self.send(peer, message) };
+        self.traces.sends(peer, &message);
+        match links.queue_unhurried(peer, message) {
+            Some(message) => self.send(peer, message),
+            None => self.counters.messages_sent.add(1),
         }
     }
 }

@@ -132,9 +132,23 @@ impl Traces {
         }
     }
 
+    /// Makes a call between two nodes, in a span of its own if the statement is traced.
+    #[inline]
+    pub(crate) fn call(
+        ends: (NodeId, NodeId),
+        group: GroupId,
+        request: Request,
+        call: impl FnOnce(Request) -> Call,
+    ) -> Call {
+        match meridian_trace::current() {
+            Some(parent) => Traces::traced_call(parent, ends, group, request, call),
+            None => call(request),
+        }
+    }
+
     /// Makes a call of a traced statement, from node `me`, on a thread of the runtime.
     #[cold]
-    pub(crate) fn call(
+    fn traced_call(
         parent: Context,
         (me, node): (NodeId, NodeId),
         group: GroupId,

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::demand::Demand;
 use crate::disk::readers::Admitted;
-use crate::heat::Heat;
+use crate::heat::{Heat, Scanned};
 use crate::replicas::core_lock::{CoreLock, Traffic};
 use crate::replicas::resting::{NEVER_IDLE, Rest};
 use crate::turn::ApplyJob;
@@ -112,6 +112,7 @@ pub(crate) struct Cell {
     pub(crate) rests: AtomicBool,
     /// A copy of the replica's garbage-collection horizon, in nanoseconds, for reads that are done without the lock.
     pub(crate) horizon: AtomicU64,
+    pub(crate) scanned: Scanned,
     rows_epoch: AtomicU64,
 }
 
@@ -147,6 +148,7 @@ impl Cell {
             scheduled: AtomicU64::new(u64::MAX),
             writes_queued: AtomicUsize::new(0),
             rests: AtomicBool::new(false),
+            scanned: Scanned::default(),
             rows_epoch: AtomicU64::new(0),
         }
     }

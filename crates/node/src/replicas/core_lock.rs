@@ -125,6 +125,6 @@ impl Replicas {
         } else {
             Serve::at(RequestId(0), std::mem::take(ops), at, None)
         };
-        Some(Admitted { serve, epoch })
+        Some(Admitted { serve, epoch, was_queued: false })
     }
 }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meridian_shard::{
-    Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
+    Fetch, Input, ReadMode, ReadOp, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError,
+    UnfitReason,
 };
 use meridian_types::{NodeId, Timestamp};
 use smallvec::SmallVec;
@@ -21,6 +22,7 @@ use crate::demand::Demand;
 use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
 use crate::heat::Heat;
+use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
 use crate::replicas::giving_way;
@@ -97,6 +99,13 @@ fn is_for_clients(request: &Request) -> bool {
             | Request::Prepare { .. }
             | Request::Decide { .. }
     )
+}
+
+/// True for the reads of queries, as opposed to those of streams and scrubs. Followers serve them too, so they add to a
+/// leader's load without drawing it to their node.
+fn is_snapshot_read(request: &Request) -> bool {
+    let Request::Read { ops, .. } = request else { return false };
+    matches!(ops.first(), Some(ReadOp::Get(_) | ReadOp::Scan { .. } | ReadOp::Unchanged { .. }))
 }
 
 impl Replicas {
@@ -178,7 +187,7 @@ impl Replicas {
             return self.read(
                 host,
                 cell,
-                Admitted { serve: Serve::at(id, std::mem::take(ops), at, marks), epoch },
+                Admitted { serve: Serve::at(id, std::mem::take(ops), at, marks), epoch, was_queued: false },
                 waiter,
             );
         }
@@ -209,6 +218,8 @@ impl Replicas {
         core.traffic.note(request, self.options.window_reads_min);
         if is_for_clients(request) {
             core.demand.note(from);
+            core.heat.note(request);
+        } else if is_snapshot_read(request) && !self.bugs.has(Planted::SnapshotReadsAreFree) {
             core.heat.note(request);
         }
     }
@@ -274,9 +285,9 @@ impl Replicas {
         let Core { replica, outputs: out, waiters, is_leading, demand, heat, .. } = core;
         for serve in out.serve.drain(..) {
             if Some(serve.id) == own {
-                effects.reads.push((None, Admitted { serve, epoch }));
+                effects.reads.push((None, Admitted { serve, epoch, was_queued: false }));
             } else if let Some(waiter) = waiters.remove(&serve.id) {
-                effects.reads.push((Some(waiter), Admitted { serve, epoch }));
+                effects.reads.push((Some(waiter), Admitted { serve, epoch, was_queued: true }));
             }
         }
         for (id, answer) in out.replies.drain(..) {
@@ -305,6 +316,7 @@ impl Replicas {
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
             *heat = Heat::new(self.clock.mono());
+            cell.scanned.take();
             self.cells.note_leading(cell, leading);
         }
     }

@@ -60,7 +60,6 @@ pub(crate) struct Replicas {
     disk: Arc<Disk>,
     peers: Arc<Peers>,
     counters: Arc<Counters>,
-    #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only a planted bug is handed on"))]
     bugs: Bugs,
     cells: Cells,
     resting: Resting,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_paxos::MemberKind;
-use meridian_rpc::admin::*;
+use meridian_rpc::admin::{RecoverOptions, *};
 use meridian_rpc::{
     GrpcConfig, GrpcTransport, LatencyTable, NodeServices, PeerEndpoint, Security, ShardClient, serve_node,
 };
@@ -26,7 +26,7 @@ fn nobody<T>() -> Result<T, AdminError> {
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
-    async fn recover(&self, _: Vec<NodeId>, _: bool) -> Result<Vec<String>, AdminError> {
+    async fn recover(&self, _: Vec<NodeId>, _: RecoverOptions) -> Result<Vec<String>, AdminError> {
         nobody()
     }
     async fn init(&self) -> Result<InitReply, AdminError> {

@@ -7,6 +7,9 @@ use meridian_types::SeededRng;
 use super::*;
 use crate::{NodeView, Place};
 
+/// The work above which a node is overloaded.
+const CAPACITY: u64 = 3_000;
+
 struct Run {
     cluster: Cluster,
     shards: Vec<ShardView>,
@@ -54,7 +57,8 @@ impl Run {
                 ..shard.clone()
             });
         }
-        self.cluster.survey(5_000, self.now);
+        let overloaded = self.cluster.led().into_iter().filter(|(_, work)| *work > CAPACITY);
+        self.cluster.survey(overloaded.map(|(node, _)| node).collect(), self.now);
         let coarse = self.cluster.too_coarse();
         for group in &coarse {
             self.cluster.hold(*group, self.now);
@@ -104,7 +108,7 @@ fn a_busy_cluster_spreads_over_new_nodes_within_a_minute_and_stays_so() {
 
 #[test]
 fn a_light_load_stays_together_and_so_does_that_of_one_node_until_it_is_too_much() {
-    for (work, is_shared, spreads) in [(800, true, false), (4_000, false, false), (40_000, false, true)] {
+    for (work, is_shared, spreads) in [(2_500, true, false), (2_500, false, false), (40_000, false, true)] {
         let mut run = Run::new(work, is_shared);
         run.grow(9, 1);
         assert_eq!(run.run(60) > 0, spreads, "{work} rows a second");

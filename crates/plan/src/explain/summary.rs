@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meridian_kv_api::Traffic;
-use meridian_kv_api::trips::Trips;
+use meridian_kv_api::trips::{Spread, Trips};
 
 use super::document::{Fields, Value, field, milliseconds};
 use super::node::{Property, buffer_fields};
@@ -22,6 +22,8 @@ pub struct Outcome {
     pub traffic: Option<Traffic>,
     /// The round trips between regions that it has waited for; `None` in a cluster of one region.
     pub trips: Option<Trips>,
+    /// Its trips to other nodes, its waits for other transactions, and the shards of its commit.
+    pub spread: Option<Spread>,
     /// The conversion of its rows under `SERIALIZE`.
     pub serialized: Serialized,
 }
@@ -148,6 +150,19 @@ fn cluster(form: Form, outcome: &Outcome, all: &mut Vec<Property>) {
             add(format!("Tied Reads: {tied}"), vec![field("Tied Reads", tied)]);
         }
         add(format!("Lock Time: {} ms", milliseconds(locks)), vec![field("Lock Time", locks)]);
+    }
+    if let Some(spread) = outcome.spread.filter(|_| form.native && form.summary) {
+        let Spread { node_trips, shards_written, shards_voting, blocked } = spread;
+        add(format!("Node Trips: {node_trips}"), vec![field("Node Trips", node_trips)]);
+        if shards_written > 0 {
+            add(
+                format!("Commit Shards: {shards_written} written, {shards_voting} voting"),
+                vec![field("Shards Written", shards_written), field("Shards Voting", shards_voting)],
+            );
+        }
+        if !blocked.is_zero() {
+            add(format!("Blocked Time: {} ms", milliseconds(blocked)), vec![field("Blocked Time", blocked)]);
+        }
     }
     if let Some(trips) = &outcome.trips {
         let causes = trips.counts().iter().map(|(trip, count)| (trip.to_string(), Value::from(*count)));

@@ -223,6 +223,8 @@ impl From<ReplicaStatus> for proto::Replica {
             bytes: r.bytes,
             reads: r.work.reads,
             writes: r.work.writes,
+            micros: r.work.micros,
+            is_overloaded: r.work.is_overloaded,
             is_shared: r.work.is_shared,
             is_loading: r.work.is_loading,
             split_at: r.work.split_at.map(Key::into_bytes),
@@ -272,6 +274,8 @@ impl TryFrom<proto::Replica> for ReplicaStatus {
             work: ShardWork {
                 reads: r.reads,
                 writes: r.writes,
+                micros: r.micros,
+                is_overloaded: r.is_overloaded,
                 is_shared: r.is_shared,
                 is_loading: r.is_loading,
                 split_at: r.split_at.map(Key::new),

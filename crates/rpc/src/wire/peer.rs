@@ -9,7 +9,8 @@ use meridian_types::{Duration, GroupId, Slot, Timestamp, TtInterval};
 use super::proto::peer_message as p;
 use super::{WireError, all, each, need, proto};
 use crate::peer::{
-    GroupClosed, Mark, PeerMarks, PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict,
+    GroupClosed, Mark, PeerMarks, PeerMessage, ShardCall, SnapshotBeside, SnapshotPart, SnapshotRow,
+    SnapshotVerdict,
 };
 
 /// The frame that carries these messages.
@@ -254,19 +255,36 @@ impl From<p::snapshot_reply::Verdict> for SnapshotVerdict {
     }
 }
 
+impl From<ShardCall> for p::Call {
+    fn from(ShardCall { id, group, request, trace, is_low }: ShardCall) -> Self {
+        let trace =
+            trace.map(|t| p::Trace { high: (t.trace >> 64) as u64, low: t.trace as u64, span: t.span });
+        p::Call { id, group: group.get(), request: Some(request.into()), trace, is_low }
+    }
+}
+
+impl TryFrom<p::Call> for ShardCall {
+    type Error = WireError;
+    fn try_from(c: p::Call) -> Result<Self, WireError> {
+        Ok(ShardCall {
+            is_low: c.is_low,
+            id: c.id,
+            group: GroupId::new(c.group),
+            request: need(c.request, "call.request")?.try_into()?,
+            trace: c
+                .trace
+                .map(|t| Context { trace: u128::from(t.high) << 64 | u128::from(t.low), span: t.span }),
+        })
+    }
+}
+
 impl From<PeerMessage> for proto::PeerMessage {
     fn from(message: PeerMessage) -> Self {
         use p::Kind as K;
         let kind = match message {
             PeerMessage::Paxos(envelope) => K::Paxos(envelope.into()),
-            PeerMessage::Call { id, group, request, trace, is_low } => {
-                let trace = trace.map(|t| p::Trace {
-                    high: (t.trace >> 64) as u64,
-                    low: t.trace as u64,
-                    span: t.span,
-                });
-                K::Call(p::Call { id, group: group.get(), request: Some(request.into()), trace, is_low })
-            }
+            PeerMessage::Call(call) => K::Call(call.into()),
+            PeerMessage::Calls(parts) => K::Calls(p::Calls { parts: each(parts) }),
             PeerMessage::Answer { id, result } => {
                 let result = match result {
                     Ok(response) => p::answer::Result::Response(response.into()),
@@ -324,15 +342,8 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
         use p::Kind as K;
         Ok(match need(message.kind, "peer_message.kind")? {
             K::Paxos(envelope) => PeerMessage::Paxos(Envelope::try_from(envelope)?),
-            K::Call(c) => PeerMessage::Call {
-                is_low: c.is_low,
-                id: c.id,
-                group: GroupId::new(c.group),
-                request: need(c.request, "call.request")?.try_into()?,
-                trace: c
-                    .trace
-                    .map(|t| Context { trace: u128::from(t.high) << 64 | u128::from(t.low), span: t.span }),
-            },
+            K::Call(call) => PeerMessage::Call(call.try_into()?),
+            K::Calls(calls) => PeerMessage::Calls(all(calls.parts)?),
             K::Answer(a) => PeerMessage::Answer {
                 id: a.id,
                 result: match need(a.result, "answer.result")? {

@@ -433,7 +433,8 @@ impl From<Response> for proto::Response {
         use r::Kind as K;
         let mut waited_ns = 0;
         let kind = match response {
-            Response::Read { results, read_ts, registration } => K::Read(r::Read {
+            Response::Read { results, read_ts, registration, was_queued } => K::Read(r::Read {
+                was_queued,
                 results: each(results),
                 read_ts: read_ts.as_nanos(),
                 registration: registration.map(Into::into),
@@ -492,6 +493,7 @@ impl TryFrom<proto::Response> for Response {
         let waited = Duration::from_nanos(response.waited_ns);
         Ok(match need(response.kind, "response.kind")? {
             K::Read(m) => Response::Read {
+                was_queued: m.was_queued,
                 results: all(m.results)?,
                 read_ts: ts(m.read_ts),
                 registration: maybe(m.registration)?,

@@ -260,8 +260,9 @@ fn responses() -> Vec<Response> {
             ],
             read_ts: ts(9),
             registration: Some(registration()),
+            was_queued: true,
         },
-        Response::Read { results: vec![], read_ts: ts(0), registration: None },
+        Response::Read { results: vec![], read_ts: ts(0), registration: None, was_queued: true },
         Response::Staged { registration: registration() },
         Response::Described(meridian_shard::Description {
             descriptor: descriptor(),
@@ -288,6 +289,7 @@ fn responses() -> Vec<Response> {
             })],
             read_ts: ts(7),
             registration: None,
+            was_queued: true,
         },
         Response::MarkOpened { registration: registration(), mark: ts(8) },
         Response::Committed { commit_ts: ts(5), waited: Duration::from_nanos(7) },
@@ -455,13 +457,12 @@ fn peer_messages() -> Vec<PeerMessage> {
     ];
     all.extend(paxos_messages().into_iter().map(|m| PeerMessage::Paxos(envelope(m))));
     for trace in [None, Some(meridian_trace::Context { trace: 3 << 64 | 4, span: 5 })] {
-        all.extend(requests().into_iter().map(|request| PeerMessage::Call {
-            id: 5,
-            group,
-            request,
-            trace,
-            is_low: trace.is_some(),
-        }));
+        let calls: Vec<_> = requests()
+            .into_iter()
+            .map(|request| crate::peer::ShardCall { id: 5, group, request, trace, is_low: trace.is_some() })
+            .collect();
+        all.push(PeerMessage::Calls(calls.clone()));
+        all.extend(calls.into_iter().map(PeerMessage::Call));
     }
     all.extend(responses().into_iter().map(|r| PeerMessage::Answer { id: 5, result: Ok(r) }));
     all.extend(errors().into_iter().map(|e| PeerMessage::Answer { id: 5, result: Err(e) }));

@@ -1,3 +1,4 @@
+use meridian_rpc::admin::RecoverOptions;
 use meridian_types::GroupId;
 
 use super::*;
@@ -39,7 +40,7 @@ impl Running for Created {
         Ok(Departure { node, replicas_left: 0, is_out: true })
     }
 
-    async fn recover(&self, _: &[NodeId], _: bool) -> Result<Vec<String>, AdminError> {
+    async fn recover(&self, _: &[NodeId], _: RecoverOptions) -> Result<Vec<String>, AdminError> {
         Ok(Vec::new())
     }
 

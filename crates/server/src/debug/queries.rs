@@ -52,7 +52,8 @@ const TABLES: [(&str, &str); 15] = [
         "SELECT CASE WHEN executions > failures AND statement ~* '^(select|insert|update|delete|merge|with)[ (]' THEN statement
                      ELSE upper(substring(statement FROM '^[a-zA-Z]+')) || ' ...' END AS statement,
                 statement_id, database, executions, failures, retries, rows, total_seconds, max_seconds, parse_seconds,
-                plan_seconds, read_seconds, lock_seconds, replication_seconds, commit_wait_seconds, round_trips, last_seen
+                plan_seconds, read_seconds, lock_seconds, replication_seconds, commit_wait_seconds, round_trips,
+                node_trips, shards_written, shards_voting, blocked_seconds, last_seen
          FROM meridian.statements ORDER BY total_seconds DESC LIMIT 1000",
     ),
     ("transactions", "SELECT txn, gateway, started, buffered_bytes FROM meridian.transactions ORDER BY started LIMIT 1000"),

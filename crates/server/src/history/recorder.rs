@@ -23,8 +23,6 @@ use crate::peers::Peers;
 const KEEPERS: usize = 2;
 /// A keeper asks this long after a period's end, when the other node has taken its sample.
 const COPY_AFTER: Duration = Duration::from_secs(1);
-/// The unit of the times in `/proc/self/stat`, which Linux keeps the same on all machines.
-const MILLIS_PER_TICK: u64 = 10;
 
 /// Records a node's history. It keeps no part of the node alive.
 pub(crate) struct Recorder {
@@ -165,11 +163,7 @@ fn kept_by(me: NodeId, nodes: &[NodeAddress]) -> Vec<NodeId> {
 
 /// The processor time of all threads of the process.
 fn cpu_millis() -> Option<u64> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name may contain spaces. `utime` and `stime` are the 12th and 13th fields after it.
-    let mut ticks =
-        stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
-    Some((ticks.next()?? + ticks.next()??) * MILLIS_PER_TICK)
+    meridian_kernel::ProcessorTimes::read().map(|times| times.used.as_millis() as u64)
 }
 
 #[cfg(test)]

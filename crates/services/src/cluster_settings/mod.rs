@@ -239,6 +239,11 @@ impl ClusterSettings {
         }
     }
 
+    /// True if an operator has set `shards.requests_max`. Rows alone then decide whether a node is overloaded.
+    pub fn limits_requests(&self) -> bool {
+        self.values.read().known.contains_key(SHARD_REQUESTS_MAX)
+    }
+
     /// How long neighbours stay small and cool before they are merged.
     pub fn merge_after(&self) -> Duration {
         self.duration(MERGE_AFTER)

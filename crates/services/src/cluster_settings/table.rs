@@ -189,7 +189,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: SHARD_REQUESTS_MAX,
         default: "5000",
         range: Range::Counts(1, 1_000_000_000),
-        description: "A shard that is asked for more rows a second than this is split in two, if there is another machine.",
+        description: "Rows a second above which a node sheds work. Unless this is set, it must also be short of processor time.",
     },
     Definition {
         name: MERGE_AFTER,

@@ -27,7 +27,7 @@ use meridian_datum::{Datum, SqlError};
 use meridian_exec::is_retry;
 use meridian_exec::statements::{Sample, StatementSource};
 use meridian_kv_api::Waits;
-use meridian_kv_api::trips::Trips;
+use meridian_kv_api::trips::{Spread, Trips};
 use meridian_plan::Template;
 use parking_lot::Mutex;
 
@@ -74,6 +74,8 @@ pub struct Shape {
     plans: AtomicU64,
     /// Round trips between regions, by cause and region.
     trips: Mutex<BTreeMap<String, u64>>,
+    /// The sums of [`Trips::spread`], with nanoseconds for its time.
+    spread: [AtomicU64; 4],
     pub contention: crate::statistics::contention::Contention,
     pub results: crate::results::Habits,
     /// Of all statements of its class.
@@ -174,8 +176,11 @@ impl Shape {
         self.spend(Part::HiddenWait, waits.hidden);
     }
 
-    /// An attempt or a commit has waited for other regions.
+    /// An attempt or a commit has waited for other nodes and regions.
     pub fn note_trips(&self, trips: &Trips) {
+        let Spread { node_trips, shards_written, shards_voting, blocked } = trips.spread;
+        let sums = self.spread.iter().zip([node_trips, shards_written, shards_voting, nanos(blocked)]);
+        sums.filter(|(_, more)| *more > 0).for_each(|(sum, more)| add(sum, more));
         for (trip, count) in trips.counts() {
             self.add_trips(trip.to_string(), *count);
         }

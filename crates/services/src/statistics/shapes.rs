@@ -252,8 +252,19 @@ impl Statistics {
 
 impl Shape {
     /// In the order of [`StatementRecord::counts`].
-    fn counts(&self) -> [&AtomicU64; 5] {
-        [&self.executions, &self.failures, &self.retries, &self.rows, &self.plans]
+    fn counts(&self) -> [&AtomicU64; 9] {
+        let [trips, written, voting, blocked] = &self.spread;
+        [
+            &self.executions,
+            &self.failures,
+            &self.retries,
+            &self.rows,
+            &self.plans,
+            trips,
+            written,
+            voting,
+            blocked,
+        ]
     }
 
     /// In the order of [`StatementRecord::nanos`].

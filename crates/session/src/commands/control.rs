@@ -347,6 +347,7 @@ impl Session {
             return Err(only_in_block("LOCK TABLE"));
         }
         let locking = Locking {
+            ignores_value: false,
             lock: if exclusive { ReadLock::Exclusive } else { ReadLock::Shared },
             wait: if nowait { LockWait::NoWait } else { LockWait::Wait },
             newer: Newer::Fits,

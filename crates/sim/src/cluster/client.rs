@@ -486,7 +486,7 @@ impl Client {
 
     fn on_locked(&mut self, call: &Call, answer: Result<Response, ShardError>, w: &mut World<'_>) {
         let (mut results, registration, newest) = match answer {
-            Ok(Response::Read { results, registration: Some(registration), read_ts }) => {
+            Ok(Response::Read { results, registration: Some(registration), read_ts, .. }) => {
                 (results, registration, read_ts)
             }
             Err(ShardError::WrongShard { .. }) if w.group_of(&call.key) != call.group => {

@@ -151,13 +151,11 @@ impl TcpLinks {
         message: PeerMessage,
     ) -> ControlFlow<Result<(), SendError>, PeerMessage> {
         let group = message.log_group();
-        let role = match &message {
-            PeerMessage::Call { id, .. } | PeerMessage::Cancel { id } => Role::Calling(Lane::of_call(*id)),
-            PeerMessage::Answer { id, .. } => Role::Serving(Lane::of_call(*id)),
-            _ => match group {
-                Some(group) => Role::Log(share_of(group, self.log_links(to)) as u8),
-                None => return ControlFlow::Continue(message),
-            },
+        let role = match (&message, message.calling_lane(), group) {
+            (_, Some(lane), _) => Role::Calling(lane),
+            (PeerMessage::Answer { id, .. }, ..) => Role::Serving(Lane::of_call(*id)),
+            (.., Some(group)) => Role::Log(share_of(group, self.log_links(to)) as u8),
+            _ => return ControlFlow::Continue(message),
         };
         let Some(link) = self.table(role).read().get(&to).cloned() else {
             match role {

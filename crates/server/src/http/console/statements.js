@@ -8,7 +8,8 @@ const PARTS = [
   ['parse_seconds', 'parse', 'parse'],
   ['plan_seconds', 'plan', 'plan'],
   ['read_seconds', 'read', 'execute'],
-  ['lock_seconds', 'locks', 'lock wait'],
+  ['leader_seconds', 'way', 'way to leaders'],
+  ['blocked_seconds', 'locks', 'lock wait'],
   ['replication_seconds', 'replication', 'replication'],
   ['commit_wait_seconds', 'commit', 'commit wait'],
   ['send_seconds', 'send', 'send to client'],
@@ -27,6 +28,10 @@ let wanted = '';
 
 const whole = row => PARTS.reduce((sum, [column]) => sum + row[column], 0);
 const mean = row => whole(row) / Math.max(1, row.executions);
+const perCall = (row, column) => (row[column] / Math.max(1, row.executions)).toFixed(1);
+
+// `lock_seconds` has both the way to a leader and the wait there.
+const withParts = row => ({ ...row, leader_seconds: Math.max(0, row.lock_seconds - row.blocked_seconds) });
 
 // Where the bars have one scale, `longest` is its end; else each bar shows shares.
 function anatomy(row, longest) {
@@ -36,7 +41,7 @@ function anatomy(row, longest) {
   const words = met.map(([column, , name]) => `${name} ${seconds(one(row[column]))}`);
   const hidden = Math.min(row.hidden_wait_seconds, row.replication_seconds);
   if (hidden > 0) words.push(`commit wait during replication ${seconds(one(hidden))}`);
-  const before = PARTS.slice(0, 4).reduce((sum, [column]) => sum + row[column], 0);
+  const before = PARTS.slice(0, 5).reduce((sum, [column]) => sum + row[column], 0);
   return h('details', { class: 'anatomy' },
     h('summary', { 'aria-label': words.join(', '), title: words.join('\n') },
       h('div', { class: 'parts' }, met.map(([column, name]) => h('i', { class: name, style: { width: width(row[column]) } }))),
@@ -57,6 +62,8 @@ function list(rows, plans, redraw) {
     { name: 'mean time', of: row => seconds(mean(row)), kind: 'num' },
     { name: 'max execution', of: row => seconds(row.max_seconds), kind: 'num' },
     { name: 'rows per call', of: row => count(row.rows / Math.max(1, row.executions)), kind: 'num' },
+    { name: 'node trips per call', of: row => perCall(row, 'node_trips'), kind: 'num' },
+    { name: 'shards written per call', of: row => perCall(row, 'shards_written'), kind: 'num' },
     { name: 'retries', of: row => count(row.retries), kind: 'num' },
     { name: 'errors', of: row => h('span', { class: row.failures ? 'bad' : '' }, count(row.failures)), kind: 'num' },
     { name: 'time per call', of: row => anatomy(row, longest), kind: 'wide bar' },
@@ -84,7 +91,7 @@ export const statements = {
       section('Plan changes', 'Statements that have run with several plans, the latest change first. Times exclude planning and commit.',
         shown(statement_plans, 'Plans', changes)),
       section('Statements of all nodes', 'The 100 with the most execution time. As in pg_stat_statements, constants are left out. Click a bar for its numbers.',
-        shown({ ...statements, warnings }, 'Statements', rows => list(rows, byStatement(statement_plans.rows ?? []), redraw))),
+        shown({ ...statements, warnings }, 'Statements', rows => list(rows.map(withParts), byStatement(statement_plans.rows ?? []), redraw))),
     ];
   },
 };

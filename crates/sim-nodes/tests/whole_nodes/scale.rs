@@ -1,0 +1,41 @@
+//! Many nodes in one region.
+
+use meridian_sim_nodes::{OrderCost, Planted, held_locks, lost_request, placed_reads, shop, shown_costs};
+
+#[test]
+fn an_order_keeps_to_its_recorded_counts_on_3_to_30_nodes() {
+    for (nodes, trips, commit_calls, messages_max) in [(3, 6, 8, 100), (9, 8, 19, 120), (30, 8, 20, 120)] {
+        let cost = shop(1, nodes).unwrap();
+        assert_eq!(
+            cost,
+            OrderCost {
+                trips,
+                shards_written: 8,
+                statement_calls: 11,
+                commit_calls,
+                messages: cost.messages.min(messages_max)
+            },
+            "{nodes} nodes"
+        );
+    }
+}
+
+#[test]
+fn held_locks_are_remembered_as_long_as_they_count() {
+    held_locks(1, Planted::default()).unwrap();
+}
+
+#[test]
+fn a_lost_request_leaves_all_of_its_parts_in_doubt() {
+    lost_request(1, Planted::default()).unwrap();
+}
+
+#[test]
+fn users_see_trips_shards_and_waits() {
+    shown_costs(1).unwrap();
+}
+
+#[test]
+fn reads_spread_once_they_overload_a_node() {
+    placed_reads(1, Planted::default()).unwrap();
+}
