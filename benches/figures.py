@@ -24,7 +24,18 @@ from typing import TypedDict
 
 import psutil
 from pairs.pair import run
-from sections import clusters, cold_rows, dead_entries, migrations, neighbours, regions, tenants, tpch, transactions
+from sections import (
+    clusters,
+    cold_rows,
+    dead_entries,
+    migrations,
+    neighbours,
+    regions,
+    scale,
+    tenants,
+    tpch,
+    transactions,
+)
 from sections.section import SIZES, Rows, Section, Size, Text, paragraph, table
 from servers.meridian import BINARY
 from servers.postgres import PROGRAMS
@@ -40,6 +51,7 @@ SECTIONS = {
     "tpch": tpch.TPCH,
     "dead-entries": dead_entries.DEAD_ENTRIES,
     "spread": clusters.SPREAD,
+    "scale": scale.SCALE,
     "migrations": migrations.MIGRATIONS,
     "slow-disk": cold_rows.SLOW_DISK,
     "failover": clusters.FAILOVER,
