@@ -2,6 +2,8 @@
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing
 
 import psycopg
 from pairs.pair import until
@@ -14,6 +16,7 @@ SCHEMA = [
     "CREATE TABLE pet (id int PRIMARY KEY, owner bigint REFERENCES person ON DELETE CASCADE) LOCALITY REGIONAL BY ROW",
     "CREATE TABLE local (id serial PRIMARY KEY) LOCALITY REGIONAL BY TABLE IN asia",
 ]
+ASIA = ["node3", "node4", "node5"]
 NAMES = "SELECT string_agg(name, ' ' ORDER BY name) FROM person"
 CHECK = "SELECT meridian.check_table('person'), meridian.check_table('pet')"
 
@@ -60,7 +63,14 @@ def main() -> None:
         lost = sql(us, "SELECT string_agg(node_id::text, ',') FROM meridian.nodes WHERE region = 'asia'")
         says(recover(meridian, lost, "--give-up", "--yes"), "is not lost")
 
-        meridian.end("node3", "node4", "node5")
+        # An Asian node dies in a commit whose American part is prepared. Its own part lacks a quorum.
+        with closing(psycopg.connect(asia)) as doubtful, ThreadPoolExecutor() as pool:
+            doubtful.execute("UPDATE person SET age = age WHERE name = 'stays'")
+            doubtful.execute("INSERT INTO local SELECT generate_series(100, 200)")
+            for node in ASIA[1:]:
+                meridian.processes[node].suspend()
+            wait([pool.submit(doubtful.commit)], timeout=0.5)
+            meridian.end(*ASIA)
         until("the loss is noticed", lambda: "nothing was changed" in recover(meridian, lost, "--give-up"))
         says(recover(meridian, lost, "--give-up"), "table shop.public.person: its rows")
         for _ in range(2):

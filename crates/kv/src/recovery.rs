@@ -7,11 +7,13 @@
 
 use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
+use meridian_kv_api::KvError;
 use meridian_shard::{Outcome, Recovery, Request, Response, Vote};
 use meridian_types::{Key, TxnId};
 
-use crate::call::{Resend, Tries};
+use crate::call::{Failure, Resend, Tries};
 use crate::gateway::{Core, Gateway};
+use crate::shard_update::ShardUpdate;
 
 /// Carries out the recovery work of the shards that a node leads.
 #[async_trait]
@@ -24,11 +26,9 @@ pub trait Recoverer: Send + Sync {
 impl Recoverer for Gateway {
     async fn recover(&self, work: Recovery) {
         match work {
-            Recovery::AskOutcome { id, coordinator, here } => {
-                self.core.ask_outcome(id, coordinator, here).await
-            }
+            Recovery::AskOutcome { id, coordinator, here } => self.ask_outcome(id, coordinator, here).await,
             Recovery::CollectVotes { id, own, participants, here } => {
-                self.core.collect_votes(id, own, participants, here).await;
+                self.collect_votes(id, own, participants, here).await;
             }
             Recovery::Merge { right, left_generation, gives_up } => {
                 if let Err(error) = self.decide_merge(&right, left_generation, gives_up).await {
@@ -42,13 +42,12 @@ impl Recoverer for Gateway {
     }
 }
 
-impl Core {
+impl Gateway {
     async fn ask_outcome(&self, id: TxnId, coordinator: Key, here: Key) {
-        let make = || Request::QueryOutcome { id, key: coordinator.clone(), abort_unknown: true };
-        let answer = self.ask_key(&coordinator, &mut Tries::new(), Resend::Always, &make).await;
+        let answer = self.query_outcome(id, &coordinator).await;
         match answer {
             Ok(Response::Outcome(Some(outcome))) => {
-                self.resolve_at(id, outcome, &here).await;
+                self.core.resolve_at(id, outcome, &here).await;
             }
             Ok(_) => {}
             Err(failure) => {
@@ -61,8 +60,7 @@ impl Core {
     /// coordinator may have logged another outcome before, by which the participant that is missing here went.
     async fn collect_votes(&self, id: TxnId, own: Vote, participants: Vec<Key>, here: Key) {
         let votes = participants.iter().map(|key| async move {
-            let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
-            match self.ask_key(key, &mut Tries::new(), Resend::Always, &make).await {
+            match self.query_outcome(id, key).await {
                 Ok(Response::Voted(vote)) => Ok(vote),
                 Ok(Response::Outcome(Some(outcome))) => Err(Some(outcome)),
                 answer => {
@@ -76,9 +74,33 @@ impl Core {
             Err(Some(outcome)) => outcome,
             Err(None) => return,
         };
-        self.resolve_at(id, outcome, &here).await;
+        self.core.resolve_at(id, outcome, &here).await;
     }
 
+    /// Asks the shard of a key how a transaction ends. A shard that is lost for good will never commit its part, and the
+    /// other parts would block their rows for ever.
+    async fn query_outcome(&self, id: TxnId, key: &Key) -> Result<Response, Failure> {
+        let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
+        match self.core.ask_key(key, &mut Tries::new(), Resend::Always, &make).await {
+            Err(_) if self.is_lost(key).await == Ok(true) => {
+                tracing::warn!(txn = %id, "a transaction is aborted, because one of its shards is lost");
+                Ok(Response::Outcome(Some(Outcome::Aborted)))
+            }
+            answer => answer,
+        }
+    }
+
+    /// True if all members of a key's shard are barred. The map is read last, and is at most one change behind.
+    async fn is_lost(&self, key: &Key) -> Result<bool, KvError> {
+        let barred = crate::nodes::gone(self).await?;
+        let mapped = self.core.mapped(key, &mut Tries::new()).await?;
+        let is_barred =
+            |shard: &ShardUpdate| shard.descriptor().replicas.iter().all(|(node, _)| barred.contains(node));
+        Ok(mapped.as_ref().is_some_and(is_barred))
+    }
+}
+
+impl Core {
     async fn tell_participants(&self, id: TxnId, outcome: Outcome, participants: Vec<Key>, here: Key) {
         let Some((first, others)) = participants.split_first() else { return };
         if !self.resolve_at(id, outcome, first).await {

@@ -20,6 +20,15 @@ impl ClusterAdmin {
     /// As for [`ClusterAdmin::recover_from`].
     #[boxed]
     pub async fn losses_without(&self, lost: &[NodeId]) -> Result<(Vec<String>, Vec<Span>), KvError> {
+        let known = self.nodes.nodes().await?;
+        for node in lost {
+            // An earlier run may have barred it.
+            if known.iter().all(|info| info.node != *node)
+                && !crate::nodes::gone(&self.gateway).await?.contains(node)
+            {
+                return super::refuse(format!("there is no node {node}"));
+            }
+        }
         let mut plan = plan(&self.survivors(lost).await?, lost);
         plan.check_map()?;
         let gone = std::mem::take(&mut plan.gone);
