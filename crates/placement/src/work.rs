@@ -137,7 +137,7 @@ impl Cluster {
         let work = self.survey.is_loaded.then(|| self.led())?;
         let mean = work.values().sum::<u64>().checked_div(work.len() as u64)?;
         let off = mean * OFF_PER_CENT / 100;
-        let least = 2 * off;
+        let least = if self.survey.is_busy { mean / 2 } else { 2 * off };
         let mut best = None;
         for shard in self.working() {
             let may_go = shard.is_shared && !shard.is_loading && !self.stays(shard, now);
