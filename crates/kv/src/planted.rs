@@ -54,7 +54,7 @@ pub enum Planted {
     ShiftKeepsPast,
     /// The parts of a lost request count as refused (breaks I-9: a commit is reported as aborted).
     LostIsRefused,
-    /// A transaction remembers the value of a row that it holds with a key-share lock (it misses an update).
+    /// A transaction updates the value that it has read under a key-share lock (it misses another update).
     RememberKeySharedValue,
     /// A transaction remembers the locks of the last one that was rolled back (a child outlives its parent).
     RememberReleasedLocks,

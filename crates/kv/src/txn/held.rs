@@ -82,11 +82,13 @@ impl Txn {
         if locking.wait != LockWait::Wait || !is_worth() {
             return;
         }
-        let is_stable = locking.lock > ReadLock::KeyShare || self.core.has(Planted::RememberKeySharedValue);
+        let lock =
+            if self.core.has(Planted::RememberKeySharedValue) { ReadLock::Exclusive } else { locking.lock };
+        let is_stable = lock > ReadLock::KeyShare;
         let held = &mut self.live.state.lock().held;
         for (key, value) in keys.iter().zip(values) {
             let Some(value) = value else { continue };
-            let is_stronger = || held.rows.get(key).is_none_or(|row| row.lock < locking.lock);
+            let is_stronger = || held.rows.get(key).is_none_or(|row| row.lock < lock);
             if held.bytes < BYTES_MAX
                 && meridian_keys::IndexKey::parse(key.as_bytes()).is_ok()
                 && is_stronger()
@@ -96,7 +98,7 @@ impl Txn {
                     (is_stable && value.len() <= VALUE_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
                 held.bytes +=
                     size_of::<(Key, Row)>() + key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
-                held.rows.insert(key.clone(), Row { lock: locking.lock, value, newest });
+                held.rows.insert(key.clone(), Row { lock, value, newest });
             }
         }
     }

@@ -41,7 +41,13 @@ pub fn held_locks(seed: u64, planted: Planted) -> Result<(), Violation> {
         let other = session(cluster, 2)?;
         cluster.run(client, "BEGIN; INSERT INTO child VALUES (1, 1)")?;
         cluster.run(&other, "UPDATE parent SET n = 7 WHERE id = 1")?;
-        expect(cluster, client, "SELECT n FROM parent WHERE id = 1 FOR KEY SHARE", "7", "a missed update")?;
+        expect(
+            cluster,
+            client,
+            "UPDATE parent SET n = n + 1 WHERE id = 1 RETURNING n",
+            "8",
+            "a missed update",
+        )?;
         cluster.run(client, "SELECT FROM parent WHERE id = 2 FOR NO KEY UPDATE; SAVEPOINT s")?;
         explains(cluster, client, "UPDATE parent SET n = 8 WHERE id = 2", "Node Trips: 0")?;
         expect(
