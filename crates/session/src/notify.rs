@@ -51,15 +51,7 @@ impl Session {
             tokio::time::sleep(AGAIN).await;
             return;
         }
-        listening.merged.mark_unchanged();
-        let is_in_queue = listening.place.next() < *listening.seen.borrow_and_update();
-        if !is_in_queue && !listening.feed.merged.has_more(&listening.cursor) {
-            let changed = tokio::select! {
-                changed = listening.seen.changed() => changed,
-                changed = listening.merged.changed() => changed,
-            };
-            changed.expect("the session has its feed");
-        }
+        listening.wait().await;
     }
 
     /// The next notifications for the client, in the order of their commits; none when it has been told all.
@@ -167,7 +159,7 @@ impl Client {
                 Change::To(channel) => {
                     info.channels.push(channel.clone());
                     if let Some(listening) = &mut *listening {
-                        listening.since.insert(channel.clone(), since);
+                        listening.listen(channel, since);
                     }
                 }
                 Change::NotTo(channel) => info.channels.retain(|known| known != channel),
@@ -175,9 +167,8 @@ impl Client {
             }
         }
         if let Some(listening) = &mut *listening {
-            listening.since.retain(|channel, _| info.channels.contains(channel));
-            let is_heard =
-                |(channel, _): &meridian_exec::Notification| listening.since.contains_key(&**channel);
+            listening.keep_only(&info.channels);
+            let is_heard = |(channel, _): &meridian_exec::Notification| listening.hears(channel);
             let awaits_own = lane.is_some() && pending.notifications().iter().any(is_heard);
             listening.awaits_own |= awaits_own;
         }

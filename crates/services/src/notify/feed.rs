@@ -1,7 +1,7 @@
 //! The notifications of one database, as a node has read them.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use meridian_catalog::DatabaseId;
@@ -12,8 +12,9 @@ use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Timestamp, limits};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
+use super::channels::{Channels, Waking, enlist};
 use super::merge::Merged;
 
 /// The latest notifications are kept for the sessions of the node up to this size. Who is further behind reads the queue.
@@ -26,19 +27,31 @@ const PAGE: usize = 256;
 #[derive(Debug)]
 pub struct Place {
     next: AtomicU64,
+    /// Changes under the lock of the feed's `recent`.
+    is_asleep: AtomicBool,
+    woken: Notify,
     /// Ends the session.
     cancel: CancelHandle,
 }
 
 impl Place {
     /// The first number that it has yet to read.
-    pub fn next(&self) -> u64 {
+    pub(super) fn next(&self) -> u64 {
         self.next.load(Ordering::Acquire)
     }
 
     /// Ends the session, which has missed notifications.
     pub(super) fn lose(&self) {
         self.cancel.terminate();
+    }
+
+    /// Moves a sleeping session to `next`. Returns `false` if it was awake.
+    fn wake(&self, next: u64) -> bool {
+        let was_asleep = self.is_asleep.swap(false, Ordering::AcqRel);
+        if was_asleep {
+            self.next.fetch_max(next, Ordering::AcqRel);
+        }
+        was_asleep
     }
 
     pub(super) fn pass(&self, count: usize) {
@@ -53,6 +66,14 @@ struct Recent {
     first: u64,
     all: VecDeque<Arc<Notification>>,
     bytes: usize,
+    channels: Channels<Place>,
+}
+
+impl Recent {
+    /// The first number that the node has yet to read.
+    fn end(&self) -> u64 {
+        self.first + self.all.len() as u64
+    }
 }
 
 /// What a node has read of a database's queue.
@@ -65,8 +86,6 @@ pub struct Feed {
     pub merged: Merged,
     lease_end: AtomicU64,
     recent: Mutex<Recent>,
-    /// The first number that the node has yet to read.
-    end: watch::Sender<u64>,
     /// Makes readings serial.
     reading: tokio::sync::Mutex<()>,
     places: Mutex<Vec<Weak<Place>>>,
@@ -108,8 +127,12 @@ impl Feed {
             holder,
             merged: Merged::new(DatabaseId(database.get() as u32), holder.start),
             lease_end: AtomicU64::new(lease_end.as_nanos()),
-            recent: Mutex::new(Recent { first: next, all: VecDeque::new(), bytes: 0 }),
-            end: watch::Sender::new(next),
+            recent: Mutex::new(Recent {
+                first: next,
+                all: VecDeque::new(),
+                bytes: 0,
+                channels: Channels::default(),
+            }),
             reading: tokio::sync::Mutex::default(),
             places: Mutex::default(),
         }
@@ -124,24 +147,49 @@ impl Feed {
         self.lease_end.fetch_max(end.as_nanos(), Ordering::AcqRel);
     }
 
-    /// Tells when there is more.
-    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
-        self.end.subscribe()
+    pub(super) fn set_listener(&self, channel: &str, session: u64, place: Option<&Arc<Place>>) {
+        self.recent.lock().channels.set(channel, session, place);
+    }
+
+    /// Returns when the queue may have something for the session.
+    pub(super) async fn wait(&self, place: &Place) {
+        {
+            let recent = self.recent.lock();
+            if place.next() < recent.end() {
+                return;
+            }
+            place.is_asleep.store(true, Ordering::Release);
+        }
+        let _waking = Waking(|| {
+            let recent = self.recent.lock();
+            place.wake(recent.end());
+        });
+        place.woken.notified().await;
     }
 
     /// Adds a session that hears what comes from a number on.
     pub(super) fn add(&self, next: u64, cancel: CancelHandle) -> Arc<Place> {
-        let place = Arc::new(Place { next: AtomicU64::new(next), cancel });
-        let mut places = self.places.lock();
-        places.retain(|known| known.strong_count() > 0);
-        places.push(Arc::downgrade(&place));
+        let place = Arc::new(Place {
+            next: AtomicU64::new(next),
+            is_asleep: false.into(),
+            woken: Notify::new(),
+            cancel,
+        });
+        enlist(&mut self.places.lock(), &place);
         place
     }
 
     /// The first number that somebody here has yet to read; `None` when no session listens any more.
     pub(super) fn read_by_all(&self) -> Option<u64> {
-        let slowest = self.places.lock().iter().filter_map(Weak::upgrade).map(|place| place.next()).min()?;
-        Some(slowest.min(*self.end.borrow()))
+        let recent = self.recent.lock();
+        let next = |place: Arc<Place>| {
+            if place.is_asleep.load(Ordering::Acquire) {
+                recent.end()
+            } else {
+                place.next().min(recent.end())
+            }
+        };
+        self.places.lock().iter().filter_map(Weak::upgrade).map(next).min()
     }
 
     /// Something may have been missed: the sessions end, so that their clients look for themselves.
@@ -155,7 +203,7 @@ impl Feed {
     pub(super) async fn read(&self, kv: &dyn Kv) -> Result<(), KvError> {
         let _serial = self.reading.lock().await;
         loop {
-            let from = *self.end.borrow();
+            let from = self.recent.lock().end();
             let page = entries(kv, self.database, from, limits::SCAN_PAGE_ROWS).await?;
             if page.is_empty() {
                 return Ok(());
@@ -167,6 +215,11 @@ impl Feed {
                 return Ok(());
             }
             let mut recent = self.recent.lock();
+            for place in recent.channels.listeners(page.iter().map(|(_, sent)| &*sent.channel).collect()) {
+                if place.wake(from) {
+                    place.woken.notify_one();
+                }
+            }
             for (_, notification) in page {
                 recent.bytes += size(&notification);
                 recent.all.push_back(notification);
@@ -176,14 +229,12 @@ impl Feed {
                     recent.first += 1;
                 }
             }
-            drop(recent);
-            self.end.send_replace(from + count);
         }
     }
 
     /// The next notifications from a number on that the node has read.
     pub(super) async fn page(&self, kv: &dyn Kv, from: u64) -> Result<Vec<Arc<Notification>>, KvError> {
-        let end = *self.end.borrow();
+        let end = self.recent.lock().end();
         let left = usize::try_from(end.saturating_sub(from)).unwrap_or(PAGE).min(PAGE);
         if left == 0 {
             return Ok(Vec::new());

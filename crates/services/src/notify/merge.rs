@@ -15,9 +15,10 @@ use meridian_catalog::{CatalogSnapshot, DatabaseId};
 use meridian_kv_api::{ChangePosition, ChangesPage, ChangesRequest, Kv, KvError};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use super::channels::{Channels, Waking, enlist};
 use super::feed::{RECENT_BYTES_MAX, corrupt};
 use super::lanes::{COMMIT_WINDOW, Lane, regions_with_lanes};
 use crate::planted::{self, Bug};
@@ -56,7 +57,22 @@ struct Batch {
 
 /// A session's place among the batches.
 #[derive(Debug, Default)]
-pub struct Cursor(Mutex<Place>);
+pub struct Cursor {
+    place: Mutex<Place>,
+    woken: Notify,
+}
+
+impl Cursor {
+    /// Moves a sleeping session to the batch `next`. Returns `false` if it was awake.
+    fn wake(&self, next: u64) -> bool {
+        let mut place = self.place.lock();
+        let was_asleep = place.is_asleep;
+        if was_asleep {
+            *place = Place { next, ..Place::default() };
+        }
+        was_asleep
+    }
+}
 
 #[derive(Debug, Default)]
 struct Place {
@@ -64,6 +80,7 @@ struct Place {
     next: u64,
     /// How far the session has read, if the node no longer has that batch. The session then merges by itself.
     behind: Option<Positions>,
+    is_asleep: bool,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +92,7 @@ struct Recent {
     starts: Positions,
     positions: Positions,
     cursors: Vec<Weak<Cursor>>,
+    channels: Channels<Cursor>,
 }
 
 impl Recent {
@@ -83,13 +101,20 @@ impl Recent {
     }
 
     fn push(&mut self, batch: Batch) {
+        for cursor in
+            self.channels.listeners(batch.step.notifications.iter().map(|(_, sent)| &*sent.channel).collect())
+        {
+            if cursor.wake(self.end()) {
+                cursor.woken.notify_one();
+            }
+        }
         self.batches.push_back(batch);
         while self.batches.len() > 1
             && self.batches.iter().map(|b| b.step.bytes).sum::<usize>() > RECENT_BYTES_MAX
         {
             let oldest = self.batches.pop_front().expect("there are two batches");
             for cursor in self.cursors.iter().filter_map(Weak::upgrade) {
-                let mut place = cursor.0.lock();
+                let mut place = cursor.place.lock();
                 if place.next == self.first && place.behind.is_none() {
                     place.behind = Some(oldest.before.clone());
                 }
@@ -115,8 +140,6 @@ pub struct Merged {
     /// No session listens to earlier commits.
     start: Timestamp,
     recent: Mutex<Recent>,
-    /// The number of the next batch.
-    end: watch::Sender<u64>,
     reading: tokio::sync::Mutex<Reading>,
 }
 
@@ -183,16 +206,19 @@ async fn merge(kv: &dyn Kv, positions: &mut Positions, targets: &Positions) -> R
 impl Merged {
     pub(super) fn new(database: DatabaseId, start: Timestamp) -> Self {
         let (recent, reading) = Default::default();
-        Merged { database, start, recent, end: watch::Sender::new(0), reading }
+        Merged { database, start, recent, reading }
     }
 
-    /// Adds a session that hears the batches from now on. The receiver tells when there are more.
-    pub(super) fn add(&self) -> (Arc<Cursor>, watch::Receiver<u64>) {
-        let mut recent = self.recent.lock();
-        let cursor = Arc::new(Cursor(Mutex::new(Place { next: recent.end(), behind: None })));
-        recent.cursors.retain(|known| known.strong_count() > 0);
-        recent.cursors.push(Arc::downgrade(&cursor));
-        (cursor, self.end.subscribe())
+    /// Adds a session that hears the batches from now on.
+    pub(super) fn add(&self) -> Arc<Cursor> {
+        let (mut recent, cursor) = (self.recent.lock(), Arc::new(Cursor::default()));
+        cursor.place.lock().next = recent.end();
+        enlist(&mut recent.cursors, &cursor);
+        cursor
+    }
+
+    pub(super) fn set_listener(&self, channel: &str, session: u64, cursor: Option<&Arc<Cursor>>) {
+        self.recent.lock().channels.set(channel, session, cursor);
     }
 
     /// Reads all that is committed by now.
@@ -257,14 +283,23 @@ impl Merged {
         recent.positions.clone_from(positions);
         if !batch.step.notifications.is_empty() {
             recent.push(batch);
-            self.end.send_replace(recent.end());
         }
     }
 
-    /// True if [`Merged::page`] may have something for the session.
-    pub fn has_more(&self, cursor: &Cursor) -> bool {
-        let end = *self.end.borrow();
-        cursor.0.lock().next < end
+    /// Returns when [`Merged::page`] may have something for the session.
+    pub(super) async fn wait(&self, cursor: &Cursor) {
+        {
+            let (recent, mut place) = (self.recent.lock(), cursor.place.lock());
+            if place.next < recent.end() {
+                return;
+            }
+            place.is_asleep = true;
+        }
+        let _waking = Waking(|| {
+            let recent = self.recent.lock();
+            cursor.wake(recent.end());
+        });
+        cursor.woken.notified().await;
     }
 
     /// The session's next notifications, perhaps none; `None` if it has all that the node has read.
@@ -274,7 +309,7 @@ impl Merged {
     pub(super) async fn page(&self, kv: &dyn Kv, cursor: &Cursor) -> Result<Option<Vec<Committed>>, KvError> {
         let (mut positions, targets, end) = {
             let recent = self.recent.lock();
-            let mut place = cursor.0.lock();
+            let mut place = cursor.place.lock();
             let Some(behind) = place.behind.clone() else {
                 let batch = recent.batches.get((place.next - recent.first) as usize);
                 place.next += u64::from(batch.is_some());
@@ -286,9 +321,9 @@ impl Merged {
         };
         let step = merge(kv, &mut positions, &targets).await?;
         let recent = self.recent.lock();
-        let mut place = cursor.0.lock();
+        let mut place = cursor.place.lock();
         if step.is_complete && step.silent.is_empty() && end >= recent.first {
-            *place = Place { next: end, behind: None };
+            *place = Place { next: end, ..Place::default() };
         } else {
             place.behind = Some(positions);
         }
