@@ -50,6 +50,8 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
     };
     // Dropped with the shutdown, which ends what still runs: another node goes on with it.
     let mut tasks: JoinSet<()> = JoinSet::new();
+    // Apart from the others, so that long jobs and schedules leave them room.
+    let mut cleans: JoinSet<()> = JoinSet::new();
     let mut upkeep = meridian_schema::RegionalUpkeep::default();
     loop {
         tokio::select! {
@@ -57,7 +59,7 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
             () = &mut shutdown => return,
             () = tokio::time::sleep(LOOK) => {}
         }
-        while tasks.try_join_next().is_some() {}
+        while tasks.try_join_next().or_else(|| cleans.try_join_next()).is_some() {}
         let sweep_every = sessions.services().server.cluster.sweep_every();
         tokio::select! {
             biased;
@@ -67,7 +69,7 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
         let adopted = tokio::select! {
             biased;
             () = &mut shutdown => return,
-            adopted = services.adopt_jobs(CLEANS_MAX.saturating_sub(tasks.len())) => adopted,
+            adopted = services.adopt_jobs(CLEANS_MAX.saturating_sub(cleans.len())) => adopted,
         };
         match adopted {
             Ok(jobs) => {
@@ -77,7 +79,9 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
                         JobWork::PartitionedDml { .. } | JobWork::Schedule => Handle::current(),
                         _ => services.pace.threads(),
                     };
-                    tasks.spawn_on(run_adopted(sessions.clone(), services.clone(), job), &threads);
+                    let set =
+                        if matches!(job.work, JobWork::Clean { .. }) { &mut cleans } else { &mut tasks };
+                    set.spawn_on(run_adopted(sessions.clone(), services.clone(), job), &threads);
                 }
             }
             Err(error) => tracing::debug!(%error, "jobs could not be looked at"),

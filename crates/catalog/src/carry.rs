@@ -204,7 +204,7 @@ impl CatalogSnapshot {
 
     /// The tables of `next` whose plans differ from those made here.
     fn replaced_in<'c>(&'c self, next: &'c CatalogSnapshot) -> impl Iterator<Item = &'c TableRef> {
-        next.tables().filter(move |new| {
+        next.changed_since(self).into_iter().filter_map(|id| next.table(TableId(id))).filter(move |new| {
             // A draft counts versions without those of its scaffolds.
             let differs = |old: &TableRef| old.meaning() != new.meaning() || old.scaffold != new.scaffold;
             self.table(new.id).is_some_and(|old| !Arc::ptr_eq(old, new) && differs(old))

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use meridian_types::ReadMostly;
 
+use crate::snapshot::CatalogReads;
+
 /// The type of a value, the id of its descriptor, and a number within that.
 type Key = (TypeId, u32, u32);
 
 /// Values that depend on one snapshot alone. A clone is empty, because snapshots are cloned to be changed.
 #[derive(Debug, Default)]
-pub struct Derived(ReadMostly<HashMap<Key, Arc<dyn Any + Send + Sync>>>);
+pub struct Derived(ReadMostly<HashMap<Key, (Arc<dyn Any + Send + Sync>, Arc<CatalogReads>)>>);
 
 impl Clone for Derived {
     fn clone(&self) -> Self {
@@ -27,12 +29,17 @@ impl Derived {
         make: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
         let key = (TypeId::of::<T>(), id, part);
-        let known = self.0.read().get(&key).cloned();
-        if let Some(Ok(known)) = known.map(|known| known.downcast::<T>()) {
+        if let Some((known, reads)) = self.0.read().get(&key)
+            && let Ok(known) = known.clone().downcast::<T>()
+        {
+            reads.repeat();
             return Ok(known);
         }
-        let made = Arc::new(make()?);
-        self.0.write().insert(key, made.clone());
+        let (made, reads) = CatalogReads::record(make);
+        let reads = Arc::new(reads);
+        reads.repeat();
+        let made = Arc::new(made?);
+        self.0.write().insert(key, (made.clone(), reads));
         Ok(made)
     }
 }

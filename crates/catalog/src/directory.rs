@@ -90,16 +90,11 @@ pub(crate) fn of_object(object: &Object) -> Vec<u32> {
 impl CatalogSnapshot {
     /// The tables that may hold an entry.
     pub fn tables_with(&self, entry: u32) -> impl Iterator<Item = &TableRef> {
-        self.directory.holders(entry).filter_map(|id| self.table(TableId(id)))
-    }
-
-    /// The ids of all descriptors that may hold an entry, ascending.
-    pub fn holders(&self, entry: u32) -> impl Iterator<Item = u32> {
-        self.directory.holders(entry)
+        self.holders(entry).filter_map(|id| self.table(TableId(id)))
     }
 
     /// The other objects that may hold an entry.
     pub fn objects_with(&self, entry: u32) -> impl Iterator<Item = &Object> {
-        self.directory.holders(entry).filter_map(|id| self.object(ObjectId(id)))
+        self.holders(entry).filter_map(|id| self.object(ObjectId(id)))
     }
 }

@@ -34,6 +34,6 @@ impl CatalogSnapshot {
     }
 
     pub fn has_regional_database(&self) -> bool {
-        self.databases().any(|database| database.notes.regions.is_some())
+        self.regional_databases().next().is_some()
     }
 }

@@ -72,6 +72,7 @@ mod search_path;
 mod shown_regions;
 mod slot;
 mod snapshot;
+mod stamps;
 mod statistics;
 mod store;
 pub mod stored_oids;
@@ -112,7 +113,7 @@ pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId,
 pub use impact::{Impact, REWRITE_LOCK};
 pub use index_settings::IndexSettings;
 pub use inheritance::{Lineage, NamedPart};
-pub use job::{Checkpoint, Times, WalkParameter, WalkPlan};
+pub use job::{Checkpoint, Removal, Times, WalkParameter, WalkPlan};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use library::Symbol;
 pub use memo::Memo;
@@ -160,9 +161,9 @@ pub use shown_regions::SHOW_REGIONS;
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
-pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
+pub use snapshot::{CatalogReads, CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, Stated, StatedColumn, StatedSize, TableStatistics};
-pub use store::{AutonomyScope, Footprint, Prefetched, SchemaChange};
+pub use store::{AutonomyScope, DroppedTable, Footprint, Prefetched, SchemaChange};
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,

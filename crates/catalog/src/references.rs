@@ -183,15 +183,25 @@ impl Users {
         let place = |r: &Reference| {
             (after.table(TableId(r.from.0.0)).is_none(), after.object(r.from.0).is_none(), r.from.0)
         };
+        // Thousands of tables may leave one list, which is then passed only once.
+        let (mut gone, mut added) =
+            (HashMap::<ObjectId, HashMap<ObjectId, Vec<Reference>>>::new(), Vec::new());
+        for (old, new) in
+            ids.iter().map(|id| (stated(before, *id), stated(after, *id))).filter(|(old, new)| old != new)
+        {
+            old.into_iter()
+                .for_each(|r| gone.entry(r.to.0).or_default().entry(r.from.0).or_default().push(r));
+            added.extend(new);
+        }
         let mut users = self.0.clone();
-        for gone in ids.iter().flat_map(|id| stated(before, *id)) {
-            let Some(same) = users.get_mut(&gone.to.0) else { continue };
-            same.retain(|other| *other != gone);
+        for (target, gone) in gone {
+            let Some(same) = users.get_mut(&target) else { continue };
+            same.retain(|other| gone.get(&other.from.0).is_none_or(|gone| !gone.contains(other)));
             if same.is_empty() {
-                users.remove_mut(&gone.to.0);
+                users.remove_mut(&target);
             }
         }
-        for new in ids.iter().flat_map(|id| stated(after, *id)).filter(Reference::holds) {
+        for new in added.into_iter().filter(Reference::holds) {
             match users.get_mut(&new.to.0) {
                 Some(same) => same.insert(same.partition_point(|other| place(other) <= place(&new)), new),
                 None => users.insert_mut(new.to.0, vec![new]),

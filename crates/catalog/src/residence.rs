@@ -49,9 +49,7 @@ impl CatalogSnapshot {
         let of_lane =
             |lane: Lane| Some((lane.span(), regions.all.iter().nth(lane.home(regions.all.len()))?.clone()));
         spans.extend(Lane::all(database.0).filter_map(of_lane));
-        for own in
-            self.tables().filter(|t| self.schema_by_id(t.schema).is_some_and(|s| s.database == database))
-        {
+        for own in self.database_tables(database) {
             for table in std::iter::once(&**own).chain(own.successor.as_ref().map(|next| &next.table)) {
                 let storage = keys::TableId::new(table.storage.0.into());
                 if let Some(home) = self.home_of(table) {

@@ -115,24 +115,20 @@ impl TableDesc {
 impl CatalogSnapshot {
     /// The tables that have a scaffold of this job.
     pub fn scaffolded_by(&self, job: JobId) -> impl Iterator<Item = &TableRef> {
-        let tables = self.scaffolded.iter().filter_map(|id| self.table(*id));
+        let tables = self.scaffolded();
         tables.filter(move |table| table.scaffold_job() == Some(job))
     }
 
     /// This catalog without scaffolds, or `None` if it has none. Never write rows by it.
     pub fn without_scaffolds(&self) -> Option<Arc<CatalogSnapshot>> {
-        if self.scaffolded.is_empty() {
-            return None;
-        }
+        self.scaffolded().next()?;
         let Ok(plain) = self.derived.get_or_make((0, 0), || {
             let bare = |table: &TableRef| {
                 let descriptor = Descriptor::Table(Box::new(table.without_scaffold()));
                 (table.id.0, Some(descriptor), self.shared_statistics(table.id))
             };
-            let tables = self.scaffolded.iter().filter_map(|id| self.table(*id)).map(bare).collect();
-            let mut plain = self.changed(self.version(), self.read_at(), tables);
-            plain.recent.clone_from(&self.recent);
-            Ok::<_, Infallible>(plain)
+            let tables = self.scaffolded().map(bare).collect();
+            Ok::<_, Infallible>(self.changed(self.version(), self.read_at(), tables))
         });
         Some(plain)
     }

@@ -4,26 +4,34 @@
 //! catalog meanwhile. Names are folded by the parser; look-ups here are exact.
 //!
 //! What grows with the number of tables lies in persistent maps. The next snapshot shares them with this one, so that a
-//! change costs what it changes.
+//! change costs what it changes. Each reader notes its [`Topic`], so that plans outlive other changes.
 
-use crate::object::{CastDesc, EventTriggerDesc, OperatorDesc};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod change;
+mod groups;
+mod reads;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use meridian_types::{Timestamp, Version};
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::descriptor::{DatabaseDesc, IndexDesc, SchemaDesc, TableDesc, TableRef};
-use crate::directory::{self, Directory};
+use crate::directory::Directory;
 use crate::ids::{ColumnId, DatabaseId, IndexId, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
-use crate::object::{Object, PublicationDesc, RoutineDesc, SequenceDesc, Space};
+use crate::object::{
+    CastDesc, EventTriggerDesc, Object, OperatorDesc, PublicationDesc, RoutineDesc, SequenceDesc,
+};
 use crate::references::{Bond, Reference, Users};
 use crate::role::{RoleId, Roles};
+use crate::stamps::{Stamp, Stamps};
 use crate::statistics::TableStatistics;
 use crate::store::{Changes, Descriptor};
-use crate::types::{Types, has_user_type, names_user_type};
+use crate::types::Types;
 use crate::virtual_table::VirtualTable;
+pub use reads::CatalogReads;
+pub(crate) use reads::{Topic, count_visit};
 
 /// What a name of the relations' name space means.
 #[derive(Clone, Debug)]
@@ -46,13 +54,23 @@ enum Named {
     Object(ObjectId),
 }
 
-/// The names of a schema. A snapshot shares them with the one that it was made of, unless they have changed.
+/// The names within a schema or a database.
 #[derive(Clone, Debug, Default)]
 struct Names {
+    schemas: RedBlackTreeMapSync<String, Arc<SchemaDesc>>,
     relations: HashTrieMapSync<String, Named>,
     types: HashTrieMapSync<String, ObjectId>,
     /// Those of one name, by id.
     routines: HashTrieMapSync<String, Vec<ObjectId>>,
+}
+
+impl Names {
+    fn is_empty(&self) -> bool {
+        self.schemas.is_empty()
+            && self.relations.is_empty()
+            && self.types.is_empty()
+            && self.routines.is_empty()
+    }
 }
 
 /// The names of one schema's relations, apart from their snapshot.
@@ -74,13 +92,16 @@ pub struct CatalogSnapshot {
     read_at: Timestamp,
     logs_changes: bool,
     cluster: Version,
-    databases: BTreeMap<DatabaseId, Arc<DatabaseDesc>>,
-    schemas: BTreeMap<SchemaId, Arc<SchemaDesc>>,
+    databases: RedBlackTreeMapSync<DatabaseId, Arc<DatabaseDesc>>,
+    database_names: RedBlackTreeMapSync<String, Arc<DatabaseDesc>>,
+    /// The databases with regions. Each transaction lists them, and listing a persistent map allocates.
+    regional: Arc<BTreeMap<DatabaseId, Arc<DatabaseDesc>>>,
+    schemas: RedBlackTreeMapSync<SchemaId, Arc<SchemaDesc>>,
     tables: RedBlackTreeMapSync<TableId, TableRef>,
     /// Parents with the tables interleaved in them, dropped ones included: each read of a table asks for them.
     interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
     /// The tables that have a scaffold.
-    pub(crate) scaffolded: BTreeSet<TableId>,
+    scaffolded: BTreeSet<TableId>,
     objects: RedBlackTreeMapSync<ObjectId, Object>,
     /// The ids of event triggers, which each schema change asks for.
     event_triggers: BTreeSet<ObjectId>,
@@ -90,9 +111,18 @@ pub struct CatalogSnapshot {
     operators_and_casts: BTreeSet<ObjectId>,
     /// What users' types are. Wherever a table or a view names one, it is one of these.
     types: Types,
-    names: HashMap<SchemaId, Arc<Names>>,
-    pub(crate) directory: Directory,
+    names: RedBlackTreeMapSync<u32, Names>,
+    directory: Directory,
+    groups: RedBlackTreeSetSync<(groups::Group, u32)>,
     statistics: HashTrieMapSync<TableId, Arc<TableStatistics>>,
+    /// The statistics at a table's last renewal of plans, if newer ones were too alike for that. So small steps add up.
+    planned_with: HashTrieMapSync<TableId, Arc<TableStatistics>>,
+    /// The last change of each descriptor, by id.
+    revisions: Stamps,
+    /// The last change of each topic's slot that concerned plans.
+    topics: Stamps,
+    /// The last change that concerned all plans.
+    origin: Stamp,
     roles: Arc<Roles>,
     /// `Some` in the catalog of a read of the past.
     present: Option<Arc<CatalogSnapshot>>,
@@ -123,227 +153,10 @@ impl CatalogSnapshot {
         Self::of(version, read_at, databases.chain(schemas).chain(tables))
     }
 
-    /// A snapshot of descriptors.
-    pub(crate) fn of(
-        version: u64,
-        read_at: Timestamp,
-        descriptors: impl IntoIterator<Item = Descriptor>,
-    ) -> Self {
-        let mut snapshot =
-            CatalogSnapshot { version, plans_version: version, read_at, ..CatalogSnapshot::default() };
-        for descriptor in descriptors {
-            snapshot.put(descriptor);
-        }
-        snapshot.resolve_types(None);
-        snapshot
-    }
-
-    /// The snapshot of a later version, in which these descriptors are others, or gone, with their statistics.
-    pub(crate) fn changed(
-        &self,
-        version: u64,
-        read_at: Timestamp,
-        next: Vec<(u32, Option<Descriptor>, Option<Arc<TableStatistics>>)>,
-    ) -> Self {
-        let keeps_plans = next.iter().all(|(id, descriptor, statistics)| {
-            self.keeps_plans_with(TableId(*id), descriptor.as_ref(), statistics.as_deref())
-        });
-        let plans_version = if keeps_plans { self.plans_version } else { version };
-        let mut snapshot = CatalogSnapshot {
-            version,
-            plans_version,
-            read_at,
-            users: OnceLock::new(),
-            recent: None,
-            ..self.clone()
-        };
-        let ids: Vec<u32> = next.iter().map(|(id, ..)| *id).collect();
-        let changes_types = snapshot.has_type_among(&ids);
-        // One may have a name that another has given up.
-        for (id, ..) in &next {
-            snapshot.remove(*id);
-        }
-        for (id, descriptor, statistics) in next {
-            if let Some(descriptor) = descriptor {
-                snapshot.put(descriptor);
-            }
-            if let Some(statistics) = statistics {
-                snapshot.statistics.insert_mut(TableId(id), statistics);
-            }
-        }
-        // A type that has changed is another one in all tables; else only new descriptors name types that are not known yet.
-        if !changes_types && snapshot.has_type_among(&ids) {
-            snapshot.types = self.types.with_those_of(&snapshot, &ids);
-        }
-        snapshot.resolve_types((!changes_types).then_some(&*ids));
-        if !changes_types {
-            // Kept here, or each draft and each temporary table over this snapshot would collect them again.
-            let users = self.users.get_or_init(|| Users::of(self));
-            snapshot.users = users.changed(self, &snapshot, &ids).into();
-        }
-        snapshot
-    }
-
-    /// Whether plans stay as they are when this table becomes what it says: only its statistics have changed, and not much.
-    fn keeps_plans_with(
-        &self,
-        id: TableId,
-        next: Option<&Descriptor>,
-        statistics: Option<&TableStatistics>,
-    ) -> bool {
-        let (Some(Descriptor::Table(next)), Some(known)) = (next, self.table(id)) else {
-            return next.is_none() && self.dropped_table(id).is_some();
-        };
-        let is_like = match (self.statistics(id), statistics) {
-            (Some(known), Some(next)) => known.are_like(next),
-            (None, None) => true,
-            _ => false,
-        };
-        known.version == next.version && next.dropped_at.is_none() && is_like
-    }
-
-    /// Whether the types have to be made anew for these descriptors: one is a type, or the schema of one, whose name is a part of
-    /// the type's; or one is a relation whose row type a signature names, or names such a type for the first time.
-    fn has_type_among(&self, ids: &[u32]) -> bool {
-        let is_type = |id: u32| matches!(self.object(ObjectId(id)), Some(Object::Type(_)));
-        let has_types = |id: u32| self.names.get(&SchemaId(id)).is_some_and(|names| !names.types.is_empty());
-        let names_new = |o: &Object| o.signature_types().into_iter().any(|oid| self.types.get(oid).is_none());
-        let stores_new =
-            |t: &TableRef| crate::types::column_types(t).any(|oid| self.types.get(oid).is_none());
-        ids.iter()
-            .any(|id| is_type(*id) || has_types(*id) || self.table(TableId(*id)).is_some_and(stores_new))
-            || ids
-                .iter()
-                .any(|id| self.types.get(*id).is_some() || self.object(ObjectId(*id)).is_some_and(names_new))
-    }
-
-    /// Makes users' types those of this snapshot: in some descriptors, or in all of them, since the types have changed.
-    fn resolve_types(&mut self, among: Option<&[u32]>) {
-        let types = if among.is_some() { self.types.clone() } else { Types::of(self) };
-        let all = || self.tables.keys().map(|id| id.0).chain(self.objects.keys().map(|id| id.0)).collect();
-        for id in among.map_or_else(all, <[u32]>::to_vec) {
-            // `get_mut` copies the path to an entry, so it comes after the look at whether there is anything to do.
-            if self.tables.get(&TableId(id)).is_some_and(|table| has_user_type(table)) {
-                let table = self.tables.get_mut(&TableId(id)).expect("it was just seen");
-                types.resolve_table(Arc::make_mut(table));
-            }
-            if self.object(ObjectId(id)).is_some_and(names_user_type) {
-                types.resolve_object(self.objects.get_mut(&ObjectId(id)).expect("it was just seen"));
-            }
-        }
-        self.types = types;
-    }
-
     /// The user's type or the row type of a relation with this oid, or the array over one.
     pub fn user_type(&self, oid: u32) -> Option<meridian_datum::DataType> {
+        self.note(Topic::Entry(oid));
         self.types.get(oid).cloned().or_else(|| crate::row_type::by_oid(self, oid))
-    }
-
-    fn names_in(&mut self, schema: SchemaId) -> &mut Names {
-        Arc::make_mut(self.names.entry(schema).or_default())
-    }
-
-    fn put(&mut self, descriptor: Descriptor) {
-        match descriptor {
-            Descriptor::Database(d) => drop(self.databases.insert(d.id, Arc::new(d))),
-            Descriptor::Schema(s) => drop(self.schemas.insert(s.id, Arc::new(s))),
-            Descriptor::Table(t) => {
-                t.assert_invariants();
-                if t.dropped_at.is_none() {
-                    self.directory.insert(t.id.0, directory::of_table(&t));
-                    let names = &mut self.names_in(t.schema).relations;
-                    names_of(&t).for_each(|(name, named)| names.insert_mut(name.to_owned(), named));
-                }
-                if let Some(interleave) = t.interleave {
-                    self.interleaved.insert_mut((interleave.parent, t.id));
-                }
-                self.scaffolded.extend(t.scaffold.as_ref().map(|_| t.id));
-                self.tables.insert_mut(t.id, Arc::new(*t));
-            }
-            Descriptor::Object(o) => {
-                let head = o.head();
-                if o.space() == Space::Publications {
-                    self.publications.insert(head.id);
-                }
-                if matches!(o.space(), Space::Operators | Space::Casts) {
-                    self.operators_and_casts.insert(head.id);
-                }
-                let names = self.names_in(head.schema);
-                match o.space() {
-                    Space::Relations => {
-                        names.relations.insert_mut(head.name.clone(), Named::Object(head.id));
-                    }
-                    Space::EventTriggers => {
-                        self.event_triggers.insert(head.id);
-                    }
-                    Space::Types => {
-                        names.types.insert_mut(head.name.clone(), head.id);
-                    }
-                    Space::Routines => {
-                        let mut same = names.routines.get(&head.name).cloned().unwrap_or_default();
-                        same.push(head.id);
-                        same.sort_unstable();
-                        names.routines.insert_mut(head.name.clone(), same);
-                    }
-                    Space::Publications
-                    | Space::Operators
-                    | Space::Casts
-                    | Space::Statistics
-                    | Space::TextSearch(_)
-                    | Space::Collations => {}
-                }
-                self.directory.insert(o.id().0, directory::of_object(&o));
-                self.objects.insert_mut(o.id(), o);
-            }
-        }
-    }
-
-    fn remove(&mut self, id: u32) {
-        self.databases.remove(&DatabaseId(id));
-        self.schemas.remove(&SchemaId(id));
-        self.statistics.remove_mut(&TableId(id));
-        if let Some(table) = self.tables.get(&TableId(id)).cloned() {
-            self.tables.remove_mut(&table.id);
-            self.scaffolded.remove(&table.id);
-            if let Some(interleave) = table.interleave {
-                self.interleaved.remove_mut(&(interleave.parent, table.id));
-            }
-            if table.dropped_at.is_none() {
-                self.directory.remove(id, directory::of_table(&table));
-                let names = &mut self.names_in(table.schema).relations;
-                for (name, _) in names_of(&table) {
-                    names.remove_mut(name);
-                }
-            }
-        }
-        if let Some(object) = self.object(ObjectId(id)).cloned() {
-            self.objects.remove_mut(&object.id());
-            self.directory.remove(id, directory::of_object(&object));
-            let names = self.names_in(object.head().schema);
-            match object.space() {
-                Space::Relations => {
-                    names.relations.remove_mut(&object.head().name);
-                }
-                Space::Types => {
-                    names.types.remove_mut(&object.head().name);
-                }
-                Space::Routines => {
-                    if let Some(same) = names.routines.get_mut(&object.head().name) {
-                        same.retain(|other| *other != object.id());
-                    }
-                }
-                Space::EventTriggers => {
-                    self.event_triggers.remove(&object.id());
-                }
-                Space::Publications => {
-                    self.publications.remove(&object.id());
-                }
-                Space::Statistics | Space::TextSearch(_) | Space::Collations => {}
-                Space::Operators | Space::Casts => {
-                    self.operators_and_casts.remove(&object.id());
-                }
-            }
-        }
     }
 
     /// The same snapshot with statistics.
@@ -357,7 +170,7 @@ impl CatalogSnapshot {
 
     /// The same snapshot with other roles.
     pub(crate) fn with_roles(self, roles: Roles) -> Self {
-        CatalogSnapshot { roles: Arc::new(roles), plans_version: self.version, ..self }
+        CatalogSnapshot { roles: Arc::new(roles), plans_version: self.version, origin: Stamp::next(), ..self }
     }
 
     /// This catalog for a read of the past. Rights that lie in rows are looked up in `present`.
@@ -374,11 +187,13 @@ impl CatalogSnapshot {
 
     /// The roles.
     pub fn roles(&self) -> &Roles {
+        self.note(Topic::Origin);
         &self.roles
     }
 
     /// The roles, to be kept without the rest.
     pub fn shared_roles(&self) -> &Arc<Roles> {
+        self.note(Topic::Origin);
         &self.roles
     }
 
@@ -399,63 +214,105 @@ impl CatalogSnapshot {
 
     /// All databases in order of id.
     pub fn databases(&self) -> impl Iterator<Item = &Arc<DatabaseDesc>> {
-        self.databases.values()
+        self.listed(self.databases.values())
+    }
+
+    /// The databases that have regions, in order of id.
+    pub fn regional_databases(&self) -> impl Iterator<Item = &Arc<DatabaseDesc>> {
+        self.note(Topic::RegionalDatabases);
+        self.regional.values()
+    }
+
+    /// The number of tables and other objects, for estimates of costs.
+    pub fn size(&self) -> usize {
+        self.tables.size() + self.objects.size()
+    }
+
+    /// The number of tables, dropped ones included, for estimates of costs.
+    pub fn table_count(&self) -> usize {
+        self.tables.size()
+    }
+
+    /// The ids whose descriptors or statistics may differ in `other`, ascending. They are all ids unless both snapshots
+    /// stem from one load of the catalog.
+    pub fn changed_since(&self, other: &CatalogSnapshot) -> Vec<u32> {
+        self.note(Topic::Everything);
+        self.revisions.differing(&other.revisions)
+    }
+
+    /// The ids of all descriptors that may hold an entry of the directory, ascending.
+    pub fn holders(&self, entry: u32) -> impl Iterator<Item = u32> {
+        self.note(Topic::Entry(entry));
+        self.directory.holders(entry)
+    }
+
+    /// The tables that have a scaffold, in order of id.
+    pub fn scaffolded(&self) -> impl Iterator<Item = &TableRef> {
+        self.note(Topic::Scaffolds);
+        self.scaffolded.iter().filter_map(|id| self.table(*id))
     }
 
     /// All schemas with storage, of all databases, in order of id.
     pub fn schemas(&self) -> impl Iterator<Item = &Arc<SchemaDesc>> {
-        self.schemas.values()
+        self.listed(self.schemas.values())
     }
 
     /// All tables that are not dropped, of all databases, in order of id.
     pub fn tables(&self) -> impl Iterator<Item = &TableRef> {
-        self.tables.values().filter(|t| t.dropped_at.is_none())
+        self.listed(self.tables.values()).filter(|t| t.dropped_at.is_none())
     }
 
     /// The ids of the tables and other objects from `first` on.
     pub(crate) fn ids_from(&self, first: u32) -> impl Iterator<Item = ObjectId> {
+        self.note(Topic::Everything);
         let tables = self.tables.range(TableId(first)..).map(|(id, _)| ObjectId::from(*id));
         tables.chain(self.objects.range(ObjectId(first)..).map(|(id, _)| *id))
     }
 
     /// Tables that wait for their rows to be removed.
     pub fn dropped_tables(&self) -> impl Iterator<Item = &TableRef> {
-        self.tables.values().filter(|t| t.dropped_at.is_some())
+        self.listed(self.tables.values()).filter(|t| t.dropped_at.is_some())
     }
 
     /// A database by name.
     pub fn database(&self, name: &str) -> Option<&Arc<DatabaseDesc>> {
-        self.databases.values().find(|d| d.name == name)
+        self.note(Topic::Name(0, name));
+        self.database_names.get(name)
     }
 
     /// A database by id.
     pub fn database_by_id(&self, id: DatabaseId) -> Option<&Arc<DatabaseDesc>> {
+        self.note(Topic::Entry(id.0));
         self.databases.get(&id)
     }
 
     /// A schema by name.
     pub fn schema(&self, database: DatabaseId, name: &str) -> Option<&Arc<SchemaDesc>> {
-        self.schemas.values().find(|s| s.database == database && s.name == name)
+        self.note(Topic::Name(database.0, name));
+        self.names.get(&database.0)?.schemas.get(name)
     }
 
     /// A schema by id.
     pub fn schema_by_id(&self, id: SchemaId) -> Option<&Arc<SchemaDesc>> {
+        self.note(Topic::Entry(id.0));
         self.schemas.get(&id)
     }
 
     /// A table by id, unless it was dropped.
     pub fn table(&self, id: TableId) -> Option<&TableRef> {
+        self.note(Topic::Entry(id.0));
         self.tables.get(&id).filter(|t| t.dropped_at.is_none())
     }
 
     /// A table that is dropped and whose rows are not removed yet.
     pub fn dropped_table(&self, id: TableId) -> Option<&TableRef> {
+        self.note(Topic::Entry(id.0));
         self.tables.get(&id).filter(|t| t.dropped_at.is_some())
     }
 
     /// The name of a table's schema.
     pub fn schema_name(&self, table: &TableDesc) -> &str {
-        self.schemas.get(&table.schema).map_or("public", |s| s.name.as_str())
+        self.schema_by_id(table.schema).map_or("public", |s| s.name.as_str())
     }
 
     /// The tables interleaved in a table, in order of id.
@@ -469,6 +326,7 @@ impl CatalogSnapshot {
     }
 
     fn interleaved_in(&self, parent: TableId) -> impl Iterator<Item = TableId> {
+        self.note(Topic::Users(parent.0));
         // Most catalogs have none, and a range of the tree allocates.
         let pairs = (parent, TableId(0))..=(parent, TableId(u32::MAX));
         let found = (!self.interleaved.is_empty()).then(|| self.interleaved.range(pairs));
@@ -482,20 +340,23 @@ impl CatalogSnapshot {
 
     /// The same even if the number of rows is unknown, without which plans have no use for them.
     pub fn stored_statistics(&self, table: TableId) -> Option<&TableStatistics> {
+        self.note(Topic::Entry(table.0));
         self.statistics.get(&table).map(|known| &**known)
     }
 
     pub(crate) fn shared_statistics(&self, table: TableId) -> Option<Arc<TableStatistics>> {
+        self.note(Topic::Entry(table.0));
         self.statistics.get(&table).cloned()
     }
 
     /// All views, sequences and the like, of all databases, in order of id.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        self.objects.values()
+        self.listed(self.objects.values())
     }
 
     /// One of them by id.
     pub fn object(&self, id: ObjectId) -> Option<&Object> {
+        self.note(Topic::Entry(id.0));
         self.objects.get(&id)
     }
 
@@ -504,27 +365,31 @@ impl CatalogSnapshot {
     }
 
     pub(crate) fn cluster(&self) -> Version {
+        self.note(Topic::Origin);
         self.cluster
     }
 
     /// See [`CatalogVersion::logs_changes`](crate::CatalogVersion::logs_changes).
     pub fn logs_changes(&self) -> bool {
+        self.note(Topic::Origin);
         self.logs_changes
     }
 
     /// Whether the gate was open when this version of the catalog was made.
     pub fn has(&self, gate: meridian_types::Gate) -> bool {
         use meridian_types::Gate::{ChangeLog, Versions};
-        gate.version() <= self.cluster.max(if self.logs_changes { ChangeLog } else { Versions }.version())
+        gate.version() <= self.cluster().max(if self.logs_changes { ChangeLog } else { Versions }.version())
     }
 
     /// Whether there are publications, in whatever database.
     pub fn has_publications(&self) -> bool {
+        self.note(Topic::Publications);
         !self.publications.is_empty()
     }
 
     /// The publications of a database, in order of id.
     pub fn publications(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<PublicationDesc>> {
+        self.note(Topic::Publications);
         let publications = self.publications.iter().filter_map(move |id| match self.object(*id)? {
             Object::Publication(publication) => Some(publication),
             _ => None,
@@ -539,6 +404,7 @@ impl CatalogSnapshot {
 
     /// The event triggers of a database, in order of id.
     pub fn event_triggers(&self, database: &str) -> impl Iterator<Item = &Arc<EventTriggerDesc>> + use<'_> {
+        self.note(Topic::EventTriggers);
         let database = self.database(database).map(|d| d.id);
         self.event_triggers.iter().filter_map(move |id| match self.object(*id)? {
             Object::EventTrigger(trigger) if Some(trigger.database()) == database => Some(trigger),
@@ -553,6 +419,7 @@ impl CatalogSnapshot {
 
     /// Users' operators, of all databases.
     pub fn operators(&self) -> impl Iterator<Item = &Arc<OperatorDesc>> {
+        self.note(Topic::OperatorsAndCasts);
         self.operators_and_casts.iter().filter_map(|id| match self.object(*id)? {
             Object::Operator(operator) => Some(operator),
             _ => None,
@@ -561,6 +428,7 @@ impl CatalogSnapshot {
 
     /// Users' casts, of all databases.
     pub fn casts(&self) -> impl Iterator<Item = &Arc<CastDesc>> {
+        self.note(Topic::OperatorsAndCasts);
         self.operators_and_casts.iter().filter_map(|id| match self.object(*id)? {
             Object::Cast(cast) => Some(cast),
             _ => None,
@@ -596,14 +464,20 @@ impl CatalogSnapshot {
 
     /// What needs an object, or a part of it.
     pub fn users(&self, of: ObjectId) -> &[Reference] {
-        self.users.get_or_init(|| Users::of(self)).get(of)
+        self.note(Topic::Users(of.0));
+        self.all_users().get(of)
+    }
+
+    fn all_users(&self) -> &Users {
+        // The first caller depends on its own answer only, although this reads all descriptors.
+        self.users.get_or_init(|| CatalogReads::record(|| Users::of(self)).0)
     }
 
     /// Whether plans that were made with an object on another snapshot are good on this one, as far as it is concerned.
     pub fn means_the_same(&self, other: &CatalogSnapshot, id: ObjectId) -> bool {
         match (self.object(id), other.object(id)) {
             (Some(object), Some(other)) => object.means_the_same(other),
-            (None, None) if self.roles.get(RoleId(id.0)).or(other.roles.get(RoleId(id.0))).is_some() => {
+            (None, None) if self.roles().get(RoleId(id.0)).or(other.roles.get(RoleId(id.0))).is_some() => {
                 Arc::ptr_eq(&self.roles, &other.roles) || self.roles.mean_the_same(&other.roles, id)
             }
             (None, None) => {
@@ -627,7 +501,8 @@ impl CatalogSnapshot {
         schema: SchemaId,
         name: &str,
     ) -> impl Iterator<Item = &'s Arc<RoutineDesc>> + use<'s> {
-        let ids = self.names.get(&schema).and_then(|names| names.routines.get(name));
+        self.note(Topic::Name(schema.0, name));
+        let ids = self.names.get(&schema.0).and_then(|names| names.routines.get(name));
         ids.into_iter().flatten().filter_map(|id| match self.object(*id)? {
             Object::Routine(routine) => Some(routine),
             _ => None,
@@ -636,21 +511,24 @@ impl CatalogSnapshot {
 
     /// A type in one schema.
     pub fn type_in(&self, schema: SchemaId, name: &str) -> Option<&Object> {
-        self.object(*self.names.get(&schema)?.types.get(name)?)
+        self.note(Topic::Name(schema.0, name));
+        self.object(*self.names.get(&schema.0)?.types.get(name)?)
     }
 
     /// The names of a schema's relations. Nothing is copied.
     pub fn relation_names(&self, schema: SchemaId) -> RelationNames {
-        self.names.get(&schema).map(|names| RelationNames(names.relations.clone())).unwrap_or_default()
+        self.note(Topic::Everything);
+        self.names.get(&schema.0).map(|names| RelationNames(names.relations.clone())).unwrap_or_default()
     }
 
     /// A relation in one schema.
     pub fn relation_in(&self, schema: SchemaId, name: &str) -> Option<Relation> {
-        let named = *self.names.get(&schema)?.relations.get(name)?;
+        self.note(Topic::Name(schema.0, name));
+        let named = *self.names.get(&schema.0)?.relations.get(name)?;
         Some(match named {
-            Named::Object(id) => Relation::Object(self.objects.get(&id)?.clone()),
-            Named::Table(id) => Relation::Table(self.tables.get(&id)?.clone()),
-            Named::Index(id, index) => Relation::Index(self.tables.get(&id)?.clone(), index),
+            Named::Object(id) => Relation::Object(self.object(id)?.clone()),
+            Named::Table(id) => Relation::Table(self.table(id)?.clone()),
+            Named::Index(id, index) => Relation::Index(self.table(id)?.clone(), index),
         })
     }
 
@@ -658,11 +536,4 @@ impl CatalogSnapshot {
     pub fn index_by_oid(&self, oid: u32) -> Option<(&TableRef, &IndexDesc)> {
         self.tables_with(oid).find_map(|t| t.all_indexes().find(|i| i.oid == oid).map(|i| (t, i)))
     }
-}
-
-/// The names of a table and its indexes.
-fn names_of(table: &TableDesc) -> impl Iterator<Item = (&str, Named)> {
-    let indexes = table.all_indexes().filter(|i| table.is_named(i));
-    let indexes = indexes.map(|i| (i.name.as_str(), Named::Index(table.id, i.id)));
-    std::iter::once((table.name.as_str(), Named::Table(table.id))).chain(indexes)
 }

@@ -12,6 +12,7 @@ use meridian_datum::{
     ArrayValue, DataType, Datum, EvalContext, Field, UserKind, UserType, decode_values, encode_values,
     to_text,
 };
+use rpds::HashTrieMapSync;
 
 use crate::descriptor::TableDesc;
 use crate::extensions::{EXTENSION_MARK, with_schemas};
@@ -24,13 +25,12 @@ use crate::successor::Source;
 
 /// The users' types of a snapshot by oid, arrays over them included.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Types(Arc<HashMap<u32, DataType>>);
+pub(crate) struct Types(HashTrieMapSync<u32, DataType>);
 
 impl Types {
-    /// Makes the types of a snapshot.
-    pub(crate) fn of(snapshot: &CatalogSnapshot) -> Types {
-        let ids: Vec<u32> = snapshot.ids_from(0).map(|id| id.0).collect();
-        Types::default().with_those_of(snapshot, &ids)
+    /// Forgets a type that must be made anew.
+    pub(crate) fn remove(&mut self, oid: u32) {
+        self.0.remove_mut(&oid);
     }
 
     /// These types, which are unchanged in `snapshot`, and those that some of its descriptors define or name.
@@ -40,7 +40,7 @@ impl Types {
             Object::Type(desc) => Some((desc.array_oid, desc.head.id)),
             _ => None,
         });
-        let mut making = Making { snapshot, arrays: arrays.collect(), made: HashMap::clone(&self.0) };
+        let mut making = Making { snapshot, arrays: arrays.collect(), made: self.0.clone() };
         for object in objects() {
             if matches!(object, Object::Type(_)) {
                 making.get(object.id().0);
@@ -57,10 +57,10 @@ impl Types {
         let Making { arrays, mut made, .. } = making;
         for (array, element) in arrays {
             if let Some(element) = made.get(&element.0).cloned() {
-                made.insert(array, DataType::array(element));
+                made.insert_mut(array, DataType::array(element));
             }
         }
-        Types(Arc::new(made))
+        Types(made)
     }
 
     /// The type with this oid.
@@ -121,16 +121,38 @@ pub(crate) fn names_user_type(object: &Object) -> bool {
 }
 
 /// The oids of the users' types and row types that a table's columns have, or will have after a rewrite.
-pub(crate) fn column_types(table: &TableDesc) -> impl Iterator<Item = u32> + '_ {
+fn column_types(table: &TableDesc) -> impl Iterator<Item = u32> + '_ {
     let columns = table.columns.iter().chain(table.successor.iter().flat_map(|s| &s.table.columns));
     columns.filter_map(|c| Some(c.ty.user_type()?.oid))
 }
 
-/// Whether a table names a user's type anywhere.
-pub(crate) fn has_user_type(table: &TableDesc) -> bool {
-    table.columns.iter().any(|c| c.ty.user_type().is_some())
-        || table.expressions().any(|e| e.ty.user_type().is_some())
-        || table.successor.as_ref().is_some_and(|s| has_user_type(&s.table))
+/// The oid under which a user's type, or an array of one, is stored. It is the same before and after resolution.
+fn stored_oid(ty: &DataType) -> Option<u32> {
+    ty.user_type().map(|_| ty.oid())
+}
+
+/// The stored oids of all users' types in a table.
+pub(crate) fn named_by_table(table: &TableDesc) -> impl Iterator<Item = u32> {
+    let tables = std::iter::once(table).chain(table.successor.iter().map(|successor| &successor.table));
+    tables
+        .flat_map(|t| t.columns.iter().map(|c| &c.ty).chain(t.expressions().map(|e| &e.ty)))
+        .filter_map(stored_oid)
+}
+
+/// The same for another object. A range and its multirange are made together, so each names the other.
+pub(crate) fn named_by_object(object: &Object) -> Vec<u32> {
+    let Object::Type(desc) = object else { return object.signature_types() };
+    match &desc.kind {
+        TypeKind::Enum(_) => Vec::new(),
+        TypeKind::Range(range) => {
+            stored_oid(&range.subtype).into_iter().chain([range.multirange.0]).collect()
+        }
+        TypeKind::Multirange(range) => vec![range.0],
+        TypeKind::Domain(domain) => Vec::from_iter(stored_oid(&domain.base)),
+        TypeKind::Composite(composite) => {
+            composite.fields.iter().filter_map(|field| stored_oid(&field.ty)).collect()
+        }
+    }
 }
 
 /// Types that are being made, those first that others lie on.
@@ -138,7 +160,7 @@ struct Making<'a> {
     snapshot: &'a CatalogSnapshot,
     /// Whose array has an oid.
     arrays: HashMap<u32, ObjectId>,
-    made: HashMap<u32, DataType>,
+    made: HashTrieMapSync<u32, DataType>,
 }
 
 impl Making<'_> {
@@ -151,13 +173,13 @@ impl Making<'_> {
         }
         if oid & row_type::ARRAY != 0 {
             let array = DataType::array(self.get(oid & !row_type::ARRAY)?);
-            self.made.insert(oid, array.clone());
+            self.made.insert_mut(oid, array.clone());
             return Some(array);
         }
         let snapshot = self.snapshot;
         let Some(Object::Type(desc)) = snapshot.object(ObjectId(oid)) else {
             let made = row_type::made(snapshot, oid, &mut |ty| self.resolved(ty))?;
-            self.made.insert(oid, made.clone());
+            self.made.insert_mut(oid, made.clone());
             return Some(made);
         };
         let kind = match &desc.kind {
@@ -166,7 +188,7 @@ impl Making<'_> {
                 let Some(Object::Type(many)) = self.snapshot.object(range.multirange) else { return None };
                 let names = [desc, many].map(|desc| user_type(self.snapshot, desc, UserKind::Range));
                 let made = meridian_datum::plain::user_ranges(names, &range.subtype);
-                self.made.extend(made.map(|ty| (ty.oid(), ty)));
+                made.into_iter().for_each(|ty| self.made.insert_mut(ty.oid(), ty));
                 return self.made.get(&oid).cloned();
             }
             TypeKind::Multirange(range) => {
@@ -183,7 +205,7 @@ impl Making<'_> {
             }
         };
         let made = DataType::User(Arc::new(user_type(self.snapshot, desc, kind)));
-        self.made.insert(oid, made.clone());
+        self.made.insert_mut(oid, made.clone());
         Some(made)
     }
 

@@ -66,7 +66,7 @@ impl<'a> KeyViewer<'a> {
 
     fn is_readable(&self, key: &Key) -> bool {
         let Ok(parsed) = meridian_keys::IndexKey::parse(key.as_bytes()) else { return true };
-        let table = self.catalog.tables().find(|t| u64::from(t.storage.0) == parsed.table.get());
+        let table = self.catalog.table_of_storage(parsed.table.get());
         table.is_some_and(|table| self.reads_with_children(table))
     }
 

@@ -36,6 +36,7 @@
 //! | `08 6b view` | [`SystemKey::History`] | a view's bounds | promotions |
 //! | `08 6c start` / `08 6d start` | [`SystemKey::Filled`], [`SystemKey::Abandoned`] | the span | jobs of a primary |
 //! | `08 40 version id` / `08 41 node id` | [`SystemKey::SchemaChange`], [`SystemKey::Statement`] | records | schema changes / each node |
+//! | `08 48 version` / `08 49 name table` | [`SystemKey::CatalogJournal`], [`SystemKey::DroppedTable`] | records | schema changes |
 //! | `08 70` / `08 71` / `08 72` | [`SystemKey::Site`], [`SystemKey::Frontier`], [`SystemKey::IngestLease`] | records | each site |
 //! | `08 73 name` / `08 74 name` | [`SystemKey::SiteNote`], [`SystemKey::View`] | records | each site / a view service |
 //! | `08 6f gid` / `08 75 gid` | [`SystemKey::PreparedLocks`], [`SystemKey::Hold`] | spans | PREPARE TRANSACTION |

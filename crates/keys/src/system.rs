@@ -51,6 +51,8 @@ const VIEW: u8 = 0x74;
 const HOLD: u8 = 0x75;
 const SCHEMA_CHANGE: u8 = 0x40;
 const STATEMENT: u8 = 0x41;
+const CATALOG_JOURNAL: u8 = 0x48;
+const DROPPED_TABLE: u8 = 0x49;
 const COPIES: u8 = 0x76;
 const COMMITTER: u8 = 0x77;
 
@@ -141,6 +143,10 @@ pub enum SystemKey {
     },
     /// A change that a version of the catalog has made; with id 0, the version's time.
     SchemaChange { version: u64, id: u64 },
+    /// The descriptors and roles that a version of the catalog has changed.
+    CatalogJournal(u64),
+    /// When a table of this name was dropped.
+    DroppedTable { name: String, table: TableId },
     /// A node's counts of one statement.
     Statement { node: NodeId, id: u64 },
     /// A SQL sequence's state.
@@ -339,6 +345,11 @@ impl SystemKey {
                 key.push_id(*version);
                 key.push_id(*id);
             }
+            SystemKey::CatalogJournal(version) => key.push_id(*version),
+            SystemKey::DroppedTable { name, table } => {
+                key.push_bytes(name.as_bytes(), asc);
+                key.push_id(table.get());
+            }
             SystemKey::Statement { node, id } => {
                 key.push_id(u64::from(node.get()));
                 key.push_id(*id);
@@ -384,6 +395,10 @@ impl SystemKey {
             PREPARED => SystemKey::Prepared(read_u32(&mut r)?),
             PREPARED_WRITES => SystemKey::PreparedWrites(read_text(&mut r)?),
             SCHEMA_CHANGE => SystemKey::SchemaChange { version: r.read_id()?, id: r.read_id()? },
+            CATALOG_JOURNAL => SystemKey::CatalogJournal(r.read_id()?),
+            DROPPED_TABLE => {
+                SystemKey::DroppedTable { name: read_text(&mut r)?, table: TableId::new(r.read_id()?) }
+            }
             STATEMENT => SystemKey::Statement { node: NodeId::new(read_u32(&mut r)?), id: r.read_id()? },
             SLOT => SystemKey::Slot(read_text(&mut r)?),
             TRUNCATION => SystemKey::Truncation(TableId::new(r.read_id()?)),
@@ -510,6 +525,18 @@ impl SystemKey {
         kind_span(SCHEMA_CHANGE)
     }
 
+    /// The span of the records of all dropped tables.
+    pub fn all_dropped_tables() -> Span {
+        kind_span(DROPPED_TABLE)
+    }
+
+    /// The span of those with one name.
+    pub fn dropped_tables(name: &str) -> Span {
+        let mut key = KeyBuilder::from_prefix(&[SYSTEM, DROPPED_TABLE]);
+        key.push_bytes(name.as_bytes(), Direction::Ascending);
+        Span::prefix(&key.finish())
+    }
+
     /// The span of all nodes' counts of statements.
     pub fn all_statements() -> Span {
         kind_span(STATEMENT)
@@ -611,6 +638,8 @@ impl SystemKey {
             SystemKey::Folder(_) => FOLDER,
             SystemKey::Turn(_) => TURN,
             SystemKey::SchemaChange { .. } => SCHEMA_CHANGE,
+            SystemKey::CatalogJournal(_) => CATALOG_JOURNAL,
+            SystemKey::DroppedTable { .. } => DROPPED_TABLE,
             SystemKey::Statement { .. } => STATEMENT,
             SystemKey::AdvisoryLock(_) => ADVISORY_LOCK,
             SystemKey::LockHolder { .. } => LOCK_HOLDER,

@@ -199,9 +199,7 @@ fn large_objects(database: &DatabaseDesc) -> Option<(Span, Policy)> {
 /// The buckets of a database's counters. They are dealt out to its regions, and survive what its tables survive.
 fn counters(catalog: &CatalogSnapshot, database: &DatabaseDesc) -> Vec<(Span, Policy)> {
     let Some(regions) = catalog.regions_with_counters(database.id) else { return Vec::new() };
-    let tables = catalog
-        .tables()
-        .filter(|t| catalog.schema_by_id(t.schema).is_some_and(|s| s.database == database.id));
+    let tables = catalog.database_tables(database.id);
     let placements =
         tables.map(|table| &table.notes).chain([&database.notes]).flat_map(|notes| notes.placements.values());
     let votes = beyond_default(placements.filter_map(|placement| Some(placement.votes?.0.into())));
@@ -244,7 +242,7 @@ impl Policies {
         if catalog
             .databases()
             .all(|database| database.notes.regions.is_none() && database.notes.placements.is_empty())
-            && catalog.tables().all(|table| table.notes.placements.is_empty() && !table.is_available())
+            && catalog.placed_tables().all(|table| table.notes.placements.is_empty() && !table.is_available())
         {
             return Policies::default();
         }

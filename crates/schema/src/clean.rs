@@ -2,19 +2,27 @@
 //! were undone. The store removes a span for one log entry per shard (docs/decisions/0030); rows that lie among those of
 //! another table are deleted one by one.
 
-use meridian_catalog::{CatalogChange, IndexId, JobPhase, TableId};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use meridian_catalog::{CatalogChange, IndexId, Job, JobPhase, Removal, TableId};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
 use meridian_keys as keys;
-use meridian_kv_api::Locking;
+use meridian_kv_api::{Attempts, Locking, transact};
 use meridian_types::Span;
 
-use crate::DdlServices;
 use crate::jobs::{Directive, Running};
 use crate::rows::{RowPages, table_span};
+use crate::{DdlServices, catalog_error};
 
 /// How often it is looked whether the rows are out of use.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(50);
+/// Items between two checkpoints. Their descriptors go in one version of the catalog.
+const ITEMS_PER_STEP: usize = 1_024;
+/// Items that are removed side by side, so that their log entries share a sync.
+const ITEMS_AT_ONCE: usize = 16;
+/// Waiting jobs that one transaction merges.
+const MERGED_MAX: usize = 1_024;
 
 /// The keys of one index of a storage.
 fn index_span(storage: TableId, index: IndexId) -> Span {
@@ -23,13 +31,8 @@ fn index_span(storage: TableId, index: IndexId) -> Span {
 
 /// Whether what is to be removed is still in use. The job's record is committed a little before the change that it belongs
 /// to takes effect; transactions below that time read the old rows.
-async fn is_in_use(
-    services: &DdlServices,
-    running: &Running,
-    storage: TableId,
-    index: Option<IndexId>,
-) -> Result<bool> {
-    let Some(table) = services.current(running.table()).await? else { return Ok(false) };
+async fn is_in_use(services: &DdlServices, Removal { table, storage, index, .. }: Removal) -> Result<bool> {
+    let Some(table) = services.current(table).await? else { return Ok(false) };
     if table.successor.as_ref().is_some_and(|successor| successor.table.storage == storage) {
         return Ok(true);
     }
@@ -40,26 +43,68 @@ async fn is_in_use(
 }
 
 /// `true` if the storage may have claims and flags. One that its table has given up is removed as a whole.
-async fn lies_by_region(services: &DdlServices, running: &Running, storage: TableId) -> Result<bool> {
-    let Some(table) = services.current(running.table()).await? else { return Ok(false) };
+async fn lies_by_region(services: &DdlServices, Removal { table, storage, .. }: Removal) -> Result<bool> {
+    let Some(table) = services.current(table).await? else { return Ok(false) };
     let mut tables =
         std::iter::once(&*table).chain(table.successor.as_deref().map(|successor| &successor.table));
     Ok(tables.any(|table| table.storage == storage && table.row_region.is_some()))
 }
 
-/// Runs a job that removes a storage, or one index of it.
-pub(crate) async fn run(
+/// Runs a clean-up job. An item that fails, as in a region that is away, stays in the plan and holds up no other.
+pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
+    running.begin_phase(JobPhase::Removal, None, Vec::new());
+    let mut waiting = running.job().removals().map_err(catalog_error)?;
+    let (mut kept, mut outcome) = (Vec::new(), Ok(Directive::Go));
+    while !waiting.is_empty() && !matches!(outcome, Ok(Directive::Pause)) {
+        running.confirm().await?;
+        let step: Vec<Removal> = waiting.drain(..waiting.len().min(ITEMS_PER_STEP)).collect();
+        let (mut changes, mut has_progressed) = (Vec::new(), false);
+        for (item, removed) in remove_all(services, running, step).await {
+            if matches!(removed, Ok(Directive::Go)) {
+                has_progressed = true;
+                changes.extend(item.table.filter(|_| item.forget).map(CatalogChange::RemoveTable));
+            } else {
+                kept.push(item);
+                outcome = removed;
+            }
+        }
+        let left = [&waiting[..], &kept[..]].concat();
+        if !changes.is_empty() {
+            changes.extend(left.is_empty().then(|| running.over(None)).transpose()?);
+            services.change(changes).await?;
+        } else if left.is_empty() {
+            running.end(None).await?;
+        }
+        if has_progressed && !left.is_empty() {
+            running.set_plan(Removal::plan(&left)).await?;
+        }
+    }
+    outcome
+}
+
+async fn remove_all(
     services: &DdlServices,
     running: &Running,
-    storage: TableId,
-    index: Option<IndexId>,
-    forget: bool,
-    unread: bool,
-) -> Result<Directive> {
-    let dropped = running.table().filter(|_| forget);
+    items: Vec<Removal>,
+) -> Vec<(Removal, Result<Directive>)> {
+    let (mut under_way, mut ended) = (FuturesUnordered::new(), Vec::new());
+    for item in items {
+        if under_way.len() == ITEMS_AT_ONCE {
+            ended.extend(under_way.next().await);
+        }
+        under_way.push(async move { (item, remove(services, running, item).await) });
+    }
+    while let Some(one) = under_way.next().await {
+        ended.push(one);
+    }
+    ended
+}
+
+/// Removes a storage, or one index of it.
+async fn remove(services: &DdlServices, running: &Running, item: Removal) -> Result<Directive> {
+    let Removal { table, storage, index, forget, unread } = item;
     let span = index.map_or_else(|| table_span(storage), |index| index_span(storage, index));
-    running.begin_phase(JobPhase::Removal, None, Vec::new());
-    while is_in_use(services, running, storage, index).await? {
+    while is_in_use(services, item).await? {
         if running.directive() == Directive::Pause {
             return Ok(Directive::Pause);
         }
@@ -68,7 +113,7 @@ pub(crate) async fn run(
     if let Some(column) = index.and_then(crate::pieces::column_of) {
         return crate::pieces::remove(services, running, storage, column).await;
     }
-    if let Some(id) = dropped {
+    if let Some(id) = table.filter(|_| forget) {
         let guard = services.catalog.acquire().await.map_err(sql_error)?;
         let snapshot = guard.snapshot();
         // A parent that is dropped too takes them along.
@@ -86,22 +131,15 @@ pub(crate) async fn run(
     if running.directive() == Directive::Pause {
         return Ok(Directive::Pause);
     }
-    running.confirm().await?;
+    running.check_term()?;
     // The schema that does not reach them is in force: `is_in_use` has seen it.
     services.kv.abandon(span, unread).await.map_err(sql_error)?;
     if let Some(index) = index
-        && lies_by_region(services, running, storage).await?
+        && lies_by_region(services, item).await?
     {
         for span in crate::claims::spans(storage, index) {
             services.kv.abandon(span, unread).await.map_err(sql_error)?;
         }
-    }
-    let mut changes: Vec<CatalogChange> = dropped.map(CatalogChange::RemoveTable).into_iter().collect();
-    if changes.is_empty() {
-        running.end(None).await?;
-    } else {
-        changes.push(running.over(None)?);
-        services.change(changes).await?;
     }
     Ok(Directive::Go)
 }
@@ -125,4 +163,34 @@ async fn remove_interleaved(
         running.progress(removed).await;
     }
     Ok(Directive::Go)
+}
+
+/// Moves the items of waiting jobs into the oldest one, and deletes the others' records. A job costs more commits than the
+/// statement that has queued it, so a series of drops would otherwise outrun its clean-up.
+pub(crate) async fn merge(services: &DdlServices, jobs: &[&Job]) -> Result<()> {
+    let keys: &Vec<_> =
+        &jobs.iter().take(MERGED_MAX).map(|job| keys::SystemKey::Job(job.id).encode()).collect();
+    transact(&*services.kv, Attempts::IDEMPOTENT, |txn| async move {
+        let (mut oldest, mut items) = (None, Vec::new());
+        for (key, row) in keys.iter().zip(txn.multi_get(keys.clone(), Locking::EXCLUSIVE).await?) {
+            let Some(job) = row.map(|row| Job::read(key, &row)).transpose()?.filter(Job::can_merge) else {
+                continue;
+            };
+            items.extend(job.removals()?);
+            match oldest {
+                None => oldest = Some(job),
+                Some(_) => Job::delete(&*txn, job.id).await?,
+            }
+            if items.len() >= ITEMS_PER_STEP {
+                break;
+            }
+        }
+        if let Some(job) = oldest {
+            Job { plan: Removal::plan(&items), ..job }.put(&*txn).await?;
+        }
+        txn.commit().await?;
+        Ok(())
+    })
+    .await
+    .map_err(catalog_error)
 }

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use async_trait::boxed;
 use meridian_catalog::{
     CatalogChange, CatalogError, CatalogGuard, CatalogSnapshot, CatalogStore, CatalogVersion, CommitPermit,
-    Draft, JobState, ObjectId,
+    Draft, Footprint, JobState, ObjectId, Prefetched,
 };
 use meridian_datum::{Result, SqlError};
 use meridian_exec::table::awaits_schema_change;
 use meridian_exec::{is_ambiguous, is_retry, outdated_plan, sql_error};
 use meridian_keys::SystemKey;
-use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{KvError, KvTxn, LockWait, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Timestamp};
 use tokio::time::Instant;
 
@@ -34,6 +34,9 @@ const BUFFERED_BYTES_MAX: usize = 512 << 10;
 const CAUTION_OF_LARGE: u32 = 3;
 /// A block with more writes is announced as in one region, and sends them ahead.
 const FAR_BYTES_MAX: usize = 256 << 10;
+/// So many changes read their records ahead, in lots, since all writers may have to wait while they are stored.
+const PREFETCHED_MIN: usize = 8;
+const PREFETCHED_AT_ONCE: usize = 256;
 
 /// The owner of the committing transaction.
 pub(crate) enum Committer<'a> {
@@ -208,10 +211,18 @@ impl<'a> Commit<'a> {
             self.caution = self.caution.max(CAUTION_OF_LARGE);
         }
         let needs = services.block_lead_time(self.caution);
+        let records = Prefetched::new(txn);
         // A transaction with rows writes before it announces, so that its lead time need not allow for that.
         let prepare = async {
             let (previous, newest) = self.lock(changes).await?;
-            let stored = if self.is_lone() { None } else { Some(self.store(txn, &newest, None).await?) };
+            for some in changes.chunks(PREFETCHED_AT_ONCE).filter(|some| some.len() >= PREFETCHED_MIN) {
+                services
+                    .cancel
+                    .guard(records.fetch(&Footprint::of(some), LockWait::Wait))
+                    .await?
+                    .map_err(sql_error)?;
+            }
+            let stored = if self.is_lone() { None } else { Some(self.store(&records, &newest, None).await?) };
             Ok::<_, Failure>((previous, newest, stored))
         };
         let (previous, newest, stored) = match self.committer {
@@ -235,9 +246,9 @@ impl<'a> Commit<'a> {
         };
         let stored = match stored {
             Some(stored) => stored,
-            None => self.store(txn, &newest, activation).await?,
+            None => self.store(&records, &newest, activation).await?,
         };
-        self.stamp(txn, activation).await?;
+        self.stamp(&records, activation).await?;
         if let (Committer::Lone { ahead }, Some(activation)) = (&mut self.committer, activation) {
             let late = services.timestamp()?.since(activation.at);
             **ahead = (**ahead + late + late).min(AHEAD_MAX);

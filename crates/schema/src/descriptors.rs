@@ -51,11 +51,9 @@ impl DdlServices {
             }
             Ddl::DropDatabase { database, .. } => {
                 let snapshot = catalog;
-                let schemas: Vec<SchemaId> =
-                    snapshot.schemas().filter(|s| s.database == *database).map(|s| s.id).collect();
-                let dropped: Vec<TableRef> =
-                    snapshot.tables().filter(|t| schemas.contains(&t.schema)).cloned().collect();
-                let objects = snapshot.objects().filter(|o| snapshot.database_of(o) == Some(*database));
+                let schemas: Vec<SchemaId> = snapshot.database_schemas(*database).map(|s| s.id).collect();
+                let dropped: Vec<TableRef> = snapshot.database_tables(*database).cloned().collect();
+                let objects = snapshot.database_objects(*database);
                 let mut changes: Vec<CatalogChange> =
                     objects.map(|o| CatalogChange::DropObject(o.id())).collect();
                 changes.extend(self.drop_tables(&dropped).await?);

@@ -12,7 +12,7 @@ use crate::{DdlServices, catalog_error};
 /// Bytes of a statement that are kept.
 const STATEMENT_BYTES_MAX: usize = 1024;
 /// Rows that one transaction deletes.
-const TRIMMED_ROWS: usize = 1_000;
+pub(crate) const TRIMMED_ROWS: usize = 1_000;
 
 impl DdlServices {
     /// Adds their record to changes that complete a statement or its job. The other steps of a job get none.

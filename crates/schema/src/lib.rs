@@ -46,6 +46,7 @@ mod constrain;
 mod create;
 mod descriptors;
 mod domain;
+mod drops;
 mod elements;
 mod failed_row;
 mod flags;
@@ -79,6 +80,7 @@ mod upkeep;
 mod violations;
 
 pub use backup::{BackupPlace, LostParts, Names, check_backup_key, parse_backup_key};
+pub use drops::trim_drops;
 pub use history::trim_history;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
@@ -433,11 +435,7 @@ impl DdlServices {
             }
             Ddl::DropDatabase { database, .. } => {
                 let guard = self.catalog.acquire().await.map_err(sql_error)?;
-                let snapshot = guard.snapshot();
-                let is_in = |t: &&TableRef| {
-                    snapshot.schema_by_id(t.schema).is_some_and(|schema| schema.database == *database)
-                };
-                snapshot.tables().filter(is_in).map(|table| table.id).collect()
+                guard.snapshot().database_tables(*database).map(|table| table.id).collect()
             }
             Ddl::Several(changes) => {
                 let mut tables = Vec::new();

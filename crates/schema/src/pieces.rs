@@ -51,7 +51,7 @@ pub(crate) async fn remove_later(
     Ok(jobs)
 }
 
-/// Runs the job to its end.
+/// Removes one column's pieces.
 pub(crate) async fn remove(
     services: &DdlServices,
     running: &Running,
@@ -75,6 +75,5 @@ pub(crate) async fn remove(
         services.pace.rest().await;
         rest = resume;
     }
-    running.end(None).await?;
     Ok(Directive::Go)
 }

@@ -42,6 +42,8 @@ fn clamped(key: &SystemKey, record: Bytes, now: Timestamp, by: Duration) -> Resu
         | SystemKey::CatalogVersion
         | SystemKey::CatalogFence
         | SystemKey::SchemaChange { .. } => CatalogStore::clamped(key, record, now).map_err(catalog_error)?,
+        // No moment before the shift can be read.
+        SystemKey::DroppedTable { .. } => return Ok(None),
         SystemKey::Job(_) => {
             let mut job = Job::read(&key.encode(), &record).map_err(catalog_error)?;
             clamp_job(&mut job, now, by)?;
@@ -81,6 +83,7 @@ fn clamped(key: &SystemKey, record: Bytes, now: Timestamp, by: Duration) -> Resu
         | SystemKey::Setting(_)
         | SystemKey::Counter(_)
         | SystemKey::Role(_)
+        | SystemKey::CatalogJournal(_)
         | SystemKey::Statistics { .. }
         | SystemKey::Turn(_)
         | SystemKey::AdvisoryLock(_)

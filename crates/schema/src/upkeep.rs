@@ -68,7 +68,7 @@ impl RegionalUpkeep {
     async fn look(&mut self, services: &DdlServices, sweep_every: Duration) -> Result<()> {
         let (catalog, now) = (services.catalog.latest(), services.timestamp()?);
         if std::mem::replace(&mut self.version, catalog.version()) != catalog.version() {
-            let has_tables = catalog.tables().any(|table| table.row_region.is_some());
+            let has_tables = catalog.placed_tables().any(|table| table.row_region.is_some());
             self.swept = has_tables.then(|| self.swept.unwrap_or(now));
             self.lacks_flags = has_tables && !catalog.unflagged_tables().is_empty();
         }

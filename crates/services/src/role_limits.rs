@@ -54,10 +54,18 @@ impl Services {
         let mut known = self.limits.roles.lock();
         let (version, catalog) = (self.catalog.version(), self.known_catalog());
         let roles = catalog.shared_roles();
-        if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, roles)) {
+        // A new role without limits needs no account before its first login.
+        let concerns_accounts = |known: &Arc<Roles>| {
+            known.differing(roles).any(|id| {
+                roles.get(id).is_none_or(|role| {
+                    limits_of(role) != known.get(id).map(|old| limits_of(old)).unwrap_or_default()
+                })
+            })
+        };
+        if known.as_ref().is_none_or(concerns_accounts) {
             self.admission.set_limits(&roles.iter().map(|role| (role.id.0, limits_of(role))).collect());
-            *known = Some(roles.clone());
         }
+        *known = Some(roles.clone());
         self.limits.version.store(version, Ordering::Release);
         catalog
     }

@@ -150,7 +150,8 @@ impl Services {
     /// The same for the tables that a statement names. Without any, it is about all of the database.
     pub fn note_upkeep_of(&self, database: &str, named: &[TableRef], what: Upkeep) {
         let catalog = self.catalog.latest();
-        let all = catalog.database(database).filter(|_| named.is_empty()).map(|d| tables_of(&catalog, d.id));
+        let all =
+            catalog.database(database).filter(|_| named.is_empty()).map(|d| catalog.database_tables(d.id));
         named.iter().chain(all.into_iter().flatten()).for_each(|table| self.note_upkeep(table.id.0, what));
     }
 
@@ -221,7 +222,7 @@ impl Services {
                     session.tally = Tally { reset_at: Some(self.clock.now()), ..Tally::default() };
                 }
             }
-            let tables: Vec<u32> = tables_of(&catalog, database.id).map(|table| table.id.0).collect();
+            let tables: Vec<u32> = catalog.database_tables(database.id).map(|table| table.id.0).collect();
             self.usage.0.write().retain(|(of, _), entry| {
                 entry.database != Some(database.id) && tables.binary_search(of).is_err()
             });
@@ -234,13 +235,6 @@ impl Services {
         self.usage.remove(|of| of == id);
         self.note_upkeep(id, Upkeep::Reset);
     }
-}
-
-/// In the order of their ids.
-fn tables_of(catalog: &CatalogSnapshot, database: DatabaseId) -> impl Iterator<Item = &TableRef> {
-    catalog
-        .tables()
-        .filter(move |table| catalog.schema_by_id(table.schema).is_some_and(|s| s.database == database))
 }
 
 impl Services {

@@ -2,9 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use meridian_catalog::{CatalogSnapshot, Object, TableId};
+use meridian_catalog::{CatalogReads, CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
 use meridian_exec::statements::Sample;
 use meridian_exec::{CompiledPoint, PlanInputs, RunProfile};
@@ -65,8 +66,10 @@ pub(crate) struct CachedPlan {
     /// The magnitudes of the probes under the settings that it was planned for, if a probe reads a setting.
     pub(crate) magnitudes: Option<Vec<Option<u8>>>,
     catalog_version: u64,
-    /// The last catalog version that invalidated plans.
-    plans_version: u64,
+    /// A [`CatalogSnapshot::plans_version`] at which the plan is known to be valid.
+    plans_version: AtomicU64,
+    /// What planning has read of a committed catalog. Without this, any schema change invalidates the plan.
+    catalog_reads: Option<CatalogReads>,
     /// The private catalog that was planned on, if any. It is compared by address, because after ROLLBACK another
     /// catalog may have the same version.
     private: Option<Weak<CatalogSnapshot>>,
@@ -122,7 +125,8 @@ impl CachedPlan {
             magnitudes: None,
             point,
             catalog_version: catalog.version(),
-            plans_version: catalog.plans_version(),
+            plans_version: catalog.plans_version().into(),
+            catalog_reads: None,
             private: private.map(Arc::downgrade),
             rows,
             formatted: Mutex::new(None),
@@ -174,7 +178,7 @@ impl CachedPlan {
         if let (Some(shape), Some((parsed, types)), true) = (&shape, &self.source, is_committed) {
             let sample = || Sample::of(&parsed.text, types, &self.planned, sender.catalog).map(Arc::new);
             // Version 0 is that of restored samples.
-            statistics.note_sample(shape, self.plans_version + 1, sample);
+            statistics.note_sample(shape, sender.catalog.plans_version() + 1, sample);
         }
         // A point query does not pass the cache at all, unless it reads stale.
         if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
@@ -247,8 +251,27 @@ impl CachedPlan {
         let is_exact = matches!(self.planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_));
         is_same
             && (!self.depends_on_present || self.present_version == catalog.present().map(|p| p.version()))
-            && self.plans_version == catalog.plans_version()
             && (!is_exact || self.catalog_version == catalog.version())
+            && (self.plans_version.load(Ordering::Relaxed) == catalog.plans_version()
+                || self.outlives_changes(catalog))
+    }
+
+    /// `true` if the catalog differs from the plan's only in what planning has not read.
+    #[cold]
+    fn outlives_changes(&self, catalog: &CatalogSnapshot) -> bool {
+        let holds = catalog.present().is_none()
+            && self.catalog_reads.as_ref().is_some_and(|reads| reads.hold_in(catalog));
+        if holds {
+            self.plans_version.store(catalog.plans_version(), Ordering::Relaxed);
+        }
+        holds
+    }
+
+    /// Lets a plan that has read one committed catalog outlive the changes of other objects.
+    pub(crate) fn depend_on(&mut self, reads: CatalogReads) {
+        let reads_past = self.present_version.is_some()
+            || self.source.as_ref().is_some_and(|(parsed, _)| parsed.has_past_queries());
+        self.catalog_reads = (self.private.is_none() && !reads_past).then_some(reads);
     }
 
     /// The version of the catalog that the plan was made on.

@@ -53,13 +53,16 @@ impl Session {
         } else {
             Vec::new()
         };
-        let magnitudes = magnitudes(&generic, &self.snapshot(), values, &settings);
+        let catalog = self.snapshot();
+        let magnitudes = magnitudes(&generic, &catalog, values, &settings);
         if magnitudes.iter().all(Option::is_none) || generic.magnitudes.as_ref() == Some(&magnitudes) {
             return Ok(generic);
         }
         let profile = self.client.settings.effective().profile.clone();
         let mut plans = generic.custom.lock();
-        // A custom plan may have read a setting that the generic one has not.
+        // A custom plan may have read a descriptor or a setting that the generic one has not.
+        let private = self.private_catalog();
+        plans.retain(|(_, plan)| plan.is_current(&catalog, private.as_ref()));
         if generic.is_planned_under(&profile) {
             plans.retain(|(_, plan)| plan.is_planned_under(&profile));
         }

@@ -68,7 +68,9 @@ fn check_tables(past: &CatalogSnapshot, present: &CatalogSnapshot, database: &st
         return Ok(());
     }
     let database = present.database(database).map(|d| d.id);
-    let changed = present.tables().find(|table| {
+    let mut changed =
+        present.changed_since(past).into_iter().filter_map(|id| present.table(meridian_catalog::TableId(id)));
+    let changed = changed.find(|table| {
         present.schema_by_id(table.schema).map(|schema| schema.database) == database
             && past.table(table.id).is_some_and(|then| then.version != table.version)
     });

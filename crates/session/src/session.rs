@@ -300,6 +300,18 @@ impl Session {
         types: &[DataType],
         values: &[meridian_datum::Datum],
     ) -> Result<CachedPlan, SqlError> {
+        let (plan, reads) = meridian_catalog::CatalogReads::record(|| self.make_plan(parsed, types, values));
+        let mut plan = plan?;
+        plan.depend_on(reads);
+        Ok(plan)
+    }
+
+    fn make_plan(
+        &self,
+        parsed: &Arc<ParsedStatement>,
+        types: &[DataType],
+        values: &[meridian_datum::Datum],
+    ) -> Result<CachedPlan, SqlError> {
         if let Some(t) = self.txn.open() {
             t.check_alone(parsed)?;
         }

@@ -65,7 +65,7 @@ impl Scheduler {
             return Ok(());
         }
         let mut declared: Vec<Declaration> =
-            catalog.tables().filter_map(|t| expiry::declaration(&catalog, t)).collect();
+            catalog.expiring_tables().filter_map(|t| expiry::declaration(&catalog, t)).collect();
         for tables in CronTables::all(&self.factory, &catalog) {
             match tables.declarations(None).await {
                 Ok(rows) => declared.extend(rows),

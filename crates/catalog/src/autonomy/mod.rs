@@ -79,7 +79,7 @@ pub struct Leases {
 impl CatalogSnapshot {
     /// The databases with regional autonomy, each with its regions and the length of their leases.
     pub fn autonomous(&self) -> impl Iterator<Item = (DatabaseId, &Regions, Duration)> {
-        self.databases().filter_map(|database| {
+        self.regional_databases().filter_map(|database| {
             let regions = database.notes.regions.as_ref()?;
             Some((database.id, regions, regions.autonomy?))
         })

@@ -264,7 +264,7 @@ impl TableDesc {
 impl CatalogSnapshot {
     /// The available tables of a database.
     pub fn available_tables(&self, database: DatabaseId) -> impl Iterator<Item = &TableRef> {
-        self.tables().filter(move |table| {
+        self.placed_tables().filter(move |table| {
             table.is_available() && self.schema_by_id(table.schema).is_some_and(|s| s.database == database)
         })
     }

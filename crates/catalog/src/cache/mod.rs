@@ -38,8 +38,8 @@ const ACQUIRE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 const ACQUIRE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 /// Pause after a standby could not read the catalog of its frontier.
 const FOLLOW_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
-/// Number of old snapshots cached for reads of the past.
-const HISTORY: usize = 4;
+/// Number of old snapshots cached for reads of the past. They share their unchanged descriptors.
+const HISTORY: usize = 8;
 /// Two refreshes may fail before statements have to wait. A commit tries to start with at least one refresh interval of
 /// its lease left.
 const REFRESHES_PER_LEASE: u64 = 3;
@@ -468,19 +468,30 @@ impl CatalogCache {
         if let Some(known) = self.state.read().confirmed_at(timestamp) {
             return Ok(Arc::clone(known));
         }
+        let site = self.site();
         let (txn, CatalogVersion { version, .. }) = self.in_force_at(timestamp).await?;
-        {
-            let (state, history) = (self.state.read(), self.history.lock());
-            let mut known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);
-            if let Some(snapshot) = known.find(|s| s.version() == version) {
-                return Ok(Arc::clone(snapshot));
+        // A change of sites may have given a known version's number to other contents.
+        let nearest = self.unless_changed(&site, |state| {
+            let history = self.history.lock();
+            let known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);
+            known.min_by_key(|known| known.version().abs_diff(version)).cloned()
+        });
+        let snapshot = Arc::new(match nearest.flatten() {
+            Some(known) if known.version() == version => return Ok(known),
+            Some(known) if known.version() < version => CatalogStore::load_after(&*txn, &known).await?,
+            Some(known) => {
+                let options =
+                    ReadOnlyOptions { bound: ReadBound::At(known.read_at()), single_operation: false };
+                CatalogStore::load_before(&*txn, &known, &*self.kv.begin_read_only(options)).await?
             }
-        }
-        let snapshot = Arc::new(CatalogStore::load(&*txn).await?);
-        let mut history = self.history.lock();
-        history.retain(|s| s.version() != version);
-        history.truncate(HISTORY - 1);
-        history.push_front(Arc::clone(&snapshot));
+            None => CatalogStore::load(&*txn).await?,
+        });
+        self.unless_changed(&site, |_| {
+            let mut history = self.history.lock();
+            history.retain(|s| s.version() != version);
+            history.truncate(HISTORY - 1);
+            history.push_front(Arc::clone(&snapshot));
+        });
         Ok(snapshot)
     }
 

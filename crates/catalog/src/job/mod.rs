@@ -16,12 +16,15 @@
 //! This module knows how jobs are kept. What they do is the executor's business.
 
 mod codec;
+mod removal;
 #[cfg(test)]
 mod tests;
 mod times;
 mod transition;
 mod walk;
 
+pub use removal::Removal;
+pub(crate) use removal::gather_removals;
 pub use times::Times;
 pub use transition::Transition;
 pub use walk::{Checkpoint, WalkParameter, WalkPlan};
@@ -68,7 +71,7 @@ pub enum JobWork {
         /// Indexes from this number on are the change's own.
         first_index: IndexId,
     },
-    /// Removes rows that nobody can reach any more.
+    /// Removes rows that nobody can reach any more. The fields are those of the first of its [`Job::removals`].
     Clean {
         /// Of which storage.
         storage: TableId,
@@ -341,7 +344,7 @@ pub struct Job {
     pub rest: Vec<Span>,
     /// Why it failed.
     pub error: Option<JobError>,
-    /// What a backup, a restore, a schedule or partitioned DML has to know besides; empty for other work.
+    /// What a backup, a restore, a schedule, a clean-up or partitioned DML has to know besides; empty for other work.
     pub plan: Bytes,
 }
 
@@ -454,6 +457,7 @@ impl Job {
         };
         let error = error.map(JobError::from);
         let rest = Vec::new();
-        Job { state, error, rest, transition: None, finished: Some(at), ..self.clone() }
+        let plan = if matches!(self.work, JobWork::Clean { .. }) { Bytes::new() } else { self.plan.clone() };
+        Job { state, error, rest, plan, transition: None, finished: Some(at), ..self.clone() }
     }
 }

@@ -142,7 +142,10 @@ impl PublicationDesc {
         catalog: &'a CatalogSnapshot,
     ) -> impl Iterator<Item = (&'a TableRef, Published<'a>)> {
         let published = |table: &'a TableRef| Some((table, self.publishes(catalog, table)?));
-        catalog.tables().filter_map(published).filter(|(table, published)| published.as_table == table.id)
+        catalog
+            .database_tables(self.database())
+            .filter_map(published)
+            .filter(|(table, published)| published.as_table == table.id)
     }
 
     /// The tables and schemas that it names.

@@ -27,8 +27,7 @@ impl CatalogSnapshot {
     pub fn guarded_as(&self, present: &CatalogSnapshot, why: Outdated) -> Option<CatalogSnapshot> {
         let mut changes = Vec::new();
         let mut put = |id: u32, descriptor, statistics| changes.push((id, Some(descriptor), statistics));
-        let all = || self.tables().map(|t| t.id.0).chain(self.objects().map(|o| o.id().0)).collect();
-        let ids = present.changed_since(self).unwrap_or_else(all);
+        let ids = present.changed_since(self);
         for table in ids.iter().filter_map(|id| self.table(crate::TableId(*id))) {
             let now = present.table(table.id);
             let narrow = |notes: &mut Notes| match now {
@@ -54,7 +53,7 @@ impl CatalogSnapshot {
                 put(object.id().0, Descriptor::Object(guarded), None);
             }
         }
-        for schema in self.schemas() {
+        for schema in ids.iter().filter_map(|id| self.schema_by_id(crate::SchemaId(*id))) {
             if let Some((owner, notes)) = self.guards(schema.id.into(), present, why, |_| {}) {
                 put(
                     schema.id.0,
@@ -63,7 +62,7 @@ impl CatalogSnapshot {
                 );
             }
         }
-        if changes.is_empty() && self.roles().iter().eq(present.roles().iter()) {
+        if changes.is_empty() && self.roles().differing(present.roles()).next().is_none() {
             return None;
         }
         Some(self.changed(self.version(), self.read_at(), changes).with_roles(present.roles().clone()))

@@ -9,7 +9,7 @@ mod predefined;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use grants::{GrantOptions, RoleGrant, RoleGrants};
@@ -17,9 +17,12 @@ pub use predefined::{DATABASE_OWNER, PUBLIC_OWNER};
 pub(crate) use predefined::{MAINTAIN, READ_ALL_DATA, WRITE_ALL_DATA};
 
 use meridian_datum::PostgresVersion;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 use crate::ids::{DatabaseId, ObjectId};
 use crate::objects::derived_oid;
+use crate::snapshot::count_visit;
+use crate::stamps::{Stamp, Stamps};
 use crate::store::CodecError;
 
 /// The role that there always is, and that nothing can be taken from.
@@ -232,8 +235,10 @@ impl Tie {
 /// The roles of a catalog. `root` and the predefined ones are always there.
 #[derive(Clone, Debug)]
 pub struct Roles {
-    roles: BTreeMap<RoleId, Arc<RoleDesc>>,
-    names: HashMap<String, RoleId>,
+    roles: RedBlackTreeMapSync<RoleId, Arc<RoleDesc>>,
+    names: HashTrieMapSync<String, RoleId>,
+    /// The last change of each role, by id.
+    revisions: Stamps,
 }
 
 impl Default for Roles {
@@ -244,17 +249,51 @@ impl Default for Roles {
 
 impl Roles {
     pub(crate) fn new(rows: impl IntoIterator<Item = RoleDesc>) -> Self {
-        let mut roles = Roles { roles: BTreeMap::new(), names: HashMap::new() };
-        for role in std::iter::once(RoleDesc::root()).chain(predefined::all()).chain(rows) {
-            roles.names.insert(role.name.clone(), role.id);
-            roles.roles.insert(role.id, Arc::new(role));
-        }
+        let (roles, names, revisions) = Default::default();
+        let mut roles = Roles { roles, names, revisions };
+        Self::built_in().chain(rows).for_each(|role| roles.insert(role));
         roles
+    }
+
+    fn built_in() -> impl Iterator<Item = RoleDesc> {
+        std::iter::once(RoleDesc::root()).chain(predefined::all())
+    }
+
+    fn insert(&mut self, role: RoleDesc) {
+        count_visit();
+        self.revisions.set(role.id.0, Stamp::next());
+        self.names.insert_mut(role.name.clone(), role.id);
+        self.roles.insert_mut(role.id, Arc::new(role));
+    }
+
+    /// These roles with other rows under some names. `None` stands for no row.
+    pub(crate) fn changed(&self, rows: BTreeMap<String, Option<RoleDesc>>) -> Roles {
+        let mut next = self.clone();
+        // All go first, because a renamed role keeps its id.
+        for old in rows.keys().filter_map(|name| self.named(name)) {
+            next.names.remove_mut(&old.name);
+            next.roles.remove_mut(&old.id);
+            next.revisions.remove(old.id.0);
+        }
+        let roles = rows
+            .into_iter()
+            .filter_map(|(name, row)| row.or_else(|| Self::built_in().find(|role| role.name == name)));
+        roles.for_each(|role| next.insert(role));
+        next
+    }
+
+    /// The roles that differ in `other`, or that only one side has.
+    pub fn differing(&self, other: &Roles) -> impl Iterator<Item = RoleId> {
+        self.revisions
+            .differing(&other.revisions)
+            .into_iter()
+            .map(RoleId)
+            .filter(|id| self.get(*id) != other.get(*id))
     }
 
     /// All of them, in order of id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<RoleDesc>> {
-        self.roles.values()
+        self.roles.values().inspect(|_| count_visit())
     }
 
     /// A role by name.
@@ -264,6 +303,7 @@ impl Roles {
 
     /// A role by id.
     pub fn get(&self, id: RoleId) -> Option<&Arc<RoleDesc>> {
+        count_visit();
         self.roles.get(&id)
     }
 

@@ -4,14 +4,13 @@
 //! its preconditions are checked again here: new names are free, changed objects are as they were planned on, parents
 //! exist, and dropped schemas and databases are empty.
 
-use std::collections::BTreeSet;
-
 use async_trait::boxed;
 use meridian_datum::UserKind;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
 
 use super::codec::{self, Descriptor};
+use super::journal::Difference;
 use super::{
     CatalogChange, CatalogError, ObjectKind, ROLES, column_key, corrupt, delete, descriptor_key, put,
     statistics_key,
@@ -32,17 +31,16 @@ struct Applier<'a> {
     required: Vec<(ObjectKind, u32)>,
     /// Dropped databases and schemas. They must be empty at the end.
     dropped: Vec<(ObjectKind, u32)>,
-    /// Ids whose descriptors or statistics have changed.
-    changed: BTreeSet<u32>,
+    changed: Difference,
 }
 
-/// Writes the changes in a transaction that has locked the version record. Returns the changed ids.
+/// Writes the changes in a transaction that has locked the version record.
 pub(super) async fn apply(
     txn: &dyn KvTxn,
     version: u64,
     planned_on: Option<u64>,
     changes: impl IntoIterator<Item = CatalogChange>,
-) -> Result<BTreeSet<u32>, CatalogError> {
+) -> Result<Difference, CatalogError> {
     let (required, dropped, changed) = Default::default();
     let mut applier = Applier { txn, version, planned_on, required, dropped, changed };
     for change in changes {
@@ -201,13 +199,13 @@ impl Applier<'_> {
                     let found = self.version - 1;
                     return Err(CatalogError::Outdated { id: ROLES, expected, found });
                 }
-                self.changed.insert(ROLES);
+                self.changed.add_role(&name);
                 delete(self.txn, SystemKey::Role(name)).await
             }
             CatalogChange::SetStatistics(id, found) => {
                 match self.read(ObjectKind::Relation, id.0).await {
                     Ok(_) => {
-                        self.changed.insert(id.0);
+                        self.changed.ids.insert(id.0);
                         for (column, record) in found.records() {
                             put(self.txn, column_key(id, column.0), record).await?;
                         }
@@ -235,12 +233,14 @@ impl Applier<'_> {
     }
 
     async fn put_role(&mut self, role: &RoleDesc) -> Result<(), CatalogError> {
-        self.changed.insert(ROLES);
+        self.changed.add_role(&role.name);
         put(self.txn, SystemKey::Role(role.name.clone()), role.encode(self.version)).await
     }
 
     /// Checks the conditions that need to hold only after the last change.
-    async fn finish(self) -> Result<BTreeSet<u32>, CatalogError> {
+    async fn finish(mut self) -> Result<Difference, CatalogError> {
+        self.required.sort_by_key(|(_, id)| *id);
+        self.required.dedup();
         for &(kind, id) in &self.required {
             self.read(kind, id).await?;
         }
@@ -300,7 +300,7 @@ impl Applier<'_> {
         self.required.extend(descriptor.home());
         self.required.extend(types_of(&descriptor));
         self.claim(&descriptor, &names_of(&descriptor)).await?;
-        self.changed.insert(descriptor.id());
+        self.changed.ids.insert(descriptor.id());
         put(self.txn, key, descriptor.encode(self.version)).await
     }
 
@@ -316,12 +316,12 @@ impl Applier<'_> {
         }
         let added: Vec<NameEntry> = after.into_iter().filter(|n| !before.contains(n)).collect();
         self.claim(&new, &added).await?;
-        self.changed.insert(new.id());
+        self.changed.ids.insert(new.id());
         put(self.txn, descriptor_key(new.id()), new.encode(self.version)).await
     }
 
     async fn remove(&mut self, old: &Descriptor) -> Result<(), CatalogError> {
-        self.changed.insert(old.id());
+        self.changed.ids.insert(old.id());
         for name in names_of(old) {
             delete(self.txn, name.key()).await?;
         }

@@ -237,15 +237,8 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
 }
 
 /// The ids whose descriptors differ between two committed catalogs.
-pub(super) fn differing(one: &CatalogSnapshot, other: &CatalogSnapshot) -> BTreeSet<u32> {
-    let mut ids = other.changed_since(one).unwrap_or_else(|| {
-        let mut all = BTreeSet::new();
-        for catalog in [one, other] {
-            all.extend(catalog.databases().map(|d| d.id.0).chain(catalog.schemas().map(|s| s.id.0)));
-            all.extend(catalog.tables().map(|t| t.id.0).chain(catalog.objects().map(|o| o.id().0)));
-        }
-        all
-    });
+pub(super) fn differing(one: &CatalogSnapshot, other: &CatalogSnapshot) -> Vec<u32> {
+    let mut ids = other.changed_since(one);
     ids.retain(|&id| {
         let version = |catalog: &CatalogSnapshot| catalog.table(TableId(id)).map(|t| t.version);
         let is_same_object = match (one.object(ObjectId(id)), other.object(ObjectId(id))) {
@@ -293,11 +286,6 @@ impl CatalogChange {
 }
 
 impl CatalogSnapshot {
-    /// The ids whose descriptors may differ from those of an older committed catalog, if that is known.
-    pub(crate) fn changed_since(&self, older: &CatalogSnapshot) -> Option<BTreeSet<u32>> {
-        self.recent.as_ref()?.between(older.version(), self.version())
-    }
-
     /// A copy of the descriptor with this id, unless it is dropped.
     pub(super) fn stored(&self, id: u32) -> Option<Descriptor> {
         let table = self.table(TableId(id)).map(|t| Descriptor::Table(Box::new((**t).clone())));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::boxed;
-use meridian_keys::{JobId, SystemKey};
+use meridian_keys::JobId;
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Gate;
 use rpds::{RedBlackTreeMapSync, VectorSync};
@@ -14,13 +14,13 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 use super::apply::{NameEntry, names_of};
 use super::claims::{Claims, differing};
 use super::{
-    CatalogChange, CatalogError, CatalogStore, CatalogVersion, Descriptor, ObjectKind, corrupt,
+    CatalogChange, CatalogError, CatalogStore, CatalogVersion, Descriptor, DroppedTable, ObjectKind, corrupt,
     descriptor_key,
 };
 use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, SchemaId, TableId};
-use crate::job::JobWork;
-use crate::role::{RoleDesc, Roles};
+use crate::job::{JobWork, gather_removals};
+use crate::role::RoleDesc;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// Uncommitted changes, and the catalog that results from them. Cheap to clone, for savepoints.
@@ -143,13 +143,15 @@ impl Draft {
         if !self.catalog.has(Gate::Catalog3) {
             super::gated::refuse_later_features(&changes)?;
         }
-        let (mut next, mut roles) = (BTreeMap::new(), Vec::new());
+        let (mut next, mut roles) = (BTreeMap::new(), BTreeMap::new());
         for change in &changes {
             match change {
                 CatalogChange::CreateRole(role) | CatalogChange::ReplaceRole(role) => {
-                    roles.push((role.name.clone(), Some((**role).clone())));
+                    roles.insert(role.name.clone(), Some((**role).clone()));
                 }
-                CatalogChange::DropRole(name) => roles.push((name.clone(), None)),
+                CatalogChange::DropRole(name) => {
+                    roles.insert(name.clone(), None);
+                }
                 CatalogChange::ReplaceTable(table) => {
                     let id = table.id.0;
                     let found = match next.get(&id) {
@@ -180,8 +182,8 @@ impl Draft {
         self.check_names(&next)?;
         let mut catalog = changed(&self.catalog, 1, next.iter());
         if !roles.is_empty() {
+            catalog = catalog.with_roles(self.catalog.roles().changed(roles.clone()));
             roles.into_iter().for_each(|(name, role)| self.roles.insert_mut(name, role));
-            catalog = self.with_roles(catalog);
         }
         self.catalog = Arc::new(catalog);
         next.into_iter().for_each(|(id, new)| self.descriptors.insert_mut(id, new));
@@ -223,18 +225,12 @@ impl Draft {
         })
     }
 
-    fn with_roles(&self, catalog: CatalogSnapshot) -> CatalogSnapshot {
-        let others = catalog.roles().iter().filter(|role| !self.roles.contains_key(&role.name));
-        let all: Vec<RoleDesc> =
-            others.map(|role| &**role).chain(self.roles.values().flatten()).cloned().collect();
-        catalog.with_roles(Roles::new(all))
-    }
-
     fn over(&self, base: &CatalogSnapshot) -> CatalogSnapshot {
         let bared: BTreeMap<u32, Option<Descriptor>> =
             self.bared(base).into_iter().map(|t| (t.id.0, Some(Descriptor::Table(Box::new(t))))).collect();
         let catalog = changed(base, self.steps.len() as u64, self.descriptors.iter().chain(&bared));
-        if self.roles.is_empty() { catalog } else { self.with_roles(catalog) }
+        let roles = self.roles.iter().map(|(name, role)| (name.clone(), role.clone())).collect();
+        if self.roles.is_empty() { catalog } else { catalog.with_roles(base.roles().changed(roles)) }
     }
 
     /// Lays the changes over another catalog, which has passed [`Draft::check`].
@@ -260,7 +256,9 @@ impl Draft {
         let (base, newest) = (plain.0.as_deref().unwrap_or(base), plain.1.as_deref().unwrap_or(newest));
         self.claims.check(base, newest)?;
         // One side has dropped or renamed a role, and the other has given it something.
-        let is_orphaning = base.roles().iter().any(|role| {
+        let roles =
+            base.roles().differing(newest.roles()).chain(base.roles().differing(self.catalog.roles()));
+        let is_orphaning = roles.filter_map(|id| base.roles().get(id)).any(|role| {
             let lacks =
                 |catalog: &CatalogSnapshot| catalog.roles().named(&role.name).is_none_or(|r| r.id != role.id);
             (lacks(newest) && self.descriptors.keys().any(|id| self.catalog.names_role(*id, role)))
@@ -285,12 +283,20 @@ impl Draft {
         Ok(())
     }
 
-    /// The steps as they apply to `newest`, where the transaction's scaffolds have used up versions and numbers.
+    /// The steps as they apply to `newest`.
     fn steps_on(&self, newest: &CatalogSnapshot) -> Vec<Vec<CatalogChange>> {
         let mut steps: Vec<Vec<CatalogChange>> = self.steps.iter().cloned().collect();
-        if self.source != Source::Block {
-            return steps;
+        if self.source == Source::Block {
+            self.replace_scaffolds(&mut steps, newest);
         }
+        if newest.has(Gate::Migrations5) {
+            gather_removals(&mut steps);
+        }
+        steps
+    }
+
+    /// Adapts the steps to `newest`, where the transaction's scaffolds have used up versions and numbers.
+    fn replace_scaffolds(&self, steps: &mut Vec<Vec<CatalogChange>>, newest: &CatalogSnapshot) {
         let bared = self.bared(newest);
         steps.push(bared.iter().map(|table| CatalogChange::ReplaceTable(Box::new(table.next()))).collect());
         for change in steps.iter_mut().flatten() {
@@ -304,7 +310,6 @@ impl Draft {
             }
         }
         steps.iter_mut().for_each(|step| step.retain(|change| !self.cleans_kept_index(change)));
-        steps
     }
 
     /// All changes that [`Draft::store`] would write on `newest`.
@@ -331,17 +336,25 @@ impl Draft {
     ) -> Result<CatalogVersion, CatalogError> {
         let mut steps = self.steps_on(newest);
         steps.iter_mut().flatten().for_each(complete);
+        let drops: Vec<_> = steps
+            .iter()
+            .flatten()
+            .filter_map(|change| DroppedTable::writes(change, newest))
+            .flatten()
+            .collect();
+        if !drops.is_empty() && newest.has(Gate::Migrations5) {
+            txn.write(drops).await?;
+        }
         if let Source::Lone { planned_on } = self.source {
             return CatalogStore::apply_planned(txn, planned_on, steps.remove(0)).await;
         }
-        let (mut stored, mut log) = CatalogStore::read_version(txn, Locking::EXCLUSIVE).await?;
+        let (mut stored, log) = CatalogStore::read_version(txn, Locking::EXCLUSIVE).await?;
         stored.version += 1;
-        let mut changed = BTreeSet::new();
+        let mut changed = super::journal::Difference::default();
         for step in steps {
-            changed.extend(super::apply::apply(txn, stored.version, None, step).await?);
+            changed.add(super::apply::apply(txn, stored.version, None, step).await?);
         }
-        log.note(stored.version, changed.into_iter().collect());
-        super::put(txn, SystemKey::CatalogVersion, super::codec::encode_version(stored, &log)).await?;
+        changed.store(txn, stored, log).await?;
         Ok(stored)
     }
 }

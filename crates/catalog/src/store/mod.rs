@@ -7,6 +7,8 @@
 //! Descriptor(id)                one descriptor (protobuf, see `codec`)
 //! Name { parent, name }         the id behind a name; the parent is a schema, a database, or 0 for databases
 //! CatalogVersion                the version number, its activation time, and the ids that recent versions changed
+//! CatalogJournal(version)       the ids and roles that a version changed (see `journal`)
+//! DroppedTable { name, table }  when a table was dropped (see `dropped`)
 //! CatalogFence                  the announced activation time of the next version (docs/decisions/0014)
 //! Statistics { table, column }  results of ANALYZE; column 0 is the table itself
 //! Job(id)                       the state of a background job (see `job`)
@@ -28,9 +30,11 @@ mod apply;
 mod claims;
 mod codec;
 mod draft;
+mod dropped;
 mod error;
 mod gated;
 mod history;
+mod journal;
 mod prefetch;
 mod scope;
 mod shifted;
@@ -51,6 +55,7 @@ use meridian_types::{Key, Span, Timestamp, Version, limits};
 pub use claims::Claims;
 pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
 pub use draft::Draft;
+pub use dropped::DroppedTable;
 pub use error::{CatalogError, ObjectKind};
 pub use history::SchemaChange;
 pub use prefetch::{Footprint, Prefetched};
@@ -285,14 +290,16 @@ impl CatalogStore {
     /// none.
     #[boxed]
     pub async fn load(txn: &dyn KvTxn) -> Result<CatalogSnapshot, CatalogError> {
-        let CatalogVersion { version, logs_changes, cluster, .. } = Self::version(txn).await?;
+        let (CatalogVersion { version, logs_changes, cluster, .. }, recent) =
+            Self::read_version(txn, Locking::SHARED).await?;
         let mut descriptors = Vec::new();
         for (key, value) in scan(txn, SystemKey::descriptors()).await? {
             descriptors.push(Descriptor::decode(&value).map_err(|e| corrupt(&key, &e))?);
         }
         let statistics = Self::statistics(txn, SystemKey::all_statistics()).await?;
         let read_at = txn.read_timestamp().unwrap_or(Timestamp::ZERO);
-        let snapshot = CatalogSnapshot::of(version, read_at, descriptors).with_statistics(statistics);
+        let mut snapshot = CatalogSnapshot::of(version, read_at, descriptors).with_statistics(statistics);
+        snapshot.recent = Some(Arc::new(recent));
         Ok(snapshot.with_gates(logs_changes, cluster).with_roles(Self::roles(txn).await?))
     }
 
@@ -334,55 +341,6 @@ impl CatalogStore {
             roles.push(RoleDesc::decode_changed(&name, &row).map_err(|e| corrupt(&key, &e))?.0);
         }
         Ok(Roles::new(roles))
-    }
-
-    /// Like [`CatalogStore::load`], but reads only the descriptors changed since `known`. Falls back to a full load if
-    /// the version record no longer lists all those changes.
-    #[boxed]
-    pub async fn load_after(
-        txn: &dyn KvTxn,
-        known: &CatalogSnapshot,
-    ) -> Result<CatalogSnapshot, CatalogError> {
-        let (found, changes) = Self::read_version(txn, Locking::SHARED).await?;
-        let is_comparable = known.version() > 0
-            && (known.logs_changes(), known.cluster()) == (found.logs_changes, found.cluster);
-        let changed = is_comparable.then(|| changes.between(known.version(), found.version)).flatten();
-        let Some(changed) = changed else { return Self::load(txn).await };
-        let mut next = Vec::with_capacity(changed.len());
-        let mut roles = None;
-        for id in changed {
-            if id == ROLES {
-                roles = Some(Self::roles(txn).await?);
-                continue;
-            }
-            let key = descriptor_key(id).encode();
-            let descriptor = match txn.get(key.clone(), Locking::SHARED).await? {
-                Some(bytes) => Some(Descriptor::decode(&bytes).map_err(|e| corrupt(&key, &e))?),
-                None => None,
-            };
-            let key = statistics_key(TableId(id)).encode();
-            let statistics = match &descriptor {
-                Some(Descriptor::Table(_)) => txn.get(key.clone(), Locking::SHARED).await?,
-                _ => None,
-            };
-            let statistics = statistics.map(|bytes| statistics::decode_table(&bytes));
-            let mut statistics = statistics.transpose().map_err(|e| corrupt(&key, &e))?;
-            // Most changes of a table keep its statistics, so reuse the known column records if they are current.
-            if let Some(found) = statistics.as_mut().filter(|found| found.has_records())
-                && !known.statistics(TableId(id)).is_some_and(|known| found.take_columns(known))
-            {
-                let span = SystemKey::statistics_of(KeyTableId::new(u64::from(id)));
-                *found = Self::statistics(txn, span).await?.pop().map(|(_, all)| all).unwrap_or_default();
-            }
-            next.push((id, descriptor, statistics.map(Arc::new)));
-        }
-        let read_at = txn.read_timestamp().unwrap_or(Timestamp::ZERO);
-        let mut snapshot = known.changed(found.version, read_at, next);
-        snapshot.recent = Some(Arc::new(changes));
-        Ok(match roles {
-            Some(roles) => snapshot.with_roles(roles),
-            None => snapshot,
-        })
     }
 
     /// Creates the databases `defaultdb`, `postgres` and `template1`, each with the schema `public`. Returns `false`
@@ -441,7 +399,7 @@ impl CatalogStore {
         planned_on: Option<u64>,
         changes: impl IntoIterator<Item = CatalogChange>,
     ) -> Result<CatalogVersion, CatalogError> {
-        let (mut stored, mut log) = Self::read_version(txn, Locking::EXCLUSIVE).await?;
+        let (mut stored, log) = Self::read_version(txn, Locking::EXCLUSIVE).await?;
         let found = stored.version;
         stored.version += 1;
         let changes: Vec<CatalogChange> = changes.into_iter().collect();
@@ -476,8 +434,7 @@ impl CatalogStore {
             }
             (applied, _) => applied?,
         };
-        log.note(stored.version, changed.into_iter().collect());
-        put(txn, SystemKey::CatalogVersion, codec::encode_version(stored, &log)).await?;
+        changed.store(txn, stored, log).await?;
         Ok(stored)
     }
 

@@ -119,6 +119,7 @@ impl<'a> Prefetched<'a> {
                         .insert(id.get() as u32, value.as_deref().unwrap_or_default().to_vec());
                 }
                 (Ok(SystemKey::Name { .. } | SystemKey::Job(_) | SystemKey::SchemaChange { .. }), _)
+                | (Ok(SystemKey::CatalogJournal(_) | SystemKey::DroppedTable { .. }), _)
                 | (_, None) => {}
                 _ => return Bytes::new(),
             }
@@ -168,8 +169,7 @@ impl CatalogStore {
     ) -> Option<(CatalogVersion, CatalogSnapshot)> {
         let records = VersionRecords::decode(records).ok()?;
         let (stored, changes) = codec::decode_version(&records.version).ok()?;
-        let has_same_gates = (known.logs_changes(), known.cluster()) == (stored.logs_changes, stored.cluster);
-        if known.version() == 0 || known.version() + 1 != stored.version || !has_same_gates {
+        if !stored.is_comparable(known) || known.version() + 1 != stored.version {
             return None;
         }
         let mut next = Vec::new();

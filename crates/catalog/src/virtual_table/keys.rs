@@ -84,6 +84,38 @@ impl VirtualTable {
         ["_schema", "schemaname", "namespace"].iter().any(|end| self.columns[column].name.ends_with(end))
     }
 
+    /// Whether all rows with a user's schema in this column are made from descriptors in that schema.
+    pub fn is_own_schema(&self, column: usize) -> bool {
+        let tables: &[&str] = match self.columns[column].name {
+            "table_schema" => &[
+                "tables",
+                "columns",
+                "views",
+                "table_constraints",
+                "key_column_usage",
+                "table_privileges",
+                "column_privileges",
+            ],
+            "constraint_schema" => &["table_constraints", "key_column_usage", "referential_constraints"],
+            "sequence_schema" => &["sequences"],
+            "trigger_schema" | "event_object_schema" => &["triggers"],
+            "schemaname" => &[
+                "pg_tables",
+                "pg_indexes",
+                "pg_views",
+                "pg_matviews",
+                "pg_policies",
+                "pg_stats",
+                "pg_stat_user_tables",
+                "pg_stat_user_indexes",
+            ],
+            "relnamespace" => &["pg_class"],
+            "connamespace" => &["pg_constraint"],
+            _ => &[],
+        };
+        self.source == VirtualSource::Catalog && tables.contains(&self.name)
+    }
+
     /// Whether a value of this column stands for one object or few. A kind, a flag or a schema may be that of nearly all.
     pub fn tells_objects_apart(&self, column: usize) -> bool {
         let own = &self.columns[column];

@@ -61,7 +61,7 @@ async fn compare(
     };
     let (mut seen, mut bytes, mut room, mut legends) = (Stamp::default(), 0, SHOWN_BYTES, Vec::new());
     for (storage, keys) in rows_by_storage(keys) {
-        let table = stmt.catalog.tables().find(|table| u64::from(table.storage.0) == storage);
+        let table = stmt.catalog.table_of_storage(storage);
         // Any other storage is the successor of a table that is being rewritten.
         let Some(table) = table else { continue };
         let ordinary =

@@ -62,7 +62,7 @@ pub fn timestamptz(t: Timestamp) -> Datum {
 fn table_of(stmt: &Statement, start: &Key) -> Datum {
     let Ok(parsed) = meridian_keys::IndexKey::parse(start.as_bytes()) else { return Datum::Null };
     let storage = parsed.table.get();
-    let table = stmt.catalog.tables().find(|t| u64::from(t.storage.0) == storage);
+    let table = stmt.catalog.table_of_storage(storage);
     table.map_or(Datum::Null, |t| text(&t.name))
 }
 

@@ -12,7 +12,7 @@ use crate::context::Statement;
 /// The table and the index that a key is of.
 fn place<'a>(stmt: &'a Statement, key: &Key) -> Option<(&'a TableDesc, &'a IndexDesc)> {
     let parsed = IndexKey::parse(key.as_bytes()).ok()?;
-    let table = stmt.catalog.tables().find(|t| u64::from(t.storage.0) == parsed.table.get())?;
+    let table = stmt.catalog.table_of_storage(parsed.table.get())?;
     Some((table, table.index(IndexId(parsed.index.get()))?))
 }
 

@@ -342,7 +342,7 @@ fn own_lock(stmt: &Statement, all: &[SessionStatus]) -> Vec<Datum> {
 /// The table whose rows a lock is about. System keys have none.
 fn table_of<'s>(stmt: &'s Statement, lock: &LockInfo) -> Option<(&'s TableRef, DatabaseId)> {
     let key = IndexKey::parse(lock.start.as_bytes()).ok()?;
-    let table = stmt.catalog.tables().find(|t| u64::from(t.storage.0) == key.table.get())?;
+    let table = stmt.catalog.table_of_storage(key.table.get())?;
     Some((table, stmt.catalog.schema_by_id(table.schema)?.database))
 }
 

@@ -7,7 +7,7 @@
 mod kept;
 mod whole;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID, VIRTUAL_SCHEMAS, VirtualSource, VirtualTable};
 use meridian_datum::{Batch, Column, Datum, Result};
@@ -34,8 +34,6 @@ const ROWS_PER_LOOKUP: usize = 16;
 pub(crate) struct CatalogRows {
     /// By the oids of the tables.
     tables: Mutex<Vec<((u32, Extent), Made)>>,
-    /// The number of tables in the snapshot.
-    schema_size: OnceLock<usize>,
     /// The rows that large objects add to `pg_description`.
     comments: OnceCell<Rows>,
     pub(crate) sums: OnceCell<crate::monitors::Sums>,
@@ -56,12 +54,11 @@ impl CatalogRows {
         });
         work(&mut tables[at].1)
     }
+}
 
-    /// Whether so many lookups cost less than making a whole table.
-    fn are_few(&self, lookups: usize, catalog: &CatalogSnapshot) -> bool {
-        let tables = || *self.schema_size.get_or_init(|| catalog.tables().count());
-        lookups <= LOOKUPS_FREE || lookups <= LOOKUPS_FREE + tables() / TABLES_PER_LOOKUP
-    }
+/// Whether so many lookups cost less than making a whole table.
+fn are_few(lookups: usize, catalog: &CatalogSnapshot) -> bool {
+    lookups <= LOOKUPS_FREE + catalog.table_count() / TABLES_PER_LOOKUP
 }
 
 /// Whether a condition allows no system schema. Rows about built-in objects name no other.
@@ -241,7 +238,7 @@ impl<'a> VirtualScanOp<'a> {
             all = kept::find(stmt, table, extent);
         }
         let look_up = |(column, values): &Fixed| {
-            let are_few = stmt.catalog_rows.are_few(lookups + values.len(), &stmt.catalog);
+            let are_few = are_few(lookups + values.len(), &stmt.catalog);
             let wanted = are_few.then_some((*column, values.as_slice()))?;
             virtual_rows_with(table, wanted, &stmt.catalog, &*stmt.session)
         };

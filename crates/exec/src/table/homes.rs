@@ -240,7 +240,7 @@ impl Search<'_> {
             let key = IndexKey::parse(places[at][0].as_bytes()).map_err(corrupted)?;
             let writer =
                 writers.entry((key.table.get(), key.index.get())).or_insert_with_key(|(storage, index)| {
-                    let table = catalog.tables().find(|table| u64::from(table.storage.0) == *storage)?;
+                    let table = catalog.table_of_storage(*storage)?;
                     let index =
                         table.index(IndexId(*index)).filter(|index| index.state == IndexState::Public)?;
                     IndexWriter::new(catalog, table, index).ok().filter(IndexWriter::has_claims)

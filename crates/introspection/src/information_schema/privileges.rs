@@ -100,7 +100,7 @@ impl<'a> Viewer<'a> {
     }
 
     fn schema(&self, id: SchemaId) -> Option<String> {
-        self.ctx.schemas().find(|s| s.id == id).map(|s| s.name.clone())
+        self.ctx.schema(id).map(|s| s.name.clone())
     }
 
     fn columns(&self, id: ObjectId) -> Vec<(ColumnId, String)> {

@@ -8,13 +8,16 @@ use std::sync::Arc;
 
 use meridian_catalog::directory::of_name;
 use meridian_catalog::{
-    CatalogSnapshot, Object, ObjectId, Part, TableId, TableRef, VirtualTable, virtual_tables,
+    CatalogSnapshot, Object, ObjectId, Part, SchemaId, TableId, TableRef, VirtualTable, virtual_tables,
 };
 use meridian_datum::Datum;
 use parking_lot::Mutex;
 
 use super::{Context, Rows, maker, rows_in};
 use crate::functions::{Scope, SessionInfo};
+
+/// Schemas get rows of their own while they have at most one in so many descriptors.
+const SCHEMAS_SHARE: usize = 4;
 
 /// The rows that are asked for.
 pub(super) struct Focus<'a> {
@@ -86,11 +89,14 @@ pub fn virtual_rows_with(
     snapshot: &CatalogSnapshot,
     session: &dyn SessionInfo,
 ) -> Option<Rows> {
-    let key = table.columns[column].key.filter(|_| table.is_key(column))?;
     let plain = snapshot.without_scaffolds();
     let snapshot = plain.as_deref().unwrap_or(snapshot);
     let mut focus =
         Focus { column, oids: BTreeSet::new(), names: HashSet::new(), descriptors: BTreeSet::new() };
+    if table.is_own_schema(column) {
+        return rows_of_schemas(table, focus, values, Context::new(Scope { snapshot, session }));
+    }
+    let key = table.columns[column].key.filter(|_| table.is_key(column))?;
     for value in values {
         let entries: Vec<u32> = match value {
             Datum::Int(oid) => {
@@ -115,26 +121,54 @@ pub fn virtual_rows_with(
     Some(rows_in(Context { focus: Some(&focus), ..Context::new(Scope { snapshot, session }) }, table))
 }
 
+/// The rows of some users' schemas. `None` for a large part of the catalog, since a whole table serves later statements too.
+fn rows_of_schemas<'a>(
+    table: &VirtualTable,
+    mut focus: Focus<'a>,
+    schemas: &'a [Datum],
+    ctx: Context<'_>,
+) -> Option<Rows> {
+    let (snapshot, most) = (ctx.scope.snapshot, ctx.scope.snapshot.size() / SCHEMAS_SHARE);
+    for value in schemas {
+        let schema = match value {
+            Datum::Int(oid) => {
+                focus.oids.insert(*oid);
+                ctx.schema(SchemaId(u32::try_from(*oid).ok()?))?
+            }
+            Datum::Text(name) => {
+                focus.names.insert(name);
+                snapshot.schema(ctx.database?, name)?
+            }
+            _ => return None,
+        };
+        if snapshot.contents(schema.id).nth(most - focus.descriptors.len()).is_some() {
+            return None;
+        }
+        focus.descriptors.extend(snapshot.contents(schema.id));
+    }
+    Some(rows_in(Context { focus: Some(&focus), has_built_ins: false, ..ctx }, table))
+}
+
 impl<'a> Context<'a> {
-    /// The tables that may have wanted rows, of all databases.
+    /// The tables that may have wanted rows. Some may be of other databases.
     pub(super) fn candidate_tables(self) -> Box<dyn Iterator<Item = &'a TableRef> + 'a> {
         let snapshot = self.scope.snapshot;
         match self.focus {
             Some(focus) => {
                 Box::new(focus.descriptors.iter().filter_map(move |id| snapshot.table(TableId(*id))))
             }
-            None => Box::new(snapshot.tables()),
+            None => Box::new(self.database.into_iter().flat_map(move |id| snapshot.database_tables(id))),
         }
     }
 
-    /// The other objects that may have wanted rows, of all databases.
+    /// The other objects that may have wanted rows. Some may be of other databases.
     pub(super) fn candidate_objects(self) -> Box<dyn Iterator<Item = &'a Object> + 'a> {
         let snapshot = self.scope.snapshot;
         match self.focus {
             Some(focus) => {
                 Box::new(focus.descriptors.iter().filter_map(move |id| snapshot.object(ObjectId(*id))))
             }
-            None => Box::new(snapshot.objects()),
+            None => Box::new(self.database.into_iter().flat_map(move |id| snapshot.database_objects(id))),
         }
     }
 

@@ -92,7 +92,12 @@ impl<'a> Context<'a> {
 
     /// The schemas of the session's database, without the virtual ones.
     pub(crate) fn schemas(self) -> impl Iterator<Item = &'a Arc<SchemaDesc>> {
-        self.scope.snapshot.schemas().filter(move |s| Some(s.database) == self.database)
+        self.database.into_iter().flat_map(move |id| self.scope.snapshot.database_schemas(id))
+    }
+
+    /// One of them by id.
+    pub(crate) fn schema(self, id: meridian_catalog::SchemaId) -> Option<&'a Arc<SchemaDesc>> {
+        self.scope.snapshot.schema_by_id(id).filter(|s| Some(s.database) == self.database)
     }
 
     /// The tables of the session's database with their schemas.

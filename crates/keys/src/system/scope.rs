@@ -52,6 +52,8 @@ impl SystemKey {
             SystemKey::Descriptor(_)
             | SystemKey::Name { .. }
             | SystemKey::CatalogVersion
+            | SystemKey::CatalogJournal(_)
+            | SystemKey::DroppedTable { .. }
             | SystemKey::Job(_)
             | SystemKey::Checkpoint(_)
             | SystemKey::LargeObjects(_)

@@ -250,7 +250,7 @@ impl Resolver<'_> {
                     "pg_temp" => meridian_catalog::SchemaId::TEMPORARY,
                     _ => snapshot.schema(database?, schema)?.id,
                 };
-                let tables = snapshot.tables().filter(|t| t.schema == schema);
+                let tables = snapshot.tables_in(schema);
                 // The indexes of partitions have names of their own.
                 let of = |t: &TableRef| {
                     let mut own = constraints_of(t, name);

@@ -46,7 +46,8 @@ impl Binder<'_> {
             return Ok(());
         }
         let all = snapshot.derived.get_or_make((0, kind as u32), || -> Result<_> {
-            let all: Vec<_> = snapshot.objects().filter_map(|object| definition(object.id().0)).collect();
+            let all: Vec<_> =
+                snapshot.text_search_objects().filter_map(|object| definition(object.id().0)).collect();
             Ok(Definitions((!all.is_empty()).then(|| kind.value(0, &all))))
         })?;
         if let Some(all) = &all.0 {

@@ -252,9 +252,8 @@ impl Made<'_> {
 
     /// The commands for the relations that a CREATE SCHEMA has made within it.
     fn commands_within(&self, schema: SchemaId) -> Vec<Vec<Datum>> {
-        let tables =
-            self.after.tables().filter(|t| t.schema == schema).map(|t| ("CREATE TABLE", t.id.into()));
-        let others = self.after.objects().filter(|o| o.head().schema == schema).filter_map(|o| match o {
+        let tables = self.after.tables_in(schema).map(|t| ("CREATE TABLE", t.id.into()));
+        let others = self.after.objects_in(schema).filter_map(|o| match o {
             Object::View(_) => Some(("CREATE VIEW", o.id())),
             Object::Sequence(_) if o.references().is_empty() => Some(("CREATE SEQUENCE", o.id())),
             _ => None,

@@ -334,21 +334,16 @@ impl DdlServices {
         names: &'a Names<'_>,
     ) -> BoxFuture<'a, Result<(Vec<Datum>, LostParts)>> {
         Box::pin(async move {
-            // The removal of a dropped table is a job, whose record is from just before the table was gone.
-            let jobs = self.jobs().await?;
-            let mut drops: Vec<&Job> =
-                jobs.iter().filter(|job| matches!(job.work, JobWork::Clean { forget: true, .. })).collect();
-            let has_name = |job: &Job| table.last() == Some(&job.table_name);
-            drops.sort_by_key(|job| std::cmp::Reverse((has_name(job), job.created)));
-            for job in drops {
-                let Some(id) = job.table else { continue };
-                let then = match self.catalog.at(job.created).await.map_err(catalog_error) {
-                    Err(error) if !has_name(job) && error.state == SqlState::SNAPSHOT_TOO_OLD => break,
+            for candidate in crate::drops::candidates(&*self.kv, table, names).await? {
+                let crate::drops::Candidate { id, existed_at, has_name } = candidate;
+                let then = match self.catalog.at(existed_at).await.map_err(catalog_error) {
+                    Err(error) if !has_name && error.state == SqlState::SNAPSHOT_TOO_OLD => break,
+                    Err(error) if error.state == SqlState::SNAPSHOT_TOO_OLD => return Err(forgotten(table)),
                     then => then?,
                 };
                 // A block may have renamed the table before it dropped it. Either name finds it.
                 let mut stored = table.to_vec();
-                if let (Some(last), Some(desc), true) = (stored.last_mut(), then.table(id), has_name(job)) {
+                if let (Some(last), Some(desc), true) = (stored.last_mut(), then.table(id), has_name) {
                     last.clone_from(&desc.name);
                 }
                 let name = name.or((stored != table).then_some(table));
@@ -357,7 +352,7 @@ impl DdlServices {
                 let found =
                     names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));
                 if found {
-                    let last = self.last_of(id, job.created).await?;
+                    let last = self.last_of(id, existed_at).await?;
                     let restored = async {
                         let (manifest, now) = (write::past(self, last).await?, self.committed().await?);
                         let mut plan = names.of_backup(&things, name, &manifest, names.database, &now)?;
@@ -375,7 +370,7 @@ impl DdlServices {
                     });
                 }
             }
-            let message = format!("no table \"{}\" was dropped in the last 24 hours", table.join("."));
+            let message = format!("no table \"{}\" was dropped within \"gc.ttl\"", table.join("."));
             Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint(
             "RESTORE TABLE ... FROM SYSTEM AS OF SYSTEM TIME '...' takes tables out of any moment that can be read.",
         ))

@@ -26,6 +26,8 @@ const KEEP: Duration = Duration::from_secs(24 * 3600);
 const KEEP_MAX: usize = 256;
 /// So many replaced storages and dropped indexes count as one dropped table, whose clean-up also changes the catalog.
 const STORAGES_PER_DROP: usize = 8;
+/// More waiting clean-up jobs than this are merged.
+const BACKLOG_MAX: usize = 4;
 /// Between far regions a clean-up waits so long for a pause in the schema changes. Each of its commits would cost the
 /// next change a round trip.
 const CLEAN_DEFERRAL_MAX: Duration = Duration::from_secs(30);
@@ -255,9 +257,7 @@ impl DdlServices {
                 JobWork::Rewrite { old, new, first_index } => {
                     rewrite::undo(self, running, old, new, first_index).await
                 }
-                JobWork::Clean { storage, index, forget, unread } => {
-                    clean::run(self, running, storage, index, forget, unread).await
-                }
+                JobWork::Clean { .. } => clean::run(self, running).await,
                 JobWork::Scaffold => crate::scaffold::undo_abandoned(self, running).await,
                 JobWork::Flag => crate::flags::run(self, running).await,
                 JobWork::Sweep => crate::sweep::run(self, running).await,
@@ -371,21 +371,29 @@ impl DdlServices {
         Ok(open.into_iter().find(|job| job.table.is_some_and(|table| tables.contains(&table))))
     }
 
-    /// Claims jobs that have no runner, with the clean-up of at most `room` dropped tables, and deletes old records. Every
+    /// Claims jobs that have no runner, with the clean-up of at most `room` drops, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
     pub fn adopt_jobs(&self, room: usize) -> BoxFuture<'_, Result<Vec<Job>>> {
         Box::pin(async move {
             let (now, trusted) =
                 (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
-            let (version, jobs) = (self.catalog.version(), self.jobs().await?);
+            let (version, mut jobs) = (self.catalog.version(), self.jobs().await?);
             // This spares the next schema change a round trip.
             if self.defers_claims() && !jobs.iter().any(Job::changes_table) {
                 self.pace.note_jobless(version);
             }
+            let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
+            let is_deferred = |job: &Job| is_migrating && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
+            let backlog: Vec<&Job> = jobs.iter().filter(|job| job.can_merge() && !is_deferred(job)).collect();
+            if backlog.len() > BACKLOG_MAX.max(room) {
+                clean::merge(self, &backlog).await?;
+                jobs = self.jobs().await?;
+            }
             let jobs = self.without_inherited(jobs).await?;
             let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
             over.sort_by_key(|job| std::cmp::Reverse(job.finished));
-            // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.
+            // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs
+            // before cluster version 5.
             let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
             for job in over {
                 let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
@@ -408,16 +416,15 @@ impl DdlServices {
             }
             let mut adopted = Vec::new();
             let mut cleans = 0;
-            let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
             for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
                 let weight = match job.work {
                     JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
                     JobWork::Clean { .. } => 1,
                     _ => 0,
                 };
-                let is_deferred =
-                    is_migrating && weight > 0 && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
-                if is_deferred || cleans + weight > room.saturating_mul(STORAGES_PER_DROP) {
+                if (weight > 0 && is_deferred(job))
+                    || cleans + weight > room.saturating_mul(STORAGES_PER_DROP)
+                {
                     continue;
                 }
                 cleans += weight;

@@ -11,7 +11,7 @@
 //! rewrite       is rolled back: the table is unlocked, and the statement fails
 //! partitioned   continues from its checkpoint, which each batch commits with its rows
 //! scaffold      is undone, because its transaction block is gone
-//! clean         starts again; data that is already deleted costs nothing
+//! clean         continues with the items of its last checkpoint
 //! backup        continues after the last complete file
 //! restore       starts again, and deletes what the dead node had loaded
 //! flag, sweep   start again; both leave all that is right as it is
@@ -275,6 +275,11 @@ impl Running {
     /// runner has ended the job or ever will.
     pub(crate) async fn confirm(&self) -> Result<()> {
         if self.heartbeat().await? == Some(JobState::Running) { Ok(()) } else { Err(lost()) }
+    }
+
+    /// Fails if the site has ceased to be the primary since the runner began. The job's change may have been rewound.
+    pub(crate) fn check_term(&self) -> Result<()> {
+        if self.services.catalog.term() == self.term { Ok(()) } else { Err(lost()) }
     }
 
     /// Stores the state that a later runner would need, under this runner's claim, and waits for the commit.

@@ -129,7 +129,8 @@ impl Background {
         if last.0 == catalog.version() {
             return last.1.clone();
         }
-        let names: Vec<String> = (catalog.tables().filter(|table| catalog.is_misplaced(table)))
+        let regional = catalog.regional_databases().flat_map(|database| catalog.database_tables(database.id));
+        let names: Vec<String> = (regional.filter(|table| catalog.is_misplaced(table)))
             .filter_map(|table| {
                 let schema = catalog.schema_by_id(table.schema)?;
                 let database = catalog.database_by_id(schema.database)?;

@@ -16,6 +16,9 @@ const LOOK_FOR_GATE: Duration = Duration::from_millis(500);
 /// How often it looks whether a trim is due.
 const LOOK_FOR_TRIM: Duration = Duration::from_secs(60);
 
+/// At every so many looks it also reads the records of dropped tables.
+const LOOKS_PER_DROPS: u64 = 60;
+
 impl Services {
     /// Runs until `shutdown` resolves. The server spawns it once per node.
     pub async fn keep_change_log(self: Arc<Self>, shutdown: impl Future<Output = ()> + Send) {
@@ -30,7 +33,7 @@ impl Services {
                 }
             }
             let mut trimmed = 0;
-            loop {
+            for look in 1_u64.. {
                 tokio::time::sleep(LOOK_FOR_TRIM).await;
                 // The history of schema changes grows only with the catalog's version.
                 let version = shared.catalog.version();
@@ -41,6 +44,12 @@ impl Services {
                             tracing::debug!(%error, "the history of schema changes was not trimmed")
                         }
                     }
+                }
+                if look.is_multiple_of(LOOKS_PER_DROPS)
+                    && let Err(error) =
+                        meridian_schema::trim_drops(&*shared.kv, shared.server.cluster.gc_ttl()).await
+                {
+                    tracing::debug!(%error, "the records of dropped tables were not trimmed");
                 }
                 if let Err(error) = trim_change_log(&*shared.kv, shared.server.cluster.gc_ttl()).await {
                     tracing::debug!(%error, "the change log could not be trimmed");

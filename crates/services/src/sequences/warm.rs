@@ -35,7 +35,7 @@ impl Warming {
             return;
         }
         let catalog = shared.catalog.latest();
-        if catalog.databases().all(|database| catalog.regions_with_counters(database.id).is_none()) {
+        if catalog.regional_databases().all(|database| catalog.regions_with_counters(database.id).is_none()) {
             return;
         }
         let Ok(mut progress) = self.0.clone().try_lock_owned() else { return };

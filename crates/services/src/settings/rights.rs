@@ -56,8 +56,10 @@ impl<'a> Setter<'a> {
     fn check_region(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
         let value = value.filter(|value| !value.is_empty() && name.eq_ignore_ascii_case("gateway_region"));
         let Some((region, geography)) = value.zip(self.geography) else { return Ok(()) };
-        let (own, regions) =
-            (geography.own_region(), self.catalog.databases().filter_map(|d| d.notes.regions.as_ref()));
+        let (own, regions) = (
+            geography.own_region(),
+            self.catalog.regional_databases().filter_map(|d| d.notes.regions.as_ref()),
+        );
         let mut known: BTreeSet<&str> =
             regions.flat_map(|regions| &regions.all).map(String::as_str).collect();
         known.extend(own.as_deref());

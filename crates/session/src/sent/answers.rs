@@ -117,8 +117,7 @@ pub async fn sweep_answers(shared: Arc<Services>) {
         let region =
             geography.own_region().filter(|_| geography.spans_regions() && catalog.has(Gate::Regions4));
         let (Some(region), Ok(now)) = (region.filter(is_first), shared.kv.trusted_time()) else { continue };
-        let databases: Vec<u32> =
-            catalog.databases().filter(|database| database.notes.regions.is_some()).map(|d| d.id.0).collect();
+        let databases: Vec<u32> = catalog.regional_databases().map(|d| d.id.0).collect();
         for database in databases {
             if let Err(error) = sweep(&*shared.kv, Home::of_database(database, &region), now).await {
                 tracing::info!(%error, database, "the answers of sent statements are swept later");

@@ -106,7 +106,8 @@ impl Txn {
             return false;
         };
         let catalog = lease.base();
-        catalog.tables().filter(|table| error.table.as_deref() == Some(&*table.name)).any(|table| {
+        let name = meridian_catalog::directory::of_name(error.table.as_deref().unwrap_or_default());
+        catalog.tables_with(name).filter(|table| error.table.as_deref() == Some(&*table.name)).any(|table| {
             let mut named =
                 table.foreign_keys.iter().filter(|key| error.constraint.as_deref() == Some(&*key.name));
             named.any(|key| catalog.is_checked_by_vote(table, key))

@@ -55,7 +55,7 @@ impl Txn {
         patience: Option<Duration>,
     ) -> Result<(), SqlError> {
         let Some(own) = self.scaffolds.as_ref().and_then(|scaffolds| scaffolds.job()) else { return Ok(()) };
-        let older = catalog.latest().tables().find_map(|table| {
+        let older = catalog.latest().scaffolded().find_map(|table| {
             table
                 .scaffold_job()
                 .filter(|job| *job < own && unfinished_change(table).message == conflict.message)

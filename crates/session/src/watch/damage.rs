@@ -10,7 +10,7 @@ pub(super) fn with_table(error: SqlError, catalog: &CatalogSnapshot) -> SqlError
         return error;
     };
     let storage = key.table.get();
-    let Some(table) = catalog.tables().find(|table| u64::from(table.storage.0) == storage) else {
+    let Some(table) = catalog.table_of_storage(storage) else {
         return error;
     };
     let message = format!("data of table \"{}\" is damaged, and no replica has a sound copy", table.name);

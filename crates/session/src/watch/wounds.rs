@@ -29,7 +29,7 @@ impl Client {
         let catalog = self.shared.catalog.latest();
         let table = wounder.key.as_deref().and_then(|key| {
             let storage = IndexKey::parse(key).ok()?.table.get();
-            Some((key, catalog.tables().find(|table| u64::from(table.storage.0) == storage)?))
+            Some((key, catalog.table_of_storage(storage)?))
         });
         let _ = match table {
             // Policies may hide the row from this client.

@@ -58,7 +58,7 @@ impl PublishedTables {
     pub(super) fn of(catalog: &CatalogSnapshot, wanted: &Wanted) -> Result<Self> {
         let publications = publications(catalog, wanted)?;
         let mut found: Vec<(&TableRef, Vec<Published<'_>>)> = Vec::new();
-        for table in catalog.tables().filter(|table| table.partitioning.is_none()) {
+        for table in catalog.database_tables(wanted.database).filter(|table| table.partitioning.is_none()) {
             let published: Vec<_> = publications.iter().filter_map(|p| p.publishes(catalog, table)).collect();
             if !published.is_empty() {
                 found.push((table, published));

@@ -159,7 +159,7 @@ impl Binder<'_> {
     /// The keying of a shape that has rows with their own layouts; `None` if no collation can matter.
     pub(super) fn own_keying(&self, layout: Datum, need: Need) -> Result<Option<Keying>> {
         let is_for_order = need == Need::Order;
-        let collations = self.ctx.snapshot.objects().filter_map(|object| match object {
+        let collations = self.ctx.snapshot.collating_objects().filter_map(|object| match object {
             Object::Collation(own) => Some((own.head.id.0, own.head.id.0)),
             Object::Type(own) => Some((own.head.id.0, own.head.notes.collation(Part::Whole)?)),
             _ => None,

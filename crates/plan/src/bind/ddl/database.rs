@@ -94,10 +94,10 @@ impl DdlBinder<'_> {
             || !database.notes.defaults.is_empty()
             || public.notes != Default::default()
             || snapshot
-                .schemas()
-                .any(|s| s.database == database.id && ![public.id, SchemaId::TEMPORARY].contains(&s.id))
-            || snapshot.tables().any(|t| t.schema == public.id)
-            || snapshot.objects().any(|o| snapshot.database_of(o) == Some(database.id))
+                .database_schemas(database.id)
+                .any(|s| ![public.id, SchemaId::TEMPORARY].contains(&s.id))
+            || snapshot.tables_in(public.id).next().is_some()
+            || snapshot.database_objects(database.id).next().is_some()
     }
 
     /// `ALTER DATABASE` with IS_TEMPLATE, ALLOW_CONNECTIONS and CONNECTION LIMIT.

@@ -269,7 +269,7 @@ impl DdlBinder<'_> {
                 || own.base().is_some_and(|base| is_within(base, oid, is_field))
                 || ty.fields().iter().any(|field| is_within(&field.ty, oid, true))
         }
-        for table in self.ctx.snapshot.tables() {
+        for table in self.ctx.snapshot.tables_holding(domain.id()) {
             if let Some(column) = table.columns.iter().find(|c| is_within(&c.ty, domain.id().oid(), false)) {
                 let (domain, table, column) = (&domain.head().name, &table.name, &column.name);
                 let message =
@@ -293,7 +293,7 @@ impl DdlBinder<'_> {
                 .map(|(column, _)| DomainColumn { table: table.clone(), column, check: None })
                 .collect::<Vec<_>>()
         };
-        self.ctx.snapshot.tables().flat_map(of_table).collect()
+        self.ctx.snapshot.tables_holding(id).flat_map(of_table).collect()
     }
 }
 

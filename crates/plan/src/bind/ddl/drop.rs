@@ -188,8 +188,8 @@ impl DdlBinder<'_> {
                 continue;
             };
             self.may_drop(&[schema.id.into()])?;
-            let tables = snapshot.tables().filter(|t| t.schema == schema.id).map(|t| t.id.into());
-            let objects = snapshot.objects().filter(|o| o.head().schema == schema.id).map(Object::id);
+            let tables = snapshot.tables_in(schema.id).map(|t| t.id.into());
+            let objects = snapshot.objects_in(schema.id).map(Object::id);
             let inside: Vec<ObjectId> = tables.chain(objects).collect();
             if let Some(&first) = inside.first().filter(|_| !cascade) {
                 let message = format!("cannot drop schema {name} because other objects depend on it");
@@ -375,7 +375,8 @@ impl DdlBinder<'_> {
         let is_referenced = |t: &TableRef| {
             t.foreign_keys.iter().any(|k| ObjectId::from(k.parent) == id && k.referenced.contains(&column))
         };
-        if self.ctx.snapshot.tables().any(is_referenced) {
+        let users = self.ctx.snapshot.users(id).iter();
+        if users.filter_map(|user| self.ctx.snapshot.table(TableId(user.from.0.0))).any(is_referenced) {
             let what =
                 format!("DROP ... CASCADE of a column of table {} that foreign keys refer to", table.name);
             return Err(SqlError::unsupported(what));

@@ -186,9 +186,9 @@ impl DdlBinder<'_> {
             "FUNCTION" | "PROCEDURE" | "ROUTINE" => Securable::Function,
             _ => return Vec::new(),
         };
-        let tables = snapshot.tables().filter(|t| t.schema == schema && wanted == Securable::Table);
+        let tables = snapshot.tables_in(schema).filter(|_| wanted == Securable::Table);
         let tables = tables.map(|t| Secured { id: t.id.into(), kind: wanted, name: t.name.clone() });
-        let objects = snapshot.objects().filter(|o| o.head().schema == schema && o.securable() == wanted);
+        let objects = snapshot.objects_in(schema).filter(|o| o.securable() == wanted);
         let objects = objects.filter(|o| match o {
             meridian_catalog::Object::Routine(r) => {
                 kind == "ROUTINE" || r.is_procedure == (kind == "PROCEDURE")

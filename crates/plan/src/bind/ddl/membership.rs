@@ -45,7 +45,14 @@ impl Edited {
 
     /// Gives the members of a role the memberships of `after`. `named` has the members that the catalog may lack.
     fn store(&mut self, roles: &Roles, named: &[Arc<RoleDesc>], before: &RoleGrants, after: &RoleGrants) {
-        let is_changed = |g: &&RoleGrant| !before.0.contains(*g) || !after.0.contains(*g);
+        let by_member = [before, after].map(|grants| {
+            let mut found: BTreeMap<RoleId, Vec<Membership>> = BTreeMap::new();
+            grants.0.iter().for_each(|g| found.entry(g.to).or_default().push(g.membership));
+            found
+        });
+        let is_changed = |g: &&RoleGrant| {
+            by_member.iter().any(|side| side.get(&g.to).is_none_or(|own| !own.contains(&g.membership)))
+        };
         let changed: BTreeMap<RoleId, RoleId> =
             before.0.iter().chain(&after.0).filter(is_changed).map(|g| (g.to, g.membership.of)).collect();
         for (to, of) in changed {
@@ -57,6 +64,16 @@ impl Edited {
             memberships.extend(after.0.iter().filter(|g| g.to == to).map(|g| g.membership));
         }
     }
+}
+
+/// The memberships that some members have in a role.
+fn grants_to(members: &[Arc<RoleDesc>], role: RoleId) -> RoleGrants {
+    let members: BTreeMap<RoleId, &[Membership]> =
+        members.iter().map(|member| (member.id, &member.memberships[..])).collect();
+    let all = members
+        .into_iter()
+        .flat_map(|(to, own)| own.iter().map(move |&membership| RoleGrant { to, membership }));
+    RoleGrants(all.filter(|grant| grant.membership.of == role).collect())
 }
 
 fn invalid(message: String) -> SqlError {
@@ -81,7 +98,12 @@ impl DdlBinder<'_> {
             self.check_admits(&role, verb)?;
             let members = m.members.iter().map(|name| self.role(name)).collect::<Result<Vec<_>>>()?;
             let by = self.grantor(&role, by.as_deref(), m.revoke)?;
-            let before = self.grants_in(role.id);
+            // Since PostgreSQL 16 a membership depends on those of its grantor.
+            let before = if self.rights_version().is_18() {
+                self.grants_in(role.id)
+            } else {
+                grants_to(&members, role.id)
+            };
             let mut grants = before.clone();
             if m.revoke {
                 self.revoke_role(&role, &members, by, m, &mut grants)?;

@@ -158,8 +158,8 @@ impl DdlBinder<'_> {
         }
         let mut dropped = self.with_users(&roots, cascade)?;
         let inside = |id: SchemaId| {
-            let tables = self.ctx.snapshot.tables().filter(move |t| t.schema == id).map(|t| t.id.into());
-            tables.chain(self.ctx.snapshot.objects().filter(move |o| o.head().schema == id).map(|o| o.id()))
+            let tables = self.ctx.snapshot.tables_in(id).map(|t| t.id.into());
+            tables.chain(self.ctx.snapshot.objects_in(id).map(|o| o.id()))
         };
         let is_dropped = |dropped: &Dropped, id: &ObjectId| {
             dropped.tables.iter().any(|t| ObjectId::from(t.id) == *id)

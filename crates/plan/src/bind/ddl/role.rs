@@ -326,11 +326,12 @@ impl DdlBinder<'_> {
         for s in snapshot.schemas() {
             note(&s.owner, &s.notes, Some(s.database) == here, format!("schema {}", s.name));
         }
-        for t in snapshot.tables() {
+        let is_named = |owner: &str, notes: &Notes| owner == role.name || notes.mention(role.id);
+        for t in snapshot.tables().filter(|t| is_named(&t.owner, &t.notes)) {
             let text = self.describe((t.id.into(), Part::Whole));
             note(&t.owner, &t.notes, in_schema(t.schema), text);
         }
-        for o in snapshot.objects() {
+        for o in snapshot.objects().filter(|o| is_named(&o.head().owner, &o.head().notes)) {
             let head = o.head();
             let text = self.describe((head.id, Part::Whole));
             note(&head.owner, &head.notes, in_schema(head.schema), text);

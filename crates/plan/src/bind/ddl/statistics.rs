@@ -58,7 +58,7 @@ fn kind_letters(kinds: &[String], parts: usize) -> Result<String> {
 impl DdlBinder<'_> {
     fn statistics_in(&self, schema: SchemaId, name: &str) -> Option<ObjectId> {
         let is_it = |o: &&Object| matches!(o, Object::Statistics(s) if s.head.schema == schema && s.head.name == name);
-        self.ctx.snapshot.objects().find(is_it).map(Object::id)
+        self.ctx.snapshot.objects_with(meridian_catalog::directory::of_name(name)).find(is_it).map(Object::id)
     }
 
     /// The statistics object that a name means.

@@ -363,7 +363,8 @@ impl Guarded {
     /// Locks the table of `key` for a write if it is small, as a tool's table of versions is.
     async fn lock_if_small(&self, key: &Key) -> Result<bool, KvError> {
         let catalog = self.state.lock().catalog.clone();
-        let table = catalog.tables().find(|table| storage_span(table).contains(key.as_bytes())).cloned();
+        let storage = meridian_keys::IndexKey::parse(key.as_bytes()).ok().map(|key| key.table.get());
+        let table = storage.and_then(|storage| catalog.table_of_storage(storage)).cloned();
         // Interleaved tables share their span.
         let Some(table) = table.filter(|t| t.interleave.is_none() && catalog.children(t.id).next().is_none())
         else {
