@@ -13,6 +13,7 @@ mod backups;
 mod block_ddl;
 mod budget;
 mod carry;
+mod catalog_size;
 mod claims;
 mod collations;
 mod constrain;
