@@ -253,7 +253,6 @@ impl CompiledPoint {
         for exclusion in self.writer.exclusions.iter().filter(|e| e.is_constrained_by(&self.changed)) {
             Box::pin(exclusion.check(stmt, &p.table, &new)).await?;
         }
-        stmt.session.note_written(p.table.id, 1);
         let rows = match &p.returning {
             None => None,
             Some(exprs) => {
@@ -310,7 +309,6 @@ impl CompiledPoint {
         self.writer.delete(key, &old, &mut writes)?;
         stmt.note_rows(&p.table, &self.writer, Written::Deleted(std::slice::from_ref(&old))).await?;
         stmt.write(writes).await?;
-        stmt.session.note_written(p.table.id, 1);
         let rows = match &p.returning {
             None => None,
             Some(exprs) => Some(Box::pin(ops::project(ctx, exprs, &table_batch(&p.table, &[old]))).await?),

@@ -313,6 +313,7 @@ impl RunContext {
             steering: Steering {
                 enabled: profile.plan_methods,
                 values: &[],
+                are_values_final: false,
                 settings: &[],
                 imports_rows: profile.imports_rows,
             },

@@ -37,6 +37,7 @@ impl Statement {
     pub(crate) fn count_rows(&self, table: &TableDesc, what: Use, rows: usize) {
         self.session.note_use(table.id, Usage::WHOLE, &[(what, rows as u64)]);
         if rows > 0 {
+            self.session.note_written(table.id, rows as u64);
             // A cascade may reach tables that the plan does not name.
             self.deferred.footprint(|footprint| footprint.note_written(table.id));
             self.deferred.note_written(&self.catalog, table);

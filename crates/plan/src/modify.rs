@@ -37,7 +37,7 @@ pub struct Modify {
     pub has_keys: bool,
     /// Where its rows go, for a partitioned table. Its rows have [`EXTRA_COLUMNS`] then, and `checks` are what the statement asks
     /// of them; the constraints are those of the partitions.
-    pub routing: Option<Box<Routing>>,
+    pub routing: Option<Arc<Routing>>,
 }
 
 impl Modify {

@@ -3,7 +3,10 @@
 //! A write to such a table works with rows that have, behind its columns, the oid of the partition where they lie and the row id
 //! by which that knows them, if it has no primary key ([`EXTRA_COLUMNS`]).
 
-use meridian_catalog::{PartitionMap, TableRef};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_catalog::{PartitionMap, TableId, TableRef};
 use meridian_datum::DataType;
 
 use crate::expr::Expr;
@@ -28,7 +31,7 @@ pub const UNREFERENCED_CHECK: &str = "\0unreferenced ";
 /// The name of the check that a table is empty before it becomes a view.
 pub const EMPTY_CHECK: &str = "\0empty";
 
-/// The partitions of a partitioned table, with all below them.
+/// The partitions that a write can reach, with those below them.
 #[derive(Clone, Debug)]
 pub struct Routing {
     /// The table itself. `None` for the parent of inheriting tables: it is the first leaf, and no row changes its table.
@@ -39,6 +42,38 @@ pub struct Routing {
     pub carried: Vec<DataType>,
     /// The partitions that have rows.
     pub leaves: Vec<Leaf>,
+    places: BTreeMap<TableId, usize>,
+}
+
+impl Routing {
+    pub(crate) fn new(
+        root: Option<Level>,
+        own_columns: usize,
+        carried: Vec<DataType>,
+        leaves: Vec<Leaf>,
+    ) -> Self {
+        let places = leaves.iter().enumerate().map(|(at, leaf)| (leaf.write.table.id, at)).collect();
+        Routing { root, own_columns, carried, leaves, places }
+    }
+
+    /// The place of a table among the leaves.
+    pub fn leaf_of(&self, table: TableId) -> Option<usize> {
+        self.places.get(&table).copied()
+    }
+
+    /// The partitioned tables.
+    pub fn levels(&self) -> impl Iterator<Item = &Level> {
+        let mut open: Vec<&Level> = self.root.iter().collect();
+        std::iter::from_fn(move || {
+            let level = open.pop()?;
+            for below in level.below.values() {
+                if let Below::Level(next) = below {
+                    open.push(next);
+                }
+            }
+            Some(level)
+        })
+    }
 }
 
 /// A partitioned table.
@@ -47,11 +82,11 @@ pub struct Level {
     /// The table.
     pub table: TableRef,
     /// Its partitions.
-    pub map: PartitionMap,
+    pub map: Arc<PartitionMap>,
     /// Its key, over the row of the table that is written.
     pub keys: Vec<Expr>,
-    /// What its partitions are, in the order of the map.
-    pub below: Vec<Below>,
+    /// The partitions that the write can reach, by their places in the map.
+    pub below: BTreeMap<usize, Below>,
 }
 
 /// A partition.

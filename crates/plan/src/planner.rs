@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
-use sqlparser::ast::{self, Statement};
+use sqlparser::ast;
+use sqlparser::ast::Statement;
 
 use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, Consumer, DdlBinder, Scope, variables_scope};
 use crate::ddl::{CopyDirection, Ddl};
@@ -134,7 +135,7 @@ pub fn plan_domain_check(ctx: &PlanContext<'_>, domain: &DataType) -> Result<Exp
 pub fn plan_routing(
     ctx: &PlanContext<'_>,
     table: &meridian_catalog::TableRef,
-) -> Result<Box<crate::partition::Routing>> {
+) -> Result<Arc<crate::partition::Routing>> {
     Binder::new(ctx, "").routing(table, false)
 }
 

@@ -164,6 +164,8 @@ pub struct Steering<'a> {
     pub enabled: EnabledMethods,
     /// The values that the parameters are expected to have; none for a generic plan.
     pub values: &'a [Datum],
+    /// The plan runs only with `values`, so it may leave out the partitions that they rule out.
+    pub are_values_final: bool,
     /// The values that `current_setting` is expected to give, such as the tenant in a policy.
     pub settings: &'a [CustomSetting],
     /// `import_rows`

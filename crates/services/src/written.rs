@@ -121,25 +121,21 @@ impl Services {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)
             };
-            for (table, rows) in self.written.take(few) {
-                // A partitioned table has its rows in others, each of which is looked at.
-                let tree = snapshot.partition_tree(table).into_iter().map(|t| t.id);
-                for id in std::iter::once(table).chain(tree) {
-                    let services = services.clone();
-                    let analyzing =
-                        services.pace.threads().spawn(async move { services.analyze_after(id, rows).await });
-                    let analyzed = tokio::select! {
-                        biased;
-                        () = &mut shutdown => return,
-                        analyzed = analyzing => analyzed,
-                    };
-                    if matches!(analyzed, Ok(Ok(true))) {
-                        self.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
-                        self.learner.note(&self.catalog.latest(), [id]);
-                    }
-                    if let Ok(Err(error)) = analyzed {
-                        tracing::debug!(%error, table = id.0, "a table was not analyzed");
-                    }
+            for (id, rows) in self.written.take(few) {
+                let services = services.clone();
+                let analyzing =
+                    services.pace.threads().spawn(async move { services.analyze_after(id, rows).await });
+                let analyzed = tokio::select! {
+                    biased;
+                    () = &mut shutdown => return,
+                    analyzed = analyzing => analyzed,
+                };
+                if matches!(analyzed, Ok(Ok(true))) {
+                    self.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
+                    self.learner.note(&self.catalog.latest(), [id]);
+                }
+                if let Ok(Err(error)) = analyzed {
+                    tracing::debug!(%error, table = id.0, "a table was not analyzed");
                 }
             }
         }

@@ -1,7 +1,8 @@
 //! Custom plans: plans of a prepared statement for particular values of parameters, or of custom settings.
 //!
 //! A statement keeps one plan for each order of magnitude of rows that its [conditions](meridian_plan::Probe) select.
-//! Most statements have no such condition, and use only their generic plan.
+//! Most statements have no such condition, and use only their generic plan. One whose values rule out many
+//! partitions is planned for each execution.
 
 use std::sync::Arc;
 
@@ -16,8 +17,28 @@ use crate::session::Session;
 /// Custom plans per statement. Further values get the generic plan.
 const PLANS_MAX: usize = 8;
 
-/// Plans by the magnitudes of their probes.
-pub(crate) type CustomPlans = Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>;
+/// Tables that the values must rule out, so that planning each execution costs less than running the generic plan.
+const PRUNED_MIN: usize = 32;
+/// Executions in a row whose values rule out fewer, after which a statement is no longer planned for them.
+const FUTILE_MAX: u8 = 5;
+
+/// The values of parameters that a plan is made for.
+#[derive(Clone, Copy)]
+pub(crate) enum Values<'a> {
+    /// They guide the estimates, and the plan is right for all others too.
+    Expected(&'a [Datum]),
+    /// The plan runs with no others.
+    Final(&'a [Datum]),
+}
+
+/// The custom plans of a statement.
+#[derive(Debug, Default)]
+pub(crate) struct CustomPlans {
+    /// By the magnitudes of their probes.
+    plans: Vec<(Vec<Option<u8>>, Arc<CachedPlan>)>,
+    /// The latest executions whose values ruled out too few partitions.
+    futile: u8,
+}
 
 /// The magnitude of each probe of a plan.
 pub(crate) fn magnitudes(
@@ -46,7 +67,22 @@ impl Session {
             return Ok(generic);
         }
         if choice == Choice::Custom {
-            return self.plan_with(parsed, types, values).map(Arc::new);
+            return self.plan_with(parsed, types, Values::Final(values)).map(Arc::new);
+        }
+        let tables = generic.planned.uses.len();
+        if tables > PRUNED_MIN
+            && !values.is_empty()
+            && !generic.has_read_clock
+            && generic.custom.lock().futile < FUTILE_MAX
+            && generic.is_planned_under(&self.client.settings.effective().profile)
+        {
+            let plan = self.plan_with(parsed, types, Values::Final(values))?;
+            let pays = plan.planned.uses.len() + PRUNED_MIN.max(tables / 2) <= tables;
+            let mut custom = generic.custom.lock();
+            custom.futile = if pays { 0 } else { custom.futile + 1 };
+            if plan.has_same_types(&generic) {
+                return Ok(Arc::new(plan));
+            }
         }
         let settings = if generic.magnitudes.is_some() {
             self.client.settings.lock().for_estimates()
@@ -59,7 +95,7 @@ impl Session {
             return Ok(generic);
         }
         let profile = self.client.settings.effective().profile.clone();
-        let mut plans = generic.custom.lock();
+        let plans = &mut generic.custom.lock().plans;
         // A custom plan may have read a descriptor or a setting that the generic one has not.
         let private = self.private_catalog();
         plans.retain(|(_, plan)| plan.is_current(&catalog, private.as_ref()));
@@ -72,7 +108,7 @@ impl Session {
         if plans.len() == PLANS_MAX {
             return Ok(generic.clone());
         }
-        let plan = Arc::new(self.plan_with(parsed, types, values)?);
+        let plan = Arc::new(self.plan_with(parsed, types, Values::Expected(values))?);
         // Settings may have changed what the text means since it was prepared.
         if !plan.has_same_types(&generic) {
             return Ok(generic.clone());

@@ -22,6 +22,7 @@ use crate::api::{Flow, ResultSink, SessionParams, TransactionStatus};
 use crate::cache::{CachedPlan, PlanCache};
 use crate::catalog_access::PastCatalog;
 use crate::client::{Client, LastTimestamps, Origin};
+use crate::custom::Values;
 use crate::factory::SessionFactory;
 use crate::held::SessionMemory;
 use crate::measure::StatementClock;
@@ -290,15 +291,15 @@ impl Session {
         parsed: &Arc<ParsedStatement>,
         types: &[DataType],
     ) -> Result<CachedPlan, SqlError> {
-        self.plan_with(parsed, types, &[])
+        self.plan_with(parsed, types, Values::Expected(&[]))
     }
 
-    /// Plans a statement, with estimates for these parameter values.
+    /// Plans a statement for these parameter values.
     pub(crate) fn plan_with(
         &self,
         parsed: &Arc<ParsedStatement>,
         types: &[DataType],
-        values: &[meridian_datum::Datum],
+        values: Values<'_>,
     ) -> Result<CachedPlan, SqlError> {
         let (plan, reads) = meridian_catalog::CatalogReads::record(|| self.make_plan(parsed, types, values));
         let mut plan = plan?;
@@ -310,8 +311,10 @@ impl Session {
         &self,
         parsed: &Arc<ParsedStatement>,
         types: &[DataType],
-        values: &[meridian_datum::Datum],
+        values: Values<'_>,
     ) -> Result<CachedPlan, SqlError> {
+        let are_values_final = matches!(values, Values::Final(_));
+        let (Values::Expected(values) | Values::Final(values)) = values;
         if let Some(t) = self.txn.open() {
             t.check_alone(parsed)?;
         }
@@ -322,7 +325,8 @@ impl Session {
         let settings = self.client.settings.lock().for_estimates();
         let (planned, defer, read, has_read_clock) =
             context.plan(&snapshot, &self.client.database, |ctx| {
-                let steering = meridian_plan::Steering { values, settings: &settings, ..ctx.steering };
+                let steering =
+                    meridian_plan::Steering { values, are_values_final, settings: &settings, ..ctx.steering };
                 let planned = meridian_exec::plan_statement(
                     &PlanContext { param_types: types, steering, ..ctx },
                     parsed,

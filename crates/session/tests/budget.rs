@@ -55,3 +55,53 @@ fn statements_by_key_keep_to_their_budgets() {
         assert!(fits, "{sql} has left its budget; the counts are {counted:?}");
     }
 }
+
+/// The least allocations of a statement on a table with so many partitions. `$1` is a literal unless it is prepared.
+fn allocations_among(partitions: usize, statements: &[(&str, bool)]) -> Vec<u64> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut session = runtime.block_on(async {
+        let mut session = World::new().await.session().await;
+        run(&mut session, "begin; create table t (k int, v int) partition by list (k)").await;
+        for k in 0..partitions {
+            run(&mut session, &format!("create table t{k} partition of t for values in ({k})")).await;
+        }
+        run(&mut session, "commit; insert into t values (1, 0)").await;
+        session
+    });
+    let mut sink = TextSink::default();
+    let mut least = Vec::new();
+    for &(sql, is_prepared) in statements {
+        runtime.block_on(async {
+            run(&mut session, "deallocate all").await;
+            session.parse("by key", sql, &[]).await.unwrap();
+            session.sync(&mut sink).await.unwrap();
+        });
+        let once = |turn: usize| {
+            let text = sql.replace("$1", "1").replace('7', &turn.to_string());
+            let heap = allocation_counter::measure(|| match is_prepared {
+                true => runtime.block_on(execute(&mut session, &mut sink)),
+                false => drop(runtime.block_on(run(&mut session, &text))),
+            });
+            heap.count_total
+        };
+        least.push((0..8).map(once).min().unwrap());
+    }
+    least
+}
+
+#[test]
+fn a_statement_allocates_nothing_for_other_partitions() {
+    let texts = [
+        "select v + 7 from t where k = $1",
+        "update t set v = 7 where k = $1",
+        "update t set k = k, v = 7 where k = $1",
+        "delete from t where k = $1 and v > 7 + 10",
+        "insert into t values ($1, 7)",
+        "insert into t values ($1 + floor(random()), 7)",
+    ];
+    let statements: Vec<_> = texts.into_iter().flat_map(|sql| [(sql, false), (sql, true)]).collect();
+    let [few, many] = [40, 160].map(|partitions| allocations_among(partitions, &statements));
+    for (statement, (own_few, own_many)) in statements.iter().zip(few.iter().zip(&many)) {
+        assert!(*own_many <= own_few + 30, "{statement:?}: {few:?} and {many:?}");
+    }
+}

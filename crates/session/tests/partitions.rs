@@ -134,3 +134,69 @@ async fn rows_find_their_partition_while_partitions_come_and_go() {
     let left = run(&mut s, "select a, tableoid::regclass, count(*) from p group by 1, 2").await;
     assert_eq!(left, "[a | tableoid | count]\n2 | d | 60\nSELECT 1\n");
 }
+
+#[tokio::test]
+async fn writes_end_alike_whether_or_not_all_partitions_are_bound() {
+    let mut script = vec![
+        "begin; create table p (a int, b text default 'x', v int, unique (a, b)) partition by list (a)"
+            .to_owned(),
+    ];
+    script.extend((1..40).map(|a| format!("create table p{a} partition of p for values in ({a})")));
+    script.extend(
+        [
+            "create table p0 partition of p for values in (0, null) partition by list (b)",
+            "create table x partition of p0 for values in ('x'); create table y partition of p0 default; commit",
+            "insert into p (a, v) values (0, 0), (1, 1), (null, 2), (2.6, 3)",
+            "insert into p values (0, 'z', 4), (1, 'x', 5) on conflict (a, b) do update set v = excluded.v",
+            "insert into p values (99)",
+            "update p set b = 'y' where a = 0 and b = 'x'",
+            "update p set a = a + 4 where a = 3",
+            "update p set v = q.v from p q where p.a = 7 and q.a = 1",
+            "delete from p where a = 99",
+            "prepare put as insert into p values ($1, $2, 6); execute put (8, 'x'); execute put (0, 'x')",
+            "prepare up as update p set v = v + 10 where a = $1; execute up (8); execute up (0); execute up (null)",
+            "create function of_a(int) returns setof p stable language sql as 'select * from p where a = $1'",
+            "prepare two as select v from of_a(7) union all select v from p where a = $1; execute two (8)",
+            "create function f() returns trigger language plpgsql as 'begin new.a := 20; return new; end'",
+            "create trigger f before update or insert on p8 for each row execute function f()",
+            "execute up (8)",
+            "execute put (8, 'moved')",
+            "select tableoid::regclass, * from p order by a, b",
+        ]
+        .map(str::to_owned),
+    );
+    let mut answers = [String::new(), String::new()];
+    for (prunes, answers) in ["on", "off"].into_iter().zip(&mut answers) {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        run(&mut s, &format!("set enable_early_pruning = {prunes}")).await;
+        for sql in &script {
+            *answers += &run_block(&mut s, sql).await;
+        }
+    }
+    assert_eq!(answers[0], answers[1]);
+    assert!(
+        answers[0].contains("p20 | 20 | x | 26") && answers[0].matches("ERROR").count() == 2,
+        "{}",
+        answers[0]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_written_partition_is_analyzed() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "create table p (a int, b int) partition by list (a); create table d partition of p default")
+        .await;
+    run(&mut s, "create table one partition of p for values in (1)").await;
+    run(&mut s, "insert into p select g % 2, g from generate_series(1, 80) g").await;
+    run(&mut s, "update p set b = 0 where a = 1; update p set b = 1 where a = 1").await;
+    let analyzed = "select relname from pg_stat_user_tables where autoanalyze_count > 0";
+    let is_done = async {
+        while run(&mut s, analyzed).await.ends_with("SELECT 0\n") {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    world.factory.services().clone().keep_statistics(is_done).await;
+    assert_eq!(run(&mut s, analyzed).await, "[relname]\none\nSELECT 1\n");
+}

@@ -176,10 +176,6 @@ impl<'t, 'a> Inserter<'t, 'a> {
     /// Writes the last batch. Returns the total number of rows written.
     pub(crate) async fn finish(&mut self, out: &mut Vec<Batch>) -> Result<u64> {
         self.flush(out).await?;
-        // Partitions count their own new rows. A count of their parent would have all of them analyzed.
-        if self.target.parts.is_none() || self.on_conflict.is_some() {
-            self.target.ctx.stmt.session.note_written(self.target.plan.table.id, self.affected);
-        }
         Ok(self.affected)
     }
 

@@ -48,8 +48,10 @@ impl Interplay {
         let writes_through = volatile().any(uses_written);
         let is_row_by_row = writes_through || stmt.planned.stride == Stride::WrittenRows;
         let mut interplay = Interplay { is_row_by_row, writes_through, hides_nested_writes: false };
-        let leaves = plan.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| &leaf.write.table);
-        for table in leaves.chain([&plan.table]) {
+        // Triggers are among the reasons for `has_keys`.
+        let leaves =
+            plan.routing.iter().flat_map(|routing| &routing.leaves).filter(|leaf| leaf.write.has_keys);
+        for table in leaves.map(|leaf| &leaf.write.table).chain([&plan.table]) {
             for trigger in catalog.triggers(table).iter() {
                 let Some((volatility, _)) = volatility(trigger.function) else { continue };
                 if trigger.is_of_rows && trigger.time == TriggerTime::Before {

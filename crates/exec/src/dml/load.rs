@@ -185,10 +185,7 @@ impl<T> Loader<T> {
                 target.note_rows(Written::Inserted(&rows)).await?;
             }
         }
-        for (table, rows) in counts {
-            stmt.session.note_written(table.id, rows as u64);
-            self.written += rows as u64;
-        }
+        self.written += counts.iter().map(|(_, rows)| *rows as u64).sum::<u64>();
         Ok(Vec::new())
     }
 }

@@ -389,8 +389,7 @@ impl<'a> ModifyOp<'a> {
         let target = Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(self.ctx, self.plan)? };
         target.check_replica_identity()?;
         // The statement does not see what its BEFORE STATEMENT triggers write, so it must not overwrite that.
-        let is_insert = matches!(self.plan.action, ModifyAction::Insert { .. });
-        if !is_insert {
+        if !matches!(self.plan.action, ModifyAction::Insert { .. }) {
             self.ctx.stmt.nested_writes.hold_rows();
         }
         target.call_statement_triggers(false).await?;
@@ -409,9 +408,6 @@ impl<'a> ModifyOp<'a> {
                 Box::pin(merge::run(&target, input, clauses, &mut self.out)).await?
             }
         };
-        if !is_insert {
-            self.ctx.stmt.session.note_written(self.plan.table.id, affected);
-        }
         target.call_statement_triggers(true).await?;
         self.end(affected).await
     }

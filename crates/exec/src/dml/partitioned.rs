@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use meridian_catalog::TableId;
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::Expr;
 use meridian_plan::modify::{ModifyAction, OnConflict};
@@ -16,8 +17,8 @@ use meridian_plan::partition::{Below, Leaf, Level, Routing};
 use meridian_types::Key;
 
 use super::insert::{FailedRow, insert_without_events};
-use super::upsert::{self, Touched};
-use super::{Inserter, TableRow, Target, Triggers, Upserted};
+use super::upsert::Touched;
+use super::{Inserter, TableRow, Target, Triggers, Upserted, upsert};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::walk::Moves;
@@ -61,8 +62,7 @@ impl<'a> Parts<'a> {
     /// The partition where a row that was read lies.
     pub(super) fn home(&self, row: &[Datum]) -> Result<usize> {
         let oid = row[self.routing.own_columns].as_int();
-        let is_home = |leaf: &Leaf| Some(i64::from(leaf.write.table.id.0)) == oid;
-        let found = self.routing.leaves.iter().position(is_home);
+        let found = oid.and_then(|oid| self.routing.leaf_of(TableId(u32::try_from(oid).ok()?)));
         found.ok_or_else(|| SqlError::internal("a row was read from a partition that is none"))
     }
 
@@ -74,9 +74,12 @@ impl<'a> Parts<'a> {
             let value = |e: &Expr| scope.datum(e, Row::Values(row));
             let key = level.keys.iter().map(value).collect::<Result<Vec<Datum>>>()?;
             let Some(at) = level.map.find(&key) else { return Err(self.homeless(level, &key)) };
-            match &level.below[at] {
-                Below::Leaf(leaf) => return Ok(*leaf),
-                Below::Level(next) => level = next,
+            match level.below.get(&at) {
+                Some(Below::Leaf(leaf)) => return Ok(*leaf),
+                Some(Below::Level(next)) => level = next,
+                None => {
+                    return Err(SqlError::internal("a row belongs to a partition that its plan has left out"));
+                }
             }
         }
     }
@@ -178,7 +181,7 @@ impl Target<'_> {
     ) -> Result<TableRow> {
         let parts = self.parts.as_ref().ok_or_else(|| SqlError::internal("the table has no partitions"))?;
         let mut row = TableRow::new();
-        let leaf = parts.routing.leaves.iter().position(|leaf| leaf.write.table.id == partition.id);
+        let leaf = parts.routing.leaf_of(partition.id);
         parts.raise(leaf.ok_or_else(|| SqlError::internal("the table lacks this partition"))?, own, &mut row);
         Ok(row)
     }

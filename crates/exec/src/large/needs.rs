@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use meridian_catalog::{Object, TableId};
 use meridian_datum::DataType;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
-use meridian_plan::partition::{Below, Level};
 use meridian_plan::physical::{AggregateCall, Aggregation, SetOpKind};
 use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
 
@@ -260,19 +259,13 @@ impl<'a> Search<'a> {
             *needed |= more;
         }
         let Some(routing) = &write.routing else { return Some(()) };
-        let mut levels: Vec<&Level> = routing.root.iter().collect();
-        while let Some(level) = levels.pop() {
+        for level in routing.levels() {
             // A row that moves to another partition takes its values along.
             let is_assigned = |e: &Expr| matches!(e, Expr::Column { index, .. } if assigned.as_ref().is_some_and(|a| a.contains(index)));
             if level.keys.iter().any(|key| key.any(&mut |e| is_assigned(e))) {
                 return None;
             }
             mark(needed, &level.keys);
-            for below in &level.below {
-                if let Below::Level(next) = below {
-                    levels.push(next);
-                }
-            }
         }
         for leaf in &routing.leaves {
             let own = |at: &usize| leaf.columns.iter().position(|place| *place == Some(*at));

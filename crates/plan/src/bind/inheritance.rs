@@ -127,7 +127,7 @@ impl Binder<'_> {
     }
 
     /// Plans the writes that take each row back to the table that it was read from.
-    pub(super) fn family_routing(&mut self, root: &TableRef) -> Result<Box<Routing>> {
+    pub(super) fn family_routing(&mut self, root: &TableRef) -> Result<Arc<Routing>> {
         let Family { members, carried } = Family::of(self.ctx.snapshot, root);
         let mut leaves = Vec::with_capacity(members.len());
         for (table, places) in members {
@@ -136,6 +136,6 @@ impl Binder<'_> {
                 ..self.leaf(root, &table, false)?
             });
         }
-        Ok(Box::new(Routing { root: None, own_columns: root.columns.len(), carried, leaves }))
+        Ok(Arc::new(Routing::new(None, root.columns.len(), carried, leaves)))
     }
 }

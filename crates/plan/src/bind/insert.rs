@@ -80,7 +80,7 @@ impl Binder<'_> {
                 self.behind_view(|b| b.policy_checks(&table, cols, PolicyCommand::Update, reads))?;
         }
         let view_checks = self.view_checks(&table, &new_cols)?;
-        let routing = routed.then(|| self.routing(&table, updates)).transpose()?;
+        let routing = routed.then(|| self.routing_of_new(&table, &input, &row, updates)).transpose()?;
         let action = LogicalAction::Insert { input, row, on_conflict };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))

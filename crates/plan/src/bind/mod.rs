@@ -95,6 +95,7 @@ mod recursive;
 mod resolver;
 mod returning;
 mod routine;
+mod routing;
 mod row;
 mod rows_from;
 mod sample;

@@ -1,5 +1,6 @@
-//! Reads and writes of partitioned tables, which expand to their partitions.
+//! Reads of partitioned tables, which expand to their partitions.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use meridian_catalog::{ColumnDesc, PartitionMap, Reader, TableRef};
@@ -11,23 +12,21 @@ use super::expr::{Clause, Cx};
 use super::from::{FromItem, named, table_columns, tableoid_column};
 use super::inheritance::Family;
 use super::scope::{FromScope, Scope, ScopeTable};
-use super::stored::bind_text;
 use super::{Binder, Resolver};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, LogicalSetOp, Rel};
-use crate::modify::{Check, InsertSource, Modify, ModifyAction};
 use crate::optimize::Place;
-use crate::partition::{Below, EXTRA_COLUMNS, Leaf, Level, PARTITION_CHECK, PARTITION_KEPT, Routing};
+use crate::partition::{EXTRA_COLUMNS, PARTITION_CHECK};
 use crate::physical::SetOpKind;
 
 impl Resolver<'_> {
     /// Adds the partitions of each table, without duplicates.
     pub(super) fn with_partitions(&self, tables: Vec<TableRef>) -> Vec<TableRef> {
-        let mut all: Vec<TableRef> = Vec::with_capacity(tables.len());
+        let (mut all, mut seen) = (Vec::with_capacity(tables.len()), HashSet::new());
         for table in tables {
             let below = self.ctx.snapshot.partition_tree(table.id).into_iter().cloned();
             for table in std::iter::once(table.clone()).chain(below) {
-                if !all.iter().any(|known| known.id == table.id) {
+                if seen.insert(table.id) {
                     all.push(table);
                 }
             }
@@ -107,7 +106,7 @@ impl Binder<'_> {
     }
 
     /// The map of a table, which is made once for each snapshot.
-    fn partition_map(&self, table: &TableRef) -> Result<Arc<PartitionMap>> {
+    pub(super) fn partition_map(&self, table: &TableRef) -> Result<Arc<PartitionMap>> {
         let snapshot = self.ctx.snapshot;
         let make = || PartitionMap::of(snapshot, table);
         let is_known = snapshot.table(table.id).is_some_and(|known| Arc::ptr_eq(known, table));
@@ -228,77 +227,6 @@ impl Binder<'_> {
             self.without_column_privileges(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
-
-    /// Plans the routing of rows to partitions. `updates` is `true` for ON CONFLICT DO UPDATE.
-    pub(crate) fn routing(&mut self, table: &TableRef, updates: bool) -> Result<Box<Routing>> {
-        if table.partitioning.is_none() {
-            return self.family_routing(table);
-        }
-        let mut leaves = Vec::new();
-        let root = self.routing_level(table, table, updates, &mut leaves)?;
-        Ok(Box::new(Routing {
-            root: Some(root),
-            own_columns: table.columns.len(),
-            carried: Vec::new(),
-            leaves,
-        }))
-    }
-
-    fn routing_level(
-        &mut self,
-        root: &TableRef,
-        table: &TableRef,
-        updates: bool,
-        leaves: &mut Vec<Leaf>,
-    ) -> Result<Level> {
-        let snapshot = self.ctx.snapshot;
-        let d = super::definition::definition_of(snapshot, root);
-        let texts = table.partitioning.as_ref().map(|p| p.texts(table)).unwrap_or_default();
-        let keys = texts.iter().map(|text| bind_text(snapshot, &d, text, Clause::IndexExpression));
-        let keys = keys.collect::<Result<_>>()?;
-        let map = PartitionMap::clone(&*self.partition_map(table)?);
-        let mut below = Vec::with_capacity(map.partitions().len());
-        for (partition, _) in map.partitions() {
-            self.effects.note_table(partition);
-            if partition.partitioning.is_some() {
-                below.push(Below::Level(Box::new(self.routing_level(root, partition, updates, leaves)?)));
-            } else {
-                below.push(Below::Leaf(leaves.len()));
-                leaves.push(self.leaf(root, partition, updates)?);
-            }
-        }
-        Ok(Level { table: table.clone(), map, keys, below })
-    }
-
-    pub(super) fn leaf(&mut self, root: &TableRef, table: &TableRef, updates: bool) -> Result<Leaf> {
-        let snapshot = self.ctx.snapshot;
-        let mut texts = table.write_checks();
-        if updates {
-            let own = snapshot.partition_condition(table, Reader::Planner)?;
-            texts.extend(own.map(|text| (PARTITION_KEPT.to_owned(), text)));
-        }
-        let mut checks = Vec::with_capacity(texts.len());
-        for (name, text) in texts {
-            let ast = crate::parse::parse_expression(&text)?;
-            let condition = self.without_column_privileges(|b| b.table_condition(table, &ast))?;
-            checks.push(Check { name, condition, of_view: false });
-        }
-        let mut concerned: Vec<_> = table.enforced_keys().map(|k| k.parent).collect();
-        concerned.extend(snapshot.keys_to_rows(table).into_iter().map(|(child, _)| child.id));
-        concerned.iter().for_each(|id| self.effects.note_use((*id).into()));
-        let write = Modify {
-            table: table.clone(),
-            action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
-            checks,
-            returning: None,
-            returns_old: None,
-            parent: table.interleave.and_then(|i| snapshot.table(i.parent).cloned()),
-            children: snapshot.children(table.id).cloned().collect(),
-            has_keys: !concerned.is_empty() || !snapshot.triggers(table).is_empty(),
-            routing: None,
-        };
-        Ok(Leaf { write, columns: places(root, table) })
-    }
 }
 
 /// The rows of a relation, and their columns.
@@ -310,16 +238,6 @@ pub(super) fn row_id(table: &TableRef) -> Option<usize> {
 }
 
 /// Whether the partitions of a table have one of its columns under the same name.
-fn is_shared(root: &TableRef, column: &ColumnDesc) -> bool {
+pub(super) fn is_shared(root: &TableRef, column: &ColumnDesc) -> bool {
     !column.hidden || root.is_region_column(column.id)
-}
-
-/// For each column of a partition the place in a row of the table above.
-fn places(root: &TableRef, leaf: &TableRef) -> Vec<Option<usize>> {
-    let row_id = row_id(leaf);
-    let place = |(at, column): (usize, &ColumnDesc)| match row_id {
-        Some(own) if own == at => Some(root.columns.len() + 1),
-        _ => root.columns.iter().position(|c| is_shared(root, c) && c.name == column.name),
-    };
-    leaf.columns.iter().enumerate().map(place).collect()
 }

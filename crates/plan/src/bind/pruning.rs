@@ -3,8 +3,10 @@
 //! Until then an empty relation with the table's columns stands in. So planning a lookup does not grow with the number
 //! of partitions.
 
+use std::borrow::Cow;
+
 use meridian_catalog::TableRef;
-use meridian_datum::Result;
+use meridian_datum::{Datum, Result};
 use meridian_kv_api::Locking;
 use sqlparser::ast;
 
@@ -51,6 +53,39 @@ impl Postponed {
 }
 
 impl Binder<'_> {
+    /// Whether partitions of `table` that the statement cannot touch stay unbound.
+    pub(super) fn prunes_early(&self, table: &TableRef) -> bool {
+        self.ctx.steering.enabled.has(crate::PlanMethod::EarlyPruning)
+            && table.partitioning.is_some()
+            && !self.verbatim
+            && self.findings.is_none()
+    }
+
+    /// The value that `e` has in every run of this plan.
+    pub(super) fn known_value(&self, e: &Expr) -> Option<Datum> {
+        match e {
+            Expr::Const(value, _) => Some(value.clone()),
+            // In the body of an inlined function, the parameters are the function's.
+            Expr::Param { index, .. }
+                if self.ctx.steering.are_values_final && self.ctx.variables.types().is_empty() =>
+            {
+                self.ctx.steering.values.get(*index).cloned()
+            }
+            Expr::Cast { input, from, to, context } if super::types::is_immutable_cast(from, to) => {
+                let value = self.known_value(input)?;
+                meridian_datum::fold(|| meridian_datum::cast(self.ctx.eval, value, from, to, *context)).ok()
+            }
+            _ => None,
+        }
+    }
+
+    fn put_known_values(&self, e: &mut Expr) {
+        match self.known_value(e) {
+            Some(value) => *e = Expr::Const(value, e.ty()),
+            None => e.for_each_child_mut(&mut |child| self.put_known_values(child)),
+        }
+    }
+
     /// Like [`Binder::all_partition_rows`], but the rows may be a stand-in.
     pub(super) fn postponed_rows(
         &mut self,
@@ -58,8 +93,7 @@ impl Binder<'_> {
         locking: Locking,
         for_update: bool,
     ) -> Result<Rows> {
-        let prunes = self.ctx.steering.enabled.has(crate::PlanMethod::EarlyPruning);
-        if !prunes || table.partitioning.is_none() || self.verbatim || self.findings.is_some() {
+        if !self.prunes_early(table) {
             return self.all_partition_rows(table, locking, for_update);
         }
         self.effects.note_table(table);
@@ -79,9 +113,13 @@ impl Binder<'_> {
     /// Replaces the stand-ins in `rel` by the partitions that may have rows for `conds`.
     pub(super) fn bind_postponed(&mut self, rel: &mut Rel, since: Since, conds: &[Expr]) -> Result<()> {
         for get in self.draft.postponed.tables.split_off(since.1) {
+            let mut conds = Cow::Borrowed(conds);
+            if self.ctx.steering.are_values_final {
+                conds.to_mut().iter_mut().for_each(|cond| self.put_known_values(cond));
+            }
             let mut inputs = Vec::new();
             let lock = (get.locking, get.for_update);
-            self.partition_rows((&get.table, Some((&get, conds))), &get.table, &[], lock, &mut inputs)?;
+            self.partition_rows((&get.table, Some((&get, &conds))), &get.table, &[], lock, &mut inputs)?;
             if !inputs.is_empty() {
                 let (mut rows, cols) = self.append(inputs);
                 rows.rename(&cols.into_iter().zip(get.cols.iter().copied()).collect());

@@ -45,6 +45,7 @@ impl Binder<'_> {
         self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
         self.bind_postponed(&mut rel, postponed, &selected)?;
+        let read = routed.then(|| super::routing::partitions_read(&rel));
         let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols, routed)?;
@@ -65,7 +66,7 @@ impl Binder<'_> {
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Update, reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
         let view_checks = self.view_checks(&table, &new_cols)?;
-        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
+        let routing = read.map(|read| self.routing_of_read(&table, &read, Some(&assignments))).transpose()?;
         let action = LogicalAction::Update { input: rel, old_cols, assignments };
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
@@ -98,6 +99,7 @@ impl Binder<'_> {
             selection => self.selection(selection, &table, &old_cols, &scope)?,
         };
         self.bind_postponed(&mut rel, postponed, &selected)?;
+        let read = routed.then(|| super::routing::partitions_read(&rel));
         let rows = Returned {
             changes: Changes::Deletes,
             table: &table,
@@ -115,7 +117,7 @@ impl Binder<'_> {
         let new_cols = old_cols.clone();
         let action = LogicalAction::Delete { input: rel, old_cols };
         let (checks, view_checks) = (Vec::new(), Vec::new());
-        let routing = routed.then(|| self.routing(&table, false)).transpose()?;
+        let routing = read.map(|read| self.routing_of_read(&table, &read, None)).transpose()?;
         let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
     }

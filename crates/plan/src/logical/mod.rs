@@ -159,7 +159,7 @@ pub(crate) struct LogicalModify {
     /// Further columns that `returning` may read, for a write that can update rows.
     pub(crate) change: Option<ChangeCols>,
     /// Routes rows to partitions, if the table is partitioned.
-    pub(crate) routing: Option<Box<Routing>>,
+    pub(crate) routing: Option<Arc<Routing>>,
 }
 
 /// The column ids by which RETURNING learns how a row was changed.

@@ -1,5 +1,7 @@
 //! Lowers INSERT, UPDATE, DELETE and MERGE.
 
+use std::sync::Arc;
+
 use meridian_catalog::TableRef;
 use meridian_datum::Result;
 
@@ -92,7 +94,7 @@ impl Lowerer<'_> {
         m: &LogicalModify,
         action: ModifyAction,
         checks: Vec<Check>,
-        routing: Option<Box<Routing>>,
+        routing: Option<Arc<Routing>>,
     ) -> Modify {
         Modify {
             table: m.table.clone(),
@@ -151,12 +153,12 @@ impl Lowerer<'_> {
     }
 
     /// Completes the routing with the ON CONFLICT action of each partition.
-    fn routing(&mut self, m: &LogicalModify) -> Result<Option<Box<Routing>>> {
+    fn routing(&mut self, m: &LogicalModify) -> Result<Option<Arc<Routing>>> {
         let Some(mut routing) = m.routing.clone() else { return Ok(None) };
         let LogicalAction::Insert { on_conflict: Some(conflict), .. } = &m.action else {
             return Ok(Some(routing));
         };
-        for leaf in &mut routing.leaves {
+        for leaf in &mut Arc::make_mut(&mut routing).leaves {
             let own = self.conflict_in(conflict, m, leaf)?;
             let source = InsertSource::Rows(Vec::new());
             leaf.write.action = ModifyAction::Insert { source, on_conflict: Some(own) };
