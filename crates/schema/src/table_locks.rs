@@ -42,7 +42,7 @@ pub struct Drained {
     locks: Arc<TableLocks>,
     tables: Vec<TableId>,
     /// The lock of the rows will not stop all writers.
-    lacks_key: bool,
+    stays_closed: bool,
     renewal: JoinSet<()>,
 }
 
@@ -50,7 +50,7 @@ impl Drained {
     /// Records that the rows are locked now.
     pub fn locked(self) {
         self.locks.tables.lock().extend(self.tables);
-        if self.lacks_key {
+        if self.stays_closed {
             self.locks.renewals.lock().push(self.renewal);
         }
     }
@@ -82,8 +82,22 @@ impl DdlServices {
                 }
             });
         }
-        let lacks_key = tables.iter().filter_map(|id| catalog.table(*id)).any(|table| table.hides_key());
-        Ok(Drained { locks, tables, lacks_key, renewal })
+        let stays_closed = tables.iter().filter_map(|id| catalog.table(*id)).any(|table| table.hides_key());
+        Ok(Drained { locks, tables, stays_closed, renewal })
+    }
+
+    /// Like [`Self::drain`], for a change that locks the tables of a tree one by one. The tables above `table` that the
+    /// transaction guards stay closed: a writer through them could hold the next table, and wait for this one.
+    pub(crate) async fn drain_with_parents(&self, table: TableId, txn: &dyn KvTxn) -> Result<Drained> {
+        let (catalog, mut tables, mut next) = (self.catalog.latest(), vec![table], 0);
+        while let Some(table) = tables.get(next).and_then(|id| catalog.table(*id)) {
+            let parents = catalog.partitioned_parent(table).into_iter().chain(catalog.parents_of(table));
+            tables.extend(parents.map(|parent| parent.id).filter(|id| self.scaffolding.guarded.contains(id)));
+            next += 1;
+        }
+        let mut drained = self.drain(tables, txn, LockWait::Wait).await?;
+        drained.stays_closed |= drained.tables.iter().any(|id| *id != table);
+        Ok(drained)
     }
 
     /// The tables that get a write barrier whatever the draft does to them: those that its block has locked, and those

@@ -78,7 +78,9 @@ impl<'a> Parts<'a> {
                 Some(Below::Leaf(leaf)) => return Ok(*leaf),
                 Some(Below::Level(next)) => level = next,
                 None => {
-                    return Err(SqlError::internal("a row belongs to a partition that its plan has left out"));
+                    return Err(SqlError::internal(
+                        "a row belongs to a partition that its plan has left out",
+                    ));
                 }
             }
         }

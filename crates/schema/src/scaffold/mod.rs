@@ -34,7 +34,6 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::{check_writable, unfinished_change};
 use meridian_exec::{Statement, sql_error};
 use meridian_keys::JobId;
-use meridian_kv_api::LockWait;
 use meridian_plan::ddl::Ddl;
 use parking_lot::Mutex;
 
@@ -311,7 +310,7 @@ impl DdlServices {
         });
         if let Method::Locking(obstacle) = &method {
             self.announce_locking(&site.host, obstacle).await?;
-            let drained = self.drain(vec![table.id], &*statement.txn, LockWait::Wait).await?;
+            let drained = self.drain_with_parents(table.id, &*statement.txn).await?;
             alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
             drained.locked();
             return Ok(outcome);

@@ -54,6 +54,7 @@ impl Txn {
         let scaffolding = Scaffolding {
             block: Some(self.scaffolds.get_or_insert_default().clone()),
             locked: self.guards.locked_tables(),
+            guarded: self.guards.tables(),
             ..services.scaffolding
         };
         let block = Some(self.attempt.changed_catalog.get_or_insert_with(begin).clone());

@@ -225,3 +225,22 @@ async fn two_blocks_index_two_tables_in_opposite_orders() {
         "t"
     );
 }
+
+#[tokio::test]
+async fn a_writer_goes_on_to_another_partition_while_a_rewrite_waits() {
+    let objects = "create type state as enum ('new'); create table p (id int primary key, s state) partition by list (id);
+        create table one partition of p for values in (1); create table two partition of p for values in (2)";
+    let rewrite = "alter type state rename value 'new' to 'open'; alter table p alter s type text";
+    for (first, second) in [(1, 2), (2, 1)] {
+        let insert = |id| format!("insert into p values ({id}, 'new')");
+        let (world, mut tool, mut app) = beside(LEVELS[0], objects, &insert(first)).await;
+        let mut other = open(&world, 3).await;
+        let goes_on = async {
+            until(&mut other, TOOL_WAITS, "{2}").await;
+            run(&mut app, &insert(second)).await;
+            run(&mut app, "commit").await;
+        };
+        tokio::join!(run(&mut tool, rewrite), goes_on);
+        assert_eq!(value(&mut tool, "select count(*) from p where s = 'open'").await, "2");
+    }
+}
