@@ -25,6 +25,7 @@ mod operators;
 mod outages;
 mod prepared;
 mod roads;
+mod samples;
 mod schema;
 mod sick_links;
 mod standby;

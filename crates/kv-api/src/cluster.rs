@@ -279,6 +279,11 @@ pub trait Cluster: Send + Sync {
         Ok(vec![crate::Holders { span, nodes: vec![self.local_node()] }])
     }
 
+    /// Asks a holder of `span` for the keys at ascending offsets, in bytes. Needs version 5 of the cluster.
+    async fn cut(&self, _node: NodeId, _span: Span, _offsets: Vec<u64>) -> Result<crate::Cuts, KvError> {
+        Ok(crate::Cuts::default())
+    }
+
     /// Sends a message about a distributed query to the executor of a node, which may be this one.
     async fn call_executor(&self, _node: NodeId, _message: bytes::Bytes) -> Result<bytes::Bytes, KvError> {
         Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })

@@ -67,6 +67,15 @@ pub struct Stretch {
     pub is_remote: bool,
 }
 
+/// The size of a span in one node's files, and the keys at given offsets within it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Cuts {
+    /// Rows that are only in memory do not count.
+    pub bytes: u64,
+    /// One for each offset, ascending; none if the node cannot tell.
+    pub keys: Vec<meridian_types::Key>,
+}
+
 /// The part of a span that lies in one shard, and the nodes that can read it locally.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Holders {

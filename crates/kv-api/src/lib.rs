@@ -44,7 +44,7 @@ pub use cluster::{
 pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogWritten};
 pub use earlier::EarlierRead;
 pub use error::{KvError, RetryReason, Wound};
-pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
+pub use fragment::{Cuts, FragmentPage, FragmentRequest, Holders, Stretch};
 pub use geography::{Geography, OneRegion};
 pub use hold::{Held, lock_writes};
 pub use lessee::{ChangeAttempt, FAR_ROUND_TRIP, Lessee};

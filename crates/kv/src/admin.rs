@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
-    ChangeAttempt, ClockInfo, Cluster, DataKeyInfo, FragmentPage, FragmentRequest, Holders, HotRange, Kv,
-    KvError, KvTxn, KvWrite, LeaseInfo, Lessee, LoadShape, LockInfo, LockWait, Locking, MoveInfo, NodeInfo,
-    ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo, Signal,
-    TransactionInfo, txn_name,
+    ChangeAttempt, ClockInfo, Cluster, Cuts, DataKeyInfo, FragmentPage, FragmentRequest, Holders, HotRange,
+    Kv, KvError, KvTxn, KvWrite, LeaseInfo, Lessee, LoadShape, LockInfo, LockWait, Locking, MoveInfo,
+    NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo,
+    Signal, TransactionInfo, txn_name,
 };
 use meridian_rpc::admin::CatalogNews;
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
@@ -117,6 +117,11 @@ pub trait NodeAdmin: Send + Sync {
     /// A node's statistics of statements. Simulated nodes tell nothing.
     async fn statements(&self, _node: NodeId) -> Result<Bytes, KvError> {
         Ok(Bytes::new())
+    }
+
+    /// See [`Cluster::cut`]. Simulated nodes have no files.
+    async fn cut(&self, _node: NodeId, _span: Span, _offsets: Vec<u64>) -> Result<Cuts, KvError> {
+        Ok(Cuts::default())
     }
 
     /// Has a node run a fragment.
@@ -484,6 +489,10 @@ impl Cluster for ClusterAdmin {
 
     async fn holders(&self, span: Span, anew: bool) -> Result<Vec<Holders>, KvError> {
         self.gateway.core.holders(span, anew).await
+    }
+
+    async fn cut(&self, node: NodeId, span: Span, offsets: Vec<u64>) -> Result<Cuts, KvError> {
+        self.nodes.cut(node, span, offsets).await
     }
 
     async fn call_executor(&self, node: NodeId, message: Bytes) -> Result<Bytes, KvError> {

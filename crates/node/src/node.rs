@@ -459,6 +459,11 @@ impl Node {
             .collect()
     }
 
+    /// The size of a span in the files, and the keys at ascending offsets within it. It may block.
+    pub fn cut(&self, span: &Span, offsets: &[u64]) -> (u64, Vec<Key>) {
+        self.inner.upkeep.cut(span, offsets)
+    }
+
     /// Makes the data engine durable and truncates logs now, instead of at the next interval.
     pub fn truncate_logs(&self) {
         self.inner.upkeep.truncate_logs(&self.inner, 1);

@@ -6,8 +6,8 @@
 //! ```
 
 use async_trait::async_trait;
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 pub use meridian_kv_api::{DataKeyInfo, SessionStatus, Signal, Usage};
-use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
@@ -474,6 +474,11 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// This node's statistics of statements: nothing, where it serves no SQL.
     fn statements(&self) -> bytes::Bytes {
         bytes::Bytes::new()
+    }
+
+    /// The keys at which a span reaches given sizes in this node's files.
+    async fn cut(&self, _span: Span, _offsets: Vec<u64>) -> Cuts {
+        Cuts::default()
     }
 
     /// Answers a question about this node's past, in a form that only the console reads.

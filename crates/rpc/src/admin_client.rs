@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::boxed;
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
-use meridian_types::{NodeId, Span, TxnId};
+use meridian_types::{Key, NodeId, Span, TxnId};
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -329,6 +329,14 @@ impl AdminClient {
     #[boxed]
     pub async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
         Ok(self.ask(self.client.get().statements(proto::StatementsRequest {})).await?.report)
+    }
+
+    /// The keys at which a span reaches given sizes in the node's files.
+    #[boxed]
+    pub async fn cut(&self, span: Span, offsets: Vec<u64>) -> Result<Cuts, AdminError> {
+        let request = proto::CutRequest { span: Some(span.into()), offsets };
+        let proto::CutReply { bytes, keys } = self.ask(self.client.get().cut(request)).await?;
+        Ok(Cuts { bytes, keys: keys.into_iter().map(Key::new).collect() })
     }
 
     /// Asks about the node's past. Returns `None` if its release keeps none.

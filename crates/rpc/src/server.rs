@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_loops::listener::Listener;
 use meridian_types::{NodeId, Span};
 use tonic::metadata::MetadataValue;
@@ -333,6 +333,15 @@ impl Admin for AdminService {
 
     async fn statements(&self, _: Request<proto::StatementsRequest>) -> Answer<proto::StatementsReply> {
         Ok(Response::new(proto::StatementsReply { report: self.0.statements() }))
+    }
+
+    async fn cut(&self, request: Request<proto::CutRequest>) -> Answer<proto::CutReply> {
+        let proto::CutRequest { span, offsets } = request.into_inner();
+        let Cuts { bytes, keys } = self.0.cut(span.map_or(Span::ALL, Span::from), offsets).await;
+        Ok(Response::new(proto::CutReply {
+            bytes,
+            keys: keys.into_iter().map(meridian_types::Key::into_bytes).collect(),
+        }))
     }
 
     async fn history(&self, request: Request<proto::HistoryRequest>) -> Answer<proto::HistoryReply> {

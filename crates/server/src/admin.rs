@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
     AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, DataKeyInfo, Departure, InitReply,
     JoinReply, JoinRequest, NodeAddress, NodeStatus, RecoverOptions, Rotation, SessionStatus, ShiftStatus,
@@ -50,6 +50,11 @@ pub(crate) trait Running: Send + Sync {
     fn usage(&self) -> Vec<Usage>;
     fn statements(&self) -> bytes::Bytes {
         bytes::Bytes::new()
+    }
+
+    /// Reads the indexes of files, and so may block.
+    fn cut(&self, _span: &Span, _offsets: &[u64]) -> Cuts {
+        Cuts::default()
     }
     fn settings(&self) -> Option<&ClusterSettings> {
         None
@@ -397,6 +402,14 @@ impl AdminHandler for Admin {
 
     fn statements(&self) -> bytes::Bytes {
         self.running().map(|running| running.statements()).unwrap_or_default()
+    }
+
+    async fn cut(&self, span: Span, offsets: Vec<u64>) -> Cuts {
+        let Ok(running) = self.running().cloned() else { return Cuts::default() };
+        // A session calls this on its loop. The loop's blocking threads may take it over, so they must not wait for the disk.
+        let (send, cuts) = tokio::sync::oneshot::channel();
+        std::thread::spawn(move || send.send(running.cut(&span, &offsets)).is_ok());
+        cuts.await.unwrap_or_default()
     }
 
     async fn history(&self, question: bytes::Bytes) -> Result<bytes::Bytes, AdminError> {

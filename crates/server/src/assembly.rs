@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
 use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
@@ -435,6 +435,11 @@ impl Running for RunningMember {
 
     fn statements(&self) -> bytes::Bytes {
         self.sessions.get().map(|sessions| StatementStore::report(sessions.services())).unwrap_or_default()
+    }
+
+    fn cut(&self, span: &Span, offsets: &[u64]) -> Cuts {
+        let (bytes, keys) = self.store.node.cut(span, offsets);
+        Cuts { bytes, keys }
     }
 
     fn history(&self) -> Option<Arc<History>> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::{
-    ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
-    Signal, Usage,
+    ClockInfo, ClockSourceInfo, Cuts, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo,
+    SessionStatus, Signal, Usage,
 };
 use meridian_member::health::Seen;
 use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
@@ -145,6 +145,10 @@ impl NodeAdmin for PeerNodes {
 
     async fn statements(&self, node: NodeId) -> Result<bytes::Bytes, KvError> {
         self.peer(node)?.statements().await.map_err(unavailable)
+    }
+
+    async fn cut(&self, node: NodeId, span: Span, offsets: Vec<u64>) -> Result<Cuts, KvError> {
+        self.peer(node)?.cut(span, offsets).await.map_err(unavailable)
     }
 
     async fn usage(&self, node: NodeId) -> Result<Vec<Usage>, KvError> {

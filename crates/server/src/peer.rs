@@ -6,8 +6,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use meridian_kv_api::trips::{self, Cause, Trip, Wait};
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_kv_api::trips::{Cause, Trip, Wait};
+use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest, trips};
 use meridian_rpc::AdminClient;
 use meridian_rpc::admin::{
     AdminError, AdminHandler, CatalogNews, NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
@@ -140,6 +140,10 @@ impl Peer {
 
     pub(crate) async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
         ask!(self, Cause::Call, |node| Ok(node.statements()), node.statements().await)
+    }
+
+    pub(crate) async fn cut(&self, span: Span, offsets: Vec<u64>) -> Result<Cuts, AdminError> {
+        ask!(self, Cause::Call, |node| Ok(node.cut(span, offsets).await), node.cut(span, offsets).await)
     }
 
     /// Returns `None` if the node's release keeps no history.

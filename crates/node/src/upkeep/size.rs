@@ -20,6 +20,8 @@ const HALVINGS: usize = 512;
 
 /// They end when no more than this part of the shard lies between the last two keys.
 const PRECISION: u64 = 256;
+/// A cut lies within so many bytes of its offset. The engine counts whole blocks, so it knows no better.
+const CUT_BYTES: u64 = 16 << 10;
 
 /// A size and when it was that.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +70,10 @@ impl Upkeep {
         let middle = middle(self.disk.reader(), |versions| self.disk.bytes_in(versions), &span);
         middle.inspect_err(|error| tracing::warn!(%error, "no key halves a shard")).ok().flatten()
     }
+
+    pub(crate) fn cut(&self, span: &Span, offsets: &[u64]) -> (u64, Vec<Key>) {
+        cut(|rows| self.disk.bytes_in(&version::versions_in(rows)), span, offsets, CUT_BYTES)
+    }
 }
 
 /// A key between two that is about as far from either.
@@ -88,6 +94,27 @@ fn between(low: &Key, high: &Key) -> Option<Key> {
     let digits = middle.to_be_bytes();
     let length = 16 - middle.trailing_zeros() as usize / 8;
     Some(Key::new([&high[..shared], &digits[..length]].concat()))
+}
+
+/// The size of a span, and the keys at ascending offsets. One bisection finds all, so they ascend even if files change
+/// meanwhile. An offset beyond the size counts as the last byte.
+fn cut(bytes_in: impl Fn(&Span) -> u64, span: &Span, offsets: &[u64], precision: u64) -> (u64, Vec<Key>) {
+    let Some(end) = span.end.clone() else { return (0, Vec::new()) };
+    let (bytes, mut keys) = (bytes_in(span), Vec::with_capacity(offsets.len()));
+    let mut open = vec![((span.start.clone(), 0), (end, bytes), offsets, 0)];
+    while let Some((low, high, offsets, halvings)) = open.pop() {
+        let is_wide = !offsets.is_empty() && high.1 - low.1 > precision && halvings < HALVINGS;
+        let Some(middle) = between(&low.0, &high.0).filter(|_| is_wide) else {
+            keys.extend(offsets.iter().map(|_| low.0.clone()));
+            continue;
+        };
+        let below = bytes_in(&Span::new(span.start.clone(), Some(middle.clone()))).clamp(low.1, high.1);
+        let (left, right) =
+            offsets.split_at(offsets.partition_point(|offset| (bytes - 1).min(*offset) < below));
+        open.push(((middle.clone(), below), high, right, halvings + 1));
+        open.push((low, (middle, below), left, halvings + 1));
+    }
+    (bytes, keys)
 }
 
 /// The first row of a span.
@@ -166,6 +193,17 @@ mod tests {
             assert!(low < middle && middle < high, "{low:?} {middle:?} {high:?}");
         }
         assert_eq!(between(&Key::copy_from(b"a"), &Key::copy_from(b"a\0")), None, "there is none");
+    }
+
+    #[test]
+    fn cuts_follow_the_bytes_and_not_the_keys() {
+        let children = |id| (0..if id == 7 { 1_000 } else { 1 }).map(move |child| row(id, Some(child)));
+        let rows: Vec<Key> = (0..1_000).flat_map(children).collect();
+        let below = |key: &Key| rows.partition_point(|row| row < key) as u64;
+        let (bytes, keys) =
+            cut(|span| below(span.end.as_ref().unwrap()), &user_span(), &[0, 500, 1_500, u64::MAX], 1);
+        assert_eq!((bytes, keys.iter().map(below).collect()), (1_999, vec![0, 500, 1_500, 1_998]));
+        assert_eq!(cut(|_| 0, &user_span(), &[u64::MAX], 1).1, [user_span().start]);
     }
 
     #[test]

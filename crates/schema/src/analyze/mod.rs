@@ -1,10 +1,11 @@
 //! ANALYZE: what tables have, for the planner and for whoever asks `pg_stats` (docs/decisions/0044).
 //!
-//! Every row is counted, each table at one timestamp, without locks and at the pace of schema changes. A sample of the rows
+//! Each table is read at one timestamp, without locks and at the pace of schema changes. A sample of the rows
 //! says what the columns are like. What is found is a version of the catalog; no plan is wrong for being older, so that
 //! nothing is announced and nobody waits.
 
 mod home;
+mod pieces;
 mod sample;
 mod summary;
 
@@ -17,15 +18,16 @@ use meridian_catalog::{
     TableId, TableRef, TableStatistics,
 };
 use meridian_datum::large::StandIn;
-use meridian_datum::{Datum, Result, SqlError};
+use meridian_datum::{Datum, Result, SqlError, is_key_type};
 use meridian_exec::for_schema::load_row;
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, sql_error, transact_sql};
 use meridian_kv_api::{Attempts, Locking, ScanRequest};
 use meridian_types::limits;
 
+use self::pieces::Spread;
 use self::sample::{Row, Sample};
-use crate::{DdlServices, backfill, catalog_error, placeholder};
+use crate::{DdlServices, catalog_error, placeholder};
 
 /// How much is found out about a column that says nothing else: so many common values and parts of a histogram.
 const TARGET: usize = 100;
@@ -37,6 +39,15 @@ const GROUP_COLUMNS_MAX: usize = 4;
 const COMBINED_MAX: usize = 8;
 const COMBINATIONS_MAX: usize = 250;
 const COMBINATION_BYTES_MAX: usize = 512;
+
+/// A sample of a table.
+struct Drawn {
+    /// The table's rows: counted if `every` is 1, and otherwise estimated.
+    rows: u64,
+    sampled: Vec<Row>,
+    /// One row in so many was read.
+    every: u64,
+}
 
 impl DdlServices {
     /// Finds out about tables: about all in `database` where none is named, and about all columns of those that `columns` does
@@ -155,10 +166,10 @@ impl DdlServices {
         let Some(table) = statement.catalog.table(id).cloned() else { return Ok(None) };
         let targets = targets(&table, wanted);
         let most = targets.iter().map(|(_, target)| *target).max().unwrap_or_default();
-        let sample = self.sample(&statement, &table, most * ROWS_PER_TARGET).await?;
-        let (rows, sampled) = sample.finish();
+        let Drawn { rows, sampled, every } = self.sample(&statement, &table, most * ROWS_PER_TARGET).await?;
         let total = rows as f64;
         let mut found = TableStatistics::of_rows(total);
+        let clustered = |spread: Spread<_>| spread.clustered_distinct(sampled.len(), total, every);
         // The columns of a row are decoded one after the other, so that a wide sample takes the memory of one column.
         for (ordinal, target) in targets {
             if sampled.is_empty() {
@@ -167,8 +178,12 @@ impl DdlServices {
             statement.checkpoint().await?;
             let column = &table.columns[ordinal];
             let values = read(&statement, &table, &[ordinal], &sampled)?;
+            let spread = (every > 1 && is_key_type(&column.ty)).then(|| spread(&values, &sampled));
             let values = values.into_iter().map(|mut row| row.remove(0)).collect();
-            let mut summary = summary::of_column(&column.ty, values, total, target);
+            let may_be_common =
+                |value: &Datum| spread.as_ref().is_none_or(|spread| spread.recurs(&vec![value.clone()]));
+            let mut summary = summary::of_column(&column.ty, values, total, target, &may_be_common);
+            summary.distinct = spread.and_then(clustered).unwrap_or(summary.distinct);
             summary.distinct = table.stated_distinct(column.id).unwrap_or(summary.distinct);
             found = found.with_column(column, &summary);
         }
@@ -177,8 +192,9 @@ impl DdlServices {
                 break;
             }
             statement.checkpoint().await?;
-            let values = comparable(read(&statement, &table, &columns, &sampled)?);
-            let distinct = summary::distinct(values, total);
+            let values = read(&statement, &table, &columns, &sampled)?;
+            let distinct = (every > 1).then(|| spread(&values, &sampled)).and_then(clustered);
+            let distinct = distinct.unwrap_or_else(|| summary::distinct(comparable(values), total));
             let columns = columns.iter().map(|ordinal| table.columns[*ordinal].id).collect();
             found.groups.push(GroupStatistics { columns, distinct });
         }
@@ -209,7 +225,7 @@ impl DdlServices {
         columns: &[usize],
         size: usize,
     ) -> Result<(u64, Vec<Vec<Datum>>)> {
-        let (rows, sampled) = self.sample(statement, table, size).await?.finish();
+        let Drawn { rows, sampled, .. } = self.sample(statement, table, size).await?;
         let mut values = read(statement, table, columns, &sampled)?;
         let columns: Vec<_> = columns.iter().map(|at| table.columns[*at].clone()).collect();
         for row in &mut values {
@@ -219,11 +235,14 @@ impl DdlServices {
     }
 
     /// Counts the rows of a table and draws some.
-    async fn sample(&self, statement: &Statement, table: &TableDesc, size: usize) -> Result<Sample> {
+    async fn sample(&self, statement: &Statement, table: &TableDesc, size: usize) -> Result<Drawn> {
         let keys = IndexReader::new(&statement.catalog, table, &table.primary, &[])?;
         let mut sample = Sample::new(size, u64::from(table.id.0));
-        for span in backfill::spans(self, &statement.catalog, table).await? {
-            let mut rest = Some(span);
+        let pieces = self.pieces(statement, table, size).await?;
+        let (every, mut rows) = (pieces.every, 0);
+        for piece in pieces.all {
+            sample.begin_piece();
+            let mut rest = Some(piece.span);
             while let Some(span) = rest {
                 statement.checkpoint().await?;
                 let limit = limits::SCAN_PAGE_ROWS;
@@ -231,14 +250,17 @@ impl DdlServices {
                 let page = statement.wait(statement.txn.scan(request)).await?;
                 for (key, value) in page.rows.iter() {
                     if keys.is_row(key)? {
-                        sample.meet(key, value);
+                        rows += if piece.is_certain { 1 } else { every };
+                        if !piece.is_certain || every == 1 || sample.below(every) == 0 {
+                            sample.meet(key, value);
+                        }
                     }
                 }
                 rest = page.resume;
                 self.pace.rest().await;
             }
         }
-        Ok(sample)
+        Ok(Drawn { rows, sampled: sample.finish().1, every })
     }
 }
 
@@ -330,4 +352,11 @@ fn read(
 fn comparable(mut rows: Vec<Vec<Datum>>) -> Vec<Vec<Datum>> {
     rows.retain(|row| row.iter().all(|value| StandIn::of(value).is_none()));
     rows
+}
+
+/// Pairs the values that can be compared with the pieces of their rows.
+fn spread(values: &[Vec<Datum>], sampled: &[Row]) -> Spread<Vec<Datum>> {
+    let is_known = |row: &[Datum]| row.iter().all(|value| !value.is_null() && StandIn::of(value).is_none());
+    let known = values.iter().zip(sampled).filter(|(values, _)| is_known(values));
+    Spread::new(known.map(|(values, row)| (values.clone(), row.piece)).collect())
 }

@@ -8,6 +8,8 @@ const BYTES_MAX: usize = 32 << 20;
 pub(super) struct Row {
     /// How many rows came before it.
     position: u64,
+    /// The number of the piece that it was read in.
+    pub(super) piece: usize,
     pub(super) key: Box<[u8]>,
     pub(super) value: Box<[u8]>,
 }
@@ -25,23 +27,29 @@ pub(super) struct Sample {
     size: usize,
     bytes: usize,
     met: u64,
+    piece: usize,
     /// A seed of the table's makes the sample of the same rows the same.
     random: u64,
 }
 
 impl Sample {
     pub(super) fn new(size: usize, seed: u64) -> Self {
-        Sample { rows: Vec::new(), size, bytes: 0, met: 0, random: seed }
+        Sample { rows: Vec::new(), size, bytes: 0, met: 0, piece: 0, random: seed }
     }
 
     /// A number below `end` (SplitMix64).
-    fn below(&mut self, end: u64) -> u64 {
+    pub(super) fn below(&mut self, end: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         // The upper half of the product is even over the range, but for one part in 2^64.
         ((u128::from(z ^ (z >> 31)) * u128::from(end)) >> 64) as u64
+    }
+
+    /// The next rows are no neighbours of the last.
+    pub(super) fn begin_piece(&mut self) {
+        self.piece += 1;
     }
 
     /// The next row.
@@ -52,7 +60,7 @@ impl Sample {
         if place >= self.size {
             return;
         }
-        let row = Row { position, key: key.into(), value: value.into() };
+        let row = Row { position, piece: self.piece, key: key.into(), value: value.into() };
         self.bytes += row.bytes();
         match self.rows.get_mut(place) {
             Some(old) => self.bytes -= std::mem::replace(old, row).bytes(),

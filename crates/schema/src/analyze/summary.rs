@@ -18,7 +18,13 @@ struct Run {
 }
 
 /// What `values`, those of a sample in the order of the primary key, say of a column of a table of `total` rows.
-pub(super) fn of_column(ty: &DataType, values: Vec<Datum>, total: f64, target: usize) -> ColumnStatistics {
+pub(super) fn of_column(
+    ty: &DataType,
+    values: Vec<Datum>,
+    total: f64,
+    target: usize,
+    may_be_common: &dyn Fn(&Datum) -> bool,
+) -> ColumnStatistics {
     let sampled = values.len() as f64;
     let mut present: Vec<(Datum, usize)> =
         values.into_iter().enumerate().map(|(at, v)| (v, at)).filter(|(v, _)| !v.is_null()).collect();
@@ -42,7 +48,8 @@ pub(super) fn of_column(ty: &DataType, values: Vec<Datum>, total: f64, target: u
     let repeated = runs.iter().filter(|r| r.count > 1).count();
     let once = runs.len() - repeated + wide;
     found.distinct = estimate(runs.len() + wide, once, all as f64, sampled, total, null_fraction);
-    let mut common: Vec<&Run> = runs.iter().filter(|r| r.count > 1).collect();
+    let mut common: Vec<&Run> =
+        runs.iter().filter(|r| r.count > 1 && may_be_common(&present[r.value].0)).collect();
     common.sort_by_key(|r| std::cmp::Reverse(r.count));
     let is_whole = common.len() == runs.len() && wide == 0 && found.distinct > 0.0 && common.len() <= target;
     common.truncate(target);
@@ -83,22 +90,24 @@ fn runs(sorted: &[(Datum, usize)]) -> Vec<Run> {
         .collect()
 }
 
-/// Distinct values of the table, from those of its sample and from how many of these came once: the estimator Duj1 of Haas
-/// and Stokes.
+/// Distinct values of the table, from those of its sample and from how many of these came once.
 fn estimate(distinct: usize, once: usize, present: f64, sampled: f64, total: f64, null_fraction: f64) -> f64 {
-    let (d, f1) = (distinct as f64, once as f64);
     if once == distinct {
         // No value came twice: they are a key, or nearly.
         return -(1.0 - null_fraction);
     }
-    let guess = if once == 0 {
-        d
-    } else {
-        let all = total * present / sampled;
-        let guess = present * d / ((present - f1) + f1 * present / all);
-        guess.clamp(d, all.max(d)).round()
-    };
-    if guess > GROWS * total { -(guess / total) } else { guess }
+    as_stored(haas_stokes(distinct, once, present, total * present / sampled), total)
+}
+
+/// The estimator Duj1 of Haas and Stokes, for a sample of `present` out of `all` values.
+pub(super) fn haas_stokes(distinct: usize, once: usize, present: f64, all: f64) -> f64 {
+    let (d, f1) = (distinct as f64, once as f64);
+    (present * d / ((present - f1) + f1 * present / all)).clamp(d, all.max(d)).round()
+}
+
+/// A number of distinct values as [`ColumnStatistics::distinct`] has it.
+pub(super) fn as_stored(distinct: f64, total: f64) -> f64 {
+    if distinct > GROWS * total { -(distinct / total) } else { distinct }
 }
 
 /// How many of the most common values of a sample are more common than the others beyond chance: by two standard deviations
@@ -198,11 +207,11 @@ mod tests {
 
     #[test]
     fn a_key_has_bounds_and_no_common_values() {
-        let found = of_column(&DataType::Int4, ints(1..=1000), 1000.0, 100);
+        let found = of_column(&DataType::Int4, ints(1..=1000), 1000.0, 100, &|_| true);
         assert_eq!((found.distinct, found.correlation, found.common.len()), (-1.0, Some(1.0), 0));
         assert_eq!(found.bounds.len(), 101);
         assert_eq!((&found.bounds[0], &found.bounds[100]), (&Datum::Int(1), &Datum::Int(1000)));
-        let back = of_column(&DataType::Int4, ints((1..=1000).rev()), 1000.0, 100);
+        let back = of_column(&DataType::Int4, ints((1..=1000).rev()), 1000.0, 100, &|_| true);
         assert_eq!(back.correlation, Some(-1.0));
     }
 
@@ -210,7 +219,7 @@ mod tests {
     fn few_values_are_all_common() {
         let mut values = ints((0..1000).map(|n| i64::from(n % 4 == 0)));
         values.extend(vec![Datum::Null; 1000]);
-        let found = of_column(&DataType::Int4, values, 2000.0, 100);
+        let found = of_column(&DataType::Int4, values, 2000.0, 100, &|_| true);
         assert_eq!((found.distinct, found.null_fraction), (2.0, 0.5));
         assert_eq!(found.common, [(Datum::Int(0), 0.375), (Datum::Int(1), 0.125)]);
         assert!(found.bounds.is_empty());
@@ -219,10 +228,11 @@ mod tests {
     /// A sample of a tenth: each of 1000 values came about three times, none is more common than others.
     #[test]
     fn values_that_are_alike_are_not_common() {
-        let found = of_column(&DataType::Int4, ints((0..3000).map(|n| n * 7 % 1000)), 30_000.0, 100);
+        let found =
+            of_column(&DataType::Int4, ints((0..3000).map(|n| n * 7 % 1000)), 30_000.0, 100, &|_| true);
         assert_eq!((found.distinct, found.common.len()), (1000.0, 0));
         let half = ints((0..3000).map(|n| if n % 2 == 0 { -1 } else { n }));
-        let found = of_column(&DataType::Int4, half, 30_000.0, 100);
+        let found = of_column(&DataType::Int4, half, 30_000.0, 100, &|_| true);
         assert_eq!(found.common, [(Datum::Int(-1), 0.5)]);
         // The sample has 1,500 values once, of a tenth of the rows.
         assert_eq!(found.distinct, 2729.0);
