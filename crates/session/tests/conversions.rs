@@ -274,3 +274,25 @@ async fn values_of_a_regional_row_type_pass_through_a_dump() {
         "eu | (1,a)"
     );
 }
+
+#[tokio::test]
+async fn a_table_that_the_last_release_has_misplaced_is_named_until_it_is_mended() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "alter database defaultdb set primary region \"local\"").await;
+    run(&mut s, "create table t (id int primary key) locality regional by row; insert into t values (1)")
+        .await;
+    let services = world.factory.services();
+    // DETACH of 0.4 left the layout, and no locality.
+    let mut table = services.catalog.latest().tables().find(|table| table.name == "t").unwrap().next();
+    table.notes.locality = None;
+    jobs::commit_change(&world, [CatalogChange::ReplaceTable(Box::new(table))]).await;
+    let background = meridian_services::background::Background::of(services);
+    for (sql, named) in
+        [("table t", &["defaultdb.public.t"][..]), ("alter table t set locality regional by row", &[])]
+    {
+        run(&mut s, sql).await;
+        background.look().await.unwrap();
+        assert_eq!(background.overview().unwrap().misplaced_tables, named);
+    }
+}

@@ -125,3 +125,20 @@ async fn text_search_objects_and_closed_databases_wait_for_version_5() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn transactions_in_xmin_and_queries_in_indexes_wait_for_version_5() {
+    use meridian_types::Gate;
+    for (gate, xmins, index) in [(Gate::Sql4, 2, "ERROR 0A000"), (Gate::Sql5, 1, "CREATE INDEX")] {
+        let world = World::at(gate).await;
+        let mut session = world.session().await;
+        let objects = "CREATE TABLE t (k int PRIMARY KEY); INSERT INTO t VALUES (1), (2);
+            CREATE FUNCTION f(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+            'DECLARE n int; BEGIN FOREACH n IN ARRAY ARRAY[$1] LOOP RETURN n; END LOOP; END'";
+        run_block(&mut session, objects).await;
+        let out = run_block(&mut session, "SELECT count(DISTINCT xmin::text) FROM t").await;
+        assert_eq!(out, format!("[count]\n{xmins}\nSELECT 1\n"));
+        let out = run_block(&mut session, "CREATE INDEX ON t (f(k))").await;
+        assert!(out.starts_with(index), "{out}");
+    }
+}

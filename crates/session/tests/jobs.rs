@@ -118,7 +118,7 @@ async fn leave_behind(world: &World, work: JobWork, wish: JobWish, desc: TableDe
 }
 
 /// Changes descriptors at once.
-pub(super) async fn commit_change(world: &World, changes: [CatalogChange; 2]) {
+pub(super) async fn commit_change(world: &World, changes: impl IntoIterator<Item = CatalogChange>) {
     let txn = world.kv.begin(ReadWriteOptions::default());
     CatalogStore::apply(&*txn, changes).await.unwrap();
     txn.commit().await.unwrap();

@@ -104,6 +104,30 @@ impl Case {
                 || (self.moves_rows && self.table == PARTITIONED))
     }
 
+    /// `true` if PREPARE may wait for the claims of a block, while that waits for the transaction.
+    fn is_deadlocked(&self) -> bool {
+        let is_prepared = self.statements.iter().any(|statement| statement.starts_with("prepare"));
+        is_prepared && self.waits() && (self.change.starts_with("begin") || self.table == PARTITIONED)
+    }
+
+    /// The transaction is prepared, or it gets 40001 and succeeds when its client runs it again.
+    async fn check_deadlock(&self, tool: &mut Session, app: &mut Session, expected: &str) {
+        let prepare = async {
+            tokio::time::sleep(Duration::from_millis(30)).await;
+            let out = crate::run_block(app, self.statements[self.point]).await;
+            let is_lost = out.starts_with("ERROR 40001");
+            if !is_lost {
+                self.run_rest(app, self.point + 1, None).await;
+            }
+            is_lost
+        };
+        if tokio::join!(run(tool, self.change), prepare).1 {
+            run(app, "begin").await;
+            self.run_rest(app, 0, None).await;
+        }
+        assert_eq!(state(tool).await, expected, "{self:?}");
+    }
+
     async fn world(&self) -> (World, Session, Session) {
         // PREPARE TRANSACTION needs a node that knows the cluster's version.
         let world = crate::merging::node(World::at(self.gate).await.kv, false).await;
@@ -139,6 +163,9 @@ impl Case {
         for statement in &self.statements[..self.point] {
             run(&mut app, statement).await;
         }
+        if self.is_deadlocked() {
+            return self.check_deadlock(&mut tool, &mut app, &expected).await;
+        }
         if let Some(pause) = self.pause.or(self.waits().then_some(Duration::from_millis(30))) {
             tokio::join!(run(&mut tool, self.change), self.run_rest(&mut app, self.point, Some(pause)));
         } else {
@@ -167,12 +194,7 @@ async fn check_pairs(first: usize) {
                 // A prepared transaction makes the change wait.
                 let last = statements.iter().filter(|statement| !statement.starts_with("prepare")).count();
                 let case = Case {
-                    // PREPARE waits for a block's claims. If the block waits in turn, it passes over the transaction.
-                    gate: if last < statements.len() || rng.random_bool(0.3) {
-                        Gate::Migrations4
-                    } else {
-                        Gate::Migrations5
-                    },
+                    gate: if rng.random_bool(0.3) { Gate::Migrations4 } else { Gate::Migrations5 },
                     table: [PLAIN, PLAIN, PARTITIONED, PUBLISHED][rng.random_range(0..4)],
                     level: LEVELS[[0, 0, 1, 2][rng.random_range(0..4)]],
                     statements,
