@@ -30,6 +30,7 @@ mod failing_constants;
 mod fixed;
 mod foreign_keys;
 mod logical;
+mod lookup;
 mod lower;
 pub mod modify;
 pub mod moment;

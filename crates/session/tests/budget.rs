@@ -105,3 +105,24 @@ fn a_statement_allocates_nothing_for_other_partitions() {
         assert!(*own_many <= own_few + 30, "{statement:?}: {few:?} and {many:?}");
     }
 }
+
+#[test]
+fn query_strings_that_begin_at_a_unique_key_are_planned_once() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut session = runtime.block_on(async { World::new().await.session().await });
+    let objects = "create table t (k int primary key, name text unique, boss int);
+        insert into t select k, 'n' || k, k + 1 from generate_series(0, 9) k";
+    runtime.block_on(run(&mut session, objects));
+    // A comment keeps a text from having a template.
+    let [shared, own] = ["", "/**/"].map(|comment| {
+        let once = |k: usize| {
+            let sql =
+                format!("select b.name from t join t b on b.k = t.boss where t.name = 'n' || {k} {comment}");
+            let check =
+                || assert!(runtime.block_on(run(&mut session, &sql)).contains(&format!("n{}", k + 1)));
+            allocation_counter::measure(check).count_total
+        };
+        (0..8).map(once).min().unwrap()
+    });
+    assert!(2 * shared < own, "{shared} and {own} allocations");
+}

@@ -107,7 +107,9 @@ impl Session {
         let made = template.parametrise(parsed).and_then(|parsed| {
             let parsed = Arc::new(parsed);
             let plan = self.plan(&parsed, &template.types).ok()?;
-            let is_of_use = plan.point.is_some() && plan.planned.cacheable && plan.planned.notices.is_empty();
+            let is_of_use = (plan.point.is_some() || plan.planned.is_lookup())
+                && plan.planned.cacheable
+                && plan.planned.notices.is_empty();
             (is_of_use && plan.planned.param_types.iter().all(is_read_by_type_alone))
                 .then_some((parsed, plan))
         });
