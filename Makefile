@@ -158,9 +158,11 @@ lint:
 	./deploy/lint-workflows
 
 # The second run checks the code as a release has it, without the planted bugs. The bench keeps all other features.
+# It leaves out the crates whose tests would switch the bugs on; their libraries are still checked.
 clippy: setup
 	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --profile demo --locked --workspace --exclude meridian-sim-planted --bin meridian --bench store -- -D warnings
+	$(CARGO) clippy --profile demo --locked --workspace --exclude meridian-sim-planted --exclude meridian-session \
+		--bin meridian --bench store -- -D warnings
 
 fmt:
 	$(CARGO) fmt --all

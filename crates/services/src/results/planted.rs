@@ -19,8 +19,7 @@ impl ResultCache {
     }
 
     #[cfg(not(any(test, feature = "planted-bugs")))]
-    #[expect(clippy::unused_self, reason = "the question is the same in tests")]
-    pub(super) const fn has(&self, _bug: Bug) -> bool {
+    pub const fn has(&self, _bug: Bug) -> bool {
         false
     }
 }
