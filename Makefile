@@ -89,6 +89,7 @@ chaos: release
 	./sql-tests/drills/residence
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
+	./sql-tests/drills/size
 	./sql-tests/drills/steady
 	./sql-tests/drills/bits 300000 30
 	./sql-tests/drills/bits --encrypted 300000 30

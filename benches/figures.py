@@ -35,6 +35,7 @@ from sections import (
     tenants,
     tpch,
     transactions,
+    upkeep,
 )
 from sections.section import SIZES, Rows, Section, Size, Text, paragraph, table
 from servers.meridian import BINARY
@@ -59,6 +60,9 @@ SECTIONS = {
     "shards": clusters.SHARDS,
     "priorities": neighbours.PRIORITIES,
     "encryption": clusters.ENCRYPTION,
+    "backups": upkeep.BACKUPS,
+    "lost-node": upkeep.LOST_NODE,
+    "schemas": upkeep.SCHEMAS,
 }
 OF_PAGE = [name for name, section in SECTIONS.items() if section.page == PAGE]
 
