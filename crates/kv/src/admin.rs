@@ -651,7 +651,9 @@ impl Cluster for ClusterAdmin {
     }
 
     async fn transfer_leader(&self, group: u64, node: NodeId) -> Result<(), KvError> {
-        self.transfer(group, node, Urgency::commanded()).await
+        self.transfer(group, node, Urgency::commanded()).await?;
+        self.note_chosen_leader(group, node);
+        Ok(())
     }
 
     async fn move_replica(&self, group: u64, from: NodeId, to: NodeId) -> Result<(), KvError> {

@@ -22,6 +22,8 @@ pub(crate) enum Annotation {
     Scrub,
     /// Under the root group: a recovery has left shards with too few voters.
     Recovered,
+    /// The node that an operator has last made the leader.
+    Leader,
     /// The move of a replica that is under way.
     Move,
     /// Under the root group: the nodes that are being decommissioned.
@@ -37,6 +39,7 @@ impl Annotation {
             Annotation::Automatic => "automatic",
             Annotation::Scrub => "scrub",
             Annotation::Recovered => "recovered",
+            Annotation::Leader => "leader",
             Annotation::Move => "move",
             Annotation::Leaving => "leaving",
             Annotation::Reserved => "reserved",

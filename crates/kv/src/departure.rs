@@ -13,15 +13,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use meridian_kv_api::{KvError, KvWrite, NodeInfo};
 use meridian_paxos::MemberKind;
 use meridian_shard::ShardDescriptor;
-use meridian_types::{NodeId, Timestamp};
+use meridian_types::{GroupId, NodeId, Timestamp};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use crate::admin::ClusterAdmin;
 use crate::annotations::Annotation;
+use crate::call::Tries;
 use crate::membership::{has_spare_vote, kind_of, refuse, votes};
 use crate::meta::ROOT_GROUP;
 use crate::planted::Planted;
@@ -35,6 +39,17 @@ const RENEW_EVERY: Duration = Duration::from_secs(15);
 /// The pause after a move that was refused, before another destination is chosen.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
+/// Moves begin for so long from one look at the shard map. The caller then hears how many are left.
+const ROUND: Duration = Duration::from_secs(5);
+
+/// Moves under way. Each writes to the system shard several times.
+const MOVES_MAX: usize = 64;
+
+/// The weight of the copies that a node sends at a time, and of those that it takes: two large ones, or many small ones,
+/// whose time goes into round trips.
+const WEIGHT_MAX: usize = 16;
+const SMALL_BYTES: u64 = 4 << 20;
+
 /// The nodes that a note names, each with the time until which it is leaving, where that is after `now`. Persisted.
 fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
     let mut all: BTreeMap<u32, u64> =
@@ -44,10 +59,61 @@ fn still_leaving(note: Option<Value>, now: Timestamp) -> BTreeMap<u32, u64> {
 }
 
 /// Where a replica goes when its node is decommissioned.
+#[derive(Clone, Copy)]
 enum Departure {
     To(NodeId),
     /// No node can take it, and the shard is as safe without it.
     Dropped,
+}
+
+/// One move of a round.
+struct Errand<'a> {
+    shard: &'a ShardDescriptor,
+    departure: Departure,
+    /// The leader, which sends the copy; `None` if it is unknown.
+    sender: Option<NodeId>,
+    /// The sender must first take the leadership from the leaving node.
+    takes_over: bool,
+    weight: usize,
+}
+
+/// The weights of the copies under way.
+#[derive(Default)]
+struct Traffic {
+    sent: BTreeMap<Option<NodeId>, usize>,
+    taken: BTreeMap<Option<NodeId>, usize>,
+}
+
+impl Traffic {
+    fn ends(&mut self, errand: &Errand) -> [&mut usize; 2] {
+        let to = match errand.departure {
+            Departure::To(to) => Some(to),
+            Departure::Dropped => None,
+        };
+        [self.sent.entry(errand.sender).or_default(), self.taken.entry(to).or_default()]
+    }
+
+    fn try_begin(&mut self, errand: &Errand) -> bool {
+        let ends = self.ends(errand);
+        let fits = ends.iter().all(|weight| **weight + errand.weight <= WEIGHT_MAX);
+        if fits {
+            ends.into_iter().for_each(|weight| *weight += errand.weight);
+        }
+        fits
+    }
+
+    fn end(&mut self, errand: &Errand) {
+        self.ends(errand).into_iter().for_each(|weight| *weight -= errand.weight);
+    }
+}
+
+/// A live voter in the region of `node` that leads in its place, so that one node does not send all copies.
+fn relief(shard: &ShardDescriptor, node: NodeId, nodes: &[NodeInfo]) -> Option<NodeId> {
+    let region = &nodes.iter().find(|n| n.node == node)?.region;
+    let near = nodes.iter().filter(|n| n.is_live && n.node != node && n.region == *region);
+    let voters: Vec<NodeId> =
+        near.map(|n| n.node).filter(|n| kind_of(shard, *n) == Some(MemberKind::Voter)).collect();
+    Some(voters[(shard.group.get() as usize).checked_rem(voters.len())?])
 }
 
 /// Picks the destination of the replica on `node`; `None` if the shard needs the replica and none of `nodes` can take
@@ -130,12 +196,12 @@ impl ClusterAdmin {
         })
     }
 
-    /// Moves one replica away from `node`, or waits for a move that is in the way; how many are left.
+    /// Moves replicas away from `node` for a few seconds, or waits for a move that is in the way; how many are left.
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where no live node can take one of them, before anything is moved; and where a shard
     /// has no quorum.
-    pub fn move_one_away(&self, node: NodeId) -> BoxFuture<'_, Result<usize, KvError>> {
+    pub fn move_some_away(&self, node: NodeId) -> BoxFuture<'_, Result<usize, KvError>> {
         Box::pin(async move {
             self.note_leaving(node, LEAVING_FOR).await?;
             let renew = async {
@@ -148,13 +214,24 @@ impl ClusterAdmin {
             };
             tokio::select! {
                 biased;
-                left = self.vacate_one(node) => left,
+                left = self.vacate_some(node) => left,
                 error = renew => Err(error),
             }
         })
     }
 
-    async fn vacate_one(&self, node: NodeId) -> Result<usize, KvError> {
+    /// The leader and the size of each shard, as far as nodes report them.
+    async fn leaders_and_sizes(&self) -> BTreeMap<GroupId, (NodeId, u64)> {
+        let mut found = BTreeMap::new();
+        for report in self.nodes.reports().await.unwrap_or_default() {
+            let led = report.load.iter().flat_map(|load| &load.replicas).filter(|replica| replica.is_leader);
+            found.extend(led.map(|replica| (replica.descriptor.group, (report.node, replica.bytes))));
+        }
+        found
+    }
+
+    async fn vacate_some(&self, node: NodeId) -> Result<usize, KvError> {
+        let reported = self.leaders_and_sizes().await;
         let (mut nodes, leaving) = (self.nodes.nodes().await?, self.leaving().await?);
         nodes.retain(|info| info.node == node || !leaving.contains(&info.node));
         let mut shards = self.whole_map().await?;
@@ -163,7 +240,7 @@ impl ClusterAdmin {
             *loads.entry(*member).or_default() += 1;
         }
         shards.retain(|shard| kind_of(shard, node).is_some());
-        let mut first = None;
+        let mut errands = Vec::new();
         for shard in &shards {
             let group = shard.group.get();
             let mut allowed = nodes.clone();
@@ -171,7 +248,19 @@ impl ClusterAdmin {
                 kind_of(shard, info.node).is_some() || self.gateway.core.tolerates(&shard.span, &info.region)
             });
             if let Some(departure) = plan_departure(shard, node, &allowed, &loads) {
-                first.get_or_insert((shard, departure));
+                if let Departure::To(to) = departure {
+                    *loads.entry(to).or_default() += 1;
+                }
+                let (leader, bytes) = reported.get(&shard.group).copied().unzip();
+                let relief = relief(shard, node, &nodes).filter(|_| leader == Some(node));
+                let weight = if bytes.is_some_and(|bytes| bytes < SMALL_BYTES) { 1 } else { WEIGHT_MAX / 2 };
+                errands.push(Errand {
+                    shard,
+                    departure,
+                    sender: relief.or(leader),
+                    takes_over: relief.is_some(),
+                    weight,
+                });
             } else if self.finish_move(group).await? || self.has_changed(shard).await? {
                 return Ok(shards.len());
             } else {
@@ -182,13 +271,42 @@ impl ClusterAdmin {
                 ));
             }
         }
-        let Some((shard, departure)) = first else { return Ok(0) };
-        let group = shard.group.get();
-        // The destination was chosen for members that were about to change.
-        if self.finish_move(group).await? {
-            return Ok(shards.len());
+        Ok(shards.len() - self.run_errands(node, errands).await?)
+    }
+
+    /// Runs moves side by side for one round, and returns how many have succeeded.
+    async fn run_errands(&self, node: NodeId, mut waiting: Vec<Errand<'_>>) -> Result<usize, KvError> {
+        let (mut running, mut traffic) = (FuturesUnordered::new(), Traffic::default());
+        let (until, mut moved, mut failure) = (Instant::now() + ROUND, 0, None);
+        loop {
+            let free = MOVES_MAX - running.len();
+            for errand in waiting.extract_if(.., |errand| traffic.try_begin(errand)).take(free) {
+                running.push(async move { (self.run_errand(node, &errand).await, errand) });
+            }
+            let Some((outcome, errand)) = running.next().await else { return failure.map_or(Ok(moved), Err) };
+            traffic.end(&errand);
+            // The moves under way are finished even after a failure, or their shards would keep a member too many.
+            if outcome.is_err() || Instant::now() >= until {
+                waiting.clear();
+            }
+            moved += usize::from(outcome == Ok(true));
+            failure = failure.or(outcome.err());
         }
-        match departure {
+    }
+
+    /// Returns `false` if the move has to be planned anew.
+    async fn run_errand(&self, node: NodeId, errand: &Errand<'_>) -> Result<bool, KvError> {
+        let (shard, group) = (errand.shard, errand.shard.group.get());
+        // The destination was chosen for other members, or for a shard that is merged by now.
+        if self.finish_move(group).await? || self.has_changed(shard).await? {
+            return Ok(false);
+        }
+        if let Some(sender) = errand.sender.filter(|_| errand.takes_over)
+            && let Err(error) = self.lead_from(shard.group, sender).await
+        {
+            tracing::debug!(group, %error, "a node that leaves sends a copy itself");
+        }
+        match errand.departure {
             Departure::To(to) => {
                 if let Ending::Refused(reason) = self.relocate(group, node, to).await? {
                     tracing::info!(
@@ -197,19 +315,22 @@ impl ClusterAdmin {
                         "a replica of a node that leaves needs another destination"
                     );
                     tokio::time::sleep(REFUSED_PAUSE).await;
-                    return Ok(shards.len());
+                    return Ok(false);
                 }
             }
             Departure::Dropped => match self.remove_surplus(group, node, votes(shard) - 1).await {
-                Err(_) if self.has_changed(shard).await? => return Ok(shards.len()),
+                Err(_) if self.has_changed(shard).await? => return Ok(false),
                 removed => removed?,
             },
         }
-        Ok(shards.len() - 1)
+        Ok(true)
     }
 
     async fn has_changed(&self, shard: &ShardDescriptor) -> Result<bool, KvError> {
-        Ok(self.shard_of(shard.group.get()).await?.descriptor.generation != shard.generation)
+        let mapped = self.gateway.core.mapped(&shard.span.start, &mut Tries::new()).await?;
+        Ok(mapped.is_none_or(|now| {
+            (now.descriptor().group, now.descriptor().generation) != (shard.group, shard.generation)
+        }))
     }
 }
 

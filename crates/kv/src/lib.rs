@@ -41,6 +41,7 @@ mod announce;
 mod call;
 mod changes;
 mod checks;
+mod chosen_leaders;
 mod commit;
 mod conclude;
 mod deadlock;

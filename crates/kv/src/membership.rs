@@ -203,7 +203,8 @@ impl ClusterAdmin {
             Err(Failure::Refused(ShardError::UnsoundChange)) => {
                 let is_leader = shard.leader() == Some(node) && kind != Some(MemberKind::Voter);
                 let others = shard.voters().filter(|voter| *voter != node);
-                let successor = others.min_by_key(|voter| core.client.is_lossy(*voter));
+                let successor =
+                    others.min_by_key(|voter| (!core.client.is_live(*voter), core.client.is_lossy(*voter)));
                 let (true, Some(successor), true) = (is_leader, successor, *hand_overs < 3) else {
                     return refuse(format!("the members of group {group} can't be changed so"));
                 };

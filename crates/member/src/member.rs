@@ -484,7 +484,7 @@ impl Member {
     /// `None` at the end.
     ///
     /// # Errors
-    /// As for [`ClusterAdmin::move_one_away`].
+    /// As for [`ClusterAdmin::move_some_away`].
     pub fn decommission(&self, node: NodeId) -> BoxFuture<'_, Result<Option<usize>, KvError>> {
         Box::pin(async move {
             let is_vacated = self.cluster.is_vacated(node).await?;
@@ -497,7 +497,7 @@ impl Member {
                 ));
             }
             if !is_vacated {
-                return self.cluster.move_one_away(node).await.map(Some);
+                return self.cluster.move_some_away(node).await.map(Some);
             }
             nodes::mark(&self.gateway, node).await?;
             Ok(None)

@@ -256,7 +256,11 @@ impl Placing {
         let splits: Vec<_> =
             coarse.filter_map(|group| placer.halves.remove_entry(&group)).take(SPLITS_MAX).collect();
         splits.iter().for_each(|(group, _)| placer.known.hold(*group, now));
-        let hand_overs = placer.known.hand_overs(now);
+        let mut hand_overs = placer.known.hand_overs(now);
+        // The operators' choices are read only when they matter.
+        if hand_overs.is_empty() && !placer.known.even_idle_leaders(&BTreeMap::new()).is_empty() {
+            hand_overs = placer.known.even_idle_leaders(&self.cluster.chosen_leaders().await?);
+        }
         while let Some(step) = placer.known.next(now) {
             let info = MoveInfo {
                 group: step.group.get(),

@@ -1,8 +1,8 @@
 //! A node that takes the place of one whose folder is lost.
 //!
 //! A node that starts with a new folder where an earlier node had its own is a new node: it does not know what the
-//! earlier one promised (I-3), which therefore is as good as dead. What it had is moved here, one change of members
-//! after the other, as an operator would ask for it (`meridian.move_replica`); then it is marked as decommissioned.
+//! earlier one promised (I-3), which therefore is as good as dead. What it had is moved here, a few replicas
+//! at a time, as an operator would ask for it (`meridian.move_replica`); then it is marked as decommissioned.
 //! Doing so is safe even where the earlier node lives on at another address. Every node looks for predecessors when it
 //! starts, so that an interrupted succession goes on.
 //!
@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt, TryStreamExt, stream};
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, nodes};
 use meridian_kv_api::{Cluster, KvError};
 use meridian_rpc::admin::NodeAddress;
@@ -29,6 +30,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(15);
 
 /// A node that has been away for this long does not come back by itself.
 const AWAY: Duration = Duration::from_secs(600);
+
+/// Replicas that move here at a time. Their senders keep to `placement.bytes_per_second`.
+const MOVES_MAX: usize = 8;
 
 /// What the record of an earlier node means to the one that starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,12 +132,15 @@ async fn replace(
         // A shard that has a voter here already would lose a vote by the move, so another node takes that replica.
         left.retain(|shard| !shard.replicas.iter().any(|(node, kind)| *node == me && kind.votes()));
         if left.is_empty() {
-            cluster.move_one_away(earlier).await?;
+            cluster.move_some_away(earlier).await?;
         }
-        for group in left.iter().map(|shard| shard.group.get()) {
+        let groups: Vec<u64> = left.iter().map(|shard| shard.group.get()).collect();
+        let take = |group| async move {
             cluster.move_replica(group, earlier, me).await?;
             tracing::info!(group, earlier = earlier.get(), "replica moved here");
-        }
+            Ok::<(), KvError>(())
+        };
+        stream::iter(groups).map(Ok).try_for_each_concurrent(MOVES_MAX, take).await?;
     }
     nodes::mark(gateway, earlier).await?;
     tracing::info!(earlier = earlier.get(), "the earlier node is replaced");

@@ -14,6 +14,10 @@ use crate::work::Survey;
 /// Copies that a node sends at a time, and that it takes.
 const COPIES_MAX: usize = 2;
 
+/// So many replacements of small lost replicas count as one copy: their time goes into round trips.
+const SMALL_IN_A_COPY: usize = 8;
+const SMALL_BYTES: u64 = 4 << 20;
+
 /// A node and what it has.
 #[derive(Debug)]
 pub(crate) struct Node {
@@ -172,7 +176,13 @@ impl Cluster {
     /// True if a shard's leader and a replica's new node both have time for another copy.
     pub(crate) fn may_copy(&self, group: GroupId, to: Option<NodeId>) -> bool {
         let has_time = |copies: &BTreeSet<(Option<NodeId>, GroupId)>, node| {
-            copies.range((node, GroupId::new(0))..=(node, GroupId::new(u64::MAX))).count() < COPIES_MAX
+            let steps = copies
+                .range((node, GroupId::new(0))..=(node, GroupId::new(u64::MAX)))
+                .map(|(_, group)| &self.moving[group]);
+            let weight = |step: &Move| {
+                if step.why == Why::Lost && step.bytes < SMALL_BYTES { 1 } else { SMALL_IN_A_COPY }
+            };
+            steps.map(weight).sum::<usize>() < COPIES_MAX * SMALL_IN_A_COPY
         };
         has_time(&self.sending, self.shards[&group].leader) && (to.is_none() || has_time(&self.taking, to))
     }

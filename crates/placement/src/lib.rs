@@ -34,6 +34,7 @@ mod copies;
 mod count;
 mod even;
 mod first;
+mod idle;
 mod mend;
 mod planted;
 mod policy;

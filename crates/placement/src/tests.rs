@@ -422,3 +422,33 @@ fn voters_spread_over_regions_without_a_home() {
     assert_eq!(of("2 3 4"), "1: 2 -> 5, Astray");
     assert_eq!(of("5 3 4"), "nothing");
 }
+
+fn with_shards(nodes: &str, count: u64, words: &str) -> Cluster {
+    let shards: Vec<String> = (1..=count).map(|group| format!("shard {group} {words}")).collect();
+    cluster(&format!("{nodes}\n{}", shards.join("\n")))
+}
+
+#[test]
+fn many_idle_leaders_spread_in_their_region_unless_an_operator_chose_them() {
+    let nodes = "node 1 a/a1/m1 live 50\n node 2 b/b1/m2 live 50\n node 3 a/a2/m3 live 50";
+    let chosen = [(GroupId::new(260), NodeId::new(1))].into();
+    assert_eq!(with_shards(nodes, 256, "0 1 2 3").even_idle_leaders(&chosen), []);
+    assert_eq!(with_shards(nodes, 260, "0 1 2 3 work=5").even_idle_leaders(&chosen), []);
+    let (mut many, taker) = (with_shards(nodes, 260, "0 1 2 3"), NodeId::new(3));
+    assert_eq!(many.even_idle_leaders(&chosen), [259, 258].map(|group| (GroupId::new(group), taker)));
+    many.note_node(taker, NodeView { takes: false, ..many.nodes[&taker].view.clone() });
+    assert_eq!(many.even_idle_leaders(&chosen), [], "it is drained");
+}
+
+#[test]
+fn small_lost_replicas_are_replaced_many_at_a_time() {
+    let nodes =
+        "node 1 a/a1/m1 live 50\n node 2 a/a2/m2 live 50\n node 3 a/a3/m3 lost 50\n node 4 a/a3/m4 live 50";
+    for (words, expected) in [("1 1 2 3", 2), ("0 1 2 3", 16)] {
+        let mut cluster = with_shards(nodes, 30, words);
+        while let Some(step) = cluster.next(Timestamp::from_nanos(1)) {
+            cluster.begin(step);
+        }
+        assert_eq!(cluster.moving(), expected);
+    }
+}

@@ -216,7 +216,7 @@ pub fn node_decommission(
 ) -> BoxFuture<'_, Result<(), ServerError>> {
     Box::pin(async move {
         let client = target.client(DEPARTURE_TIMEOUT)?;
-        let (mut told, mut has_warned) = (None, false);
+        let (mut told, mut has_warned, mut first) = (None, false, None);
         loop {
             // The node may die while its replicas are moved.
             let losses =
@@ -235,13 +235,24 @@ pub fn node_decommission(
                 return Ok(());
             }
             if told != Some(departure.replicas_left) {
-                println!(
-                    "node {}: {} replicas are to be moved still",
-                    departure.node, departure.replicas_left
-                );
+                let left = departure.replicas_left;
+                let (since, before) = *first.get_or_insert((std::time::Instant::now(), left));
+                let estimate =
+                    time_left(before.saturating_sub(left), since.elapsed(), left).unwrap_or_default();
+                println!("node {}: {left} replicas are to be moved still{estimate}", departure.node);
                 told = Some(departure.replicas_left);
             }
         }
+    })
+}
+
+/// The end of a line of progress, by the rate so far.
+fn time_left(moved: u64, took: Duration, left: u64) -> Option<String> {
+    let seconds = (took.as_secs() * left).checked_div(moved).filter(|seconds| *seconds > 0)?;
+    Some(if seconds < 120 {
+        format!(", in about {seconds} s")
+    } else {
+        format!(", in about {} min", seconds / 60)
     })
 }
 

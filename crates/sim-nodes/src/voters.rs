@@ -216,9 +216,9 @@ impl Run {
         face.handle.clone().spawn(async move {
             let failed = |error| format!("node {node} is not decommissioned: {error}");
             if stops_when_empty {
-                while face.member.cluster.move_one_away(node).await.map_err(failed)? > 0 {}
+                while face.member.cluster.move_some_away(node).await.map_err(failed)? > 0 {}
                 // A move to the node may have ended beside the last one.
-                while face.member.cluster.move_one_away(node).await.map_err(failed)? > 0 {}
+                while face.member.cluster.move_some_away(node).await.map_err(failed)? > 0 {}
             } else {
                 while face.member.decommission(node).await.map_err(failed)?.is_some() {}
             }

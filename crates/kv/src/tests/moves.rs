@@ -84,7 +84,7 @@ async fn no_voter_goes_that_has_become_needed() {
 async fn a_decommission_waits_for_a_move_that_takes_the_last_free_node() {
     let (fake, _, _, admin) = admin_of(4).await;
     interrupt(&fake, &admin, 1, 4).await;
-    while admin.move_one_away(node(3)).await.unwrap() > 0 {}
+    while admin.move_some_away(node(3)).await.unwrap() > 0 {}
     assert_eq!([1, 2, 3, 4].map(|g| members(&fake, g)), ["1 2 4"; 4]);
 }
 
@@ -93,7 +93,7 @@ async fn a_node_gets_nothing_while_it_leaves() {
     let (fake, _, _, admin) = admin_of(5).await;
     admin.move_replica(2, node(3), node(4)).await.unwrap();
     interrupt(&fake, &admin, 1, 4).await;
-    while admin.move_one_away(node(4)).await.unwrap() > 0 {}
+    while admin.move_some_away(node(4)).await.unwrap() > 0 {}
     assert_eq!(members(&fake, 3), "1 2 3", "the move that was under way is undone");
     let refused = admin.move_replica(3, node(1), node(4)).await.unwrap_err();
     assert!(refused.to_string().contains("node 4 is being decommissioned"), "{refused}");
@@ -106,7 +106,7 @@ async fn a_node_gets_nothing_while_it_leaves() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_no_other_can_replace_is_not_leaving() {
     let (fake, _, _, admin) = admin_of(3).await;
-    let refused = admin.move_one_away(node(3)).await.unwrap_err();
+    let refused = admin.move_some_away(node(3)).await.unwrap_err();
     assert!(refused.to_string().contains("start another node first"), "{refused}");
     assert!(admin.leaving().await.unwrap().is_empty());
     assert_eq!(members(&fake, 1), "1 2 3");
@@ -120,4 +120,16 @@ async fn a_node_that_a_decommission_has_found_empty_stays_empty() {
     assert!(refused.to_string().contains("node 4 is being decommissioned"), "{refused}");
     assert_eq!(members(&fake, 3), "1 2 3");
     assert!(!admin.is_vacated(node(3)).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decommission_copies_two_shards_to_a_node_at_a_time() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    fake.state.lock().lagging.push(node(4));
+    let count_copies = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        fake.state.lock().lagging.clear();
+        (1..=4).filter(|g| members(&fake, *g) == "1 2 3 4+").count()
+    };
+    assert_eq!(tokio::join!(biased; admin.move_some_away(node(3)), count_copies), (Ok(0), 2));
 }
