@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use meridian_catalog::{CatalogCache, Licence, Reinstate};
 use meridian_keys::SystemKey;
 use meridian_kv::{
-    ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency, lessees, nodes,
+    ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, lessees, nodes,
 };
 use meridian_kv_api::{CopyHost, KvError};
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
@@ -39,6 +39,9 @@ const SCHEMA_LEASE: Duration = Duration::from_secs(3);
 const ALONE_AFTER: Duration = Duration::from_secs(1);
 /// The pause between two looks at the tentative writes of a leaving node.
 const HAND_OFF_PAUSE: Duration = Duration::from_millis(250);
+
+/// A drain waits so long to hear which nodes may lead.
+const WILLING_WITHIN: Duration = Duration::from_millis(500);
 
 /// What a member is put together from.
 pub struct MemberConfig {
@@ -480,7 +483,7 @@ impl Member {
         Box::pin(async move { nodes::silence(&self.gateway, SCHEMA_LEASE.into()).await })
     }
 
-    /// Moves a replica away from `node`, if it has any, and else marks it as one that is to be no more. How many are left:
+    /// Moves replicas away from `node`, if it has any, and else marks it as one that is to be no more. How many are left:
     /// `None` at the end.
     ///
     /// # Errors
@@ -552,22 +555,14 @@ impl Member {
     pub fn drain(&self) -> BoxFuture<'_, u64> {
         Box::pin(async move {
             self.drained.store(true, Ordering::Release);
-            let urgency = Urgency::commanded();
-            let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
-            for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
-                let mut successors: Vec<_> = descriptor
-                    .replicas
-                    .iter()
-                    .map(|(node, _)| *node)
-                    .filter(|n| *n != self.me.node)
-                    .collect();
-                successors.sort_by_key(|node| self.node.is_lossy(*node));
-                for successor in successors {
-                    if self.cluster.transfer(descriptor.group.get(), successor, urgency).await.is_ok() {
-                        break;
-                    }
-                }
-            }
+            let ask = |node| async move {
+                let answer = tokio::time::timeout(WILLING_WITHIN.into(), self.nodes.may_lead(node)).await;
+                matches!(answer, Ok(Ok(true))).then_some(node)
+            };
+            let mut peers = self.node.known_nodes();
+            peers.retain(|node| *node != self.me.node && self.node.is_live(*node));
+            let willing = join_all(peers.into_iter().map(ask)).await.into_iter().flatten().collect();
+            self.node.hand_over_all(&willing).await;
             self.node.led_groups().len() as u64
         })
     }

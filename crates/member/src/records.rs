@@ -133,6 +133,7 @@ pub(crate) async fn heed_settings(
         }
         node.keep_pages(settings.cache_percent());
         node.limit_copies(settings.copy_rate());
+        node.archive_logs_for(settings.lost_after());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -113,6 +113,10 @@ counters! {
     deputy_turns,
     /// Rounds of beats: one message to each node that shares a group, for all groups at rest.
     beat_rounds,
+    /// Elections that this node has begun after a leader's silence.
+    elections,
+    /// Log entries that were read from the disk for replicas that had been away.
+    entries_recalled,
     /// Snapshots sent and installed there.
     snapshots_sent,
     /// Snapshots that went on after a connection broke.

@@ -200,7 +200,7 @@ impl<'a> Dispatch<'a> {
                 }
             }
             PeerMessage::UnknownGroup { group } => {
-                self.inner.snapshots.on_unknown_group(self.inner, from, group)
+                self.inner.snapshots.send_to_member(self.inner, from, group)
             }
             PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes } => {
                 self.inner.snapshots.on_offer(

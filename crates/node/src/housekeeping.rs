@@ -126,6 +126,7 @@ impl Inner {
         self.keep_clock(rounds.done);
         let awaited = self.peers.awaited();
         self.replicas.send_beats(self, rounds.done, &awaited);
+        self.replicas.watch_elections(self);
         self.peers.watch_links(rounds.done, &awaited, giving_way::can_lead(&self.disk, self.clock.now()));
         if let Some(links) = self.peers.links() {
             links.send_unhurried();

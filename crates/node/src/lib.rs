@@ -34,6 +34,7 @@ mod counters;
 mod demand;
 mod disk;
 mod dispatch;
+mod drain;
 mod driver;
 mod heat;
 mod host;

@@ -51,6 +51,8 @@ pub struct NodeOptions {
     pub log_retain: u64,
     /// The memory that all logs together may take for that.
     pub log_bytes: usize,
+    /// Older entries stay on disk while a member is away. Tests of snapshots turn this off.
+    pub archives_logs: bool,
     /// While more bytes than this wait for the disk, what would add to them is refused.
     pub backlog_bytes: u64,
     /// Bytes of rows that are remembered in front of the data engine.
@@ -82,6 +84,7 @@ impl Default for NodeOptions {
         NodeOptions {
             log_retain: 4_096,
             log_bytes: 256 << 20,
+            archives_logs: true,
             backlog_bytes: 64 << 20,
             row_cache_bytes: 64 << 20,
             memory_bytes: 2 << 30,
@@ -291,6 +294,11 @@ impl Node {
     /// From now on copies for new replicas are sent with at most so many bytes a second. At first there is no limit.
     pub fn limit_copies(&self, rate: u64) {
         self.inner.snapshots.limit_rate(rate);
+    }
+
+    /// From now on logs are archived for a node until it has been away for this time.
+    pub fn archive_logs_for(&self, time: Duration) {
+        self.inner.upkeep.archive_for(time);
     }
 
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.

@@ -67,6 +67,20 @@ pub enum Planted {
     EraseBeforeRepair,
     /// A hole leaves the record before its repair is durable (breaks I-10).
     UnmarkBeforeSync,
+    /// A group stays awake while a member is away.
+    RestOnlyWithAll,
+    /// A group rests on after its quorum has ended (breaks I-8: beats close timestamps beyond its lease).
+    RestWithoutQuorum,
+    /// A node that returns is invited into all groups at once (they all wake).
+    InviteAllAtOnce,
+    /// All elections begin as soon as they are due (a node with many groups ends none).
+    UnboundedElections,
+    /// A shard with waiting clients queues for its election like any other.
+    ElectInOrder,
+    /// No log is kept on disk for an absent member (it needs a snapshot).
+    ArchiveNothing,
+    /// The log is kept for a member that never returns.
+    ArchiveForEver,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

@@ -58,7 +58,9 @@ enum Verdict {
 impl Candidate {
     fn new(core: &Core, ballot: Ballot, release: Option<Ballot>, own_lease_end: Timestamp, now: Now) -> Self {
         let from_slot = core.log.chosen().next();
-        let resend_after = Duration::from_nanos(core.config.retransmit.as_nanos() / FIRST_RESEND_PART);
+        // Among many elections a late answer is only queued, and a resend would lengthen that queue.
+        let part = if core.config.queues_elections && ballot.round > 1 { 2 } else { FIRST_RESEND_PART };
+        let resend_after = Duration::from_nanos(core.config.retransmit.as_nanos() / part);
         let mut candidate = Candidate {
             ballot,
             from_slot,

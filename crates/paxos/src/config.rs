@@ -38,6 +38,8 @@ pub struct Config {
     pub extends_at_once: bool,
     /// A former member learns no entry behind the last change of members, since its region may have no right to the data.
     pub teaches_until_change: bool,
+    /// An election after a timeout waits for [`Replica::admit_election`](crate::Replica::admit_election).
+    pub queues_elections: bool,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -61,6 +63,7 @@ impl Config {
             short_lease: None,
             extends_at_once: false,
             teaches_until_change: false,
+            queues_elections: false,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }

@@ -6,13 +6,14 @@ use std::collections::VecDeque;
 
 use meridian_types::{Ballot, Duration, NodeId, SeededRng, Slot, Timestamp};
 
+use crate::admission::Admission;
 use crate::learner::CatchUp;
 use crate::lease::LeaseVoter;
 use crate::log::Log;
 use crate::planted::Planted;
 use crate::{
-    Command, Config, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Now, Outputs, Persist,
-    PersistToken, Recovered,
+    Archive, Command, Config, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Now, Outputs,
+    Persist, PersistToken, Recovered,
 };
 
 /// The hard state is written along with other writes when its commit index lags this many slots, so that a restarted
@@ -38,6 +39,10 @@ pub(crate) struct Core {
     pub(crate) leader_hint: Option<NodeId>,
     /// A follower considers an election at this time (monotonic).
     pub(crate) election_at: Timestamp,
+    pub(crate) admission: Option<(Admission, Timestamp)>,
+    /// The truncated entries that are still on disk, and the size that they may reach.
+    pub(crate) archive: Option<Archive>,
+    pub(crate) archive_bytes_max: u64,
     /// A node whose connection has just broken, and until when that counts.
     pub(crate) suspected: Option<(NodeId, Timestamp)>,
     /// The commit index of the leader with this ballot.
@@ -92,6 +97,9 @@ impl Core {
             round: promised.round.max(hard.vote.map_or(0, |(b, _)| b.round)),
             leader_hint: None,
             election_at: now.mono,
+            admission: None,
+            archive: None,
+            archive_bytes_max: 0,
             suspected: None,
             known_commit: (Ballot::ZERO, Slot::ZERO),
             catch_up: None,
@@ -327,7 +335,7 @@ impl Core {
             self.token = self.next_token();
             let entries = out.persist.iter().filter_map(|p| match p {
                 Persist::Entries(entries) => entries.iter().map(|e| e.slot).min(),
-                Persist::HardState(_) | Persist::Truncate(_) => None,
+                Persist::HardState(_) | Persist::Truncate(_) | Persist::Archive(_) => None,
             });
             if let Some(lowest) = entries.min() {
                 self.unwritten.push_back((self.token, lowest));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use meridian_types::{Ballot, Duration, NodeId};
 
+use crate::admission::Admission;
 use crate::core::Core;
 use crate::{LeaseRequest, Message, Now, Outputs};
 
@@ -29,15 +30,22 @@ impl Follower {
         if now.mono < core.election_at {
             return;
         }
+        if core.is_voter()
+            && let Some(wait) = core.must_wait(now)
+        {
+            core.election_at = now.mono + wait;
+            return;
+        }
+        if !core.seek_admission() {
+            return;
+        }
         if core.is_voter() {
-            match core.must_wait(now) {
-                Some(wait) => core.election_at = now.mono + wait,
-                None => self.start_canvass(core, now, out),
-            }
+            self.start_canvass(core, now, out);
         } else {
             core.catch_up_from_any(out);
             core.await_leader(now);
         }
+        core.set_admission(Admission::Used);
     }
 
     pub(crate) fn start_canvass(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {

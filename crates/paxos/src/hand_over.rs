@@ -84,6 +84,11 @@ impl Replica {
         })
     }
 
+    /// The ballot of the last other leader that this replica has heard. It rises once a successor has won.
+    pub fn followed_ballot(&self) -> Ballot {
+        self.core.known_commit.0
+    }
+
     pub(crate) fn on_hand_over(
         &mut self,
         from: NodeId,

@@ -447,8 +447,9 @@ impl Leader {
         }
     }
 
-    /// True if every member has the whole log and knows that it is chosen, so only lease renewals remain.
-    pub(crate) fn is_idle(&self, core: &Core) -> bool {
+    /// True if every member that is not away has the whole log and knows that it is chosen, so only lease renewals
+    /// remain.
+    pub(crate) fn is_idle(&self, core: &Core, is_away: impl Fn(NodeId) -> bool) -> bool {
         let last = core.log.last();
         let knows = |p: &Progress| {
             p.streaming && p.matched >= last && p.chosen >= last && p.commit_told >= last && !p.is_waiting()
@@ -460,7 +461,8 @@ impl Leader {
             && self.has_full_lease(&core.config)
             && self.own_match == last
             && self.quorum_lease_end >= self.lease_end
-            && self.peers.values().all(knows)
+            && self.peers.iter().all(|(node, peer)| is_away(*node) || knows(peer))
+            && core.membership.has_quorum(|node| !is_away(node))
     }
 
     /// Adopts the lease votes that beats collected while this leader rested.

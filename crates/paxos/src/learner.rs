@@ -88,6 +88,9 @@ impl Core {
     pub(crate) fn on_catch_up(&self, from: NodeId, from_slot: Slot, out: &mut Outputs) {
         let truncated = self.log.truncated();
         if from_slot <= truncated {
+            if let Some(recall) = self.recall(from, from_slot) {
+                return out.recalls.push(recall);
+            }
             if !self.has_snapshots() {
                 return;
             }
@@ -158,6 +161,7 @@ impl Core {
             return;
         }
         self.log.restart_after(applied);
+        self.archive = None;
         self.membership = membership;
         self.membership_since = applied;
         self.emitted = applied;

@@ -46,6 +46,8 @@
 
 mod acceptor;
 mod accepts;
+mod admission;
+mod archive;
 mod candidate;
 mod config;
 mod core;
@@ -66,6 +68,7 @@ mod replica;
 mod rest;
 
 pub use accepts::Accepts;
+pub use admission::Election;
 pub use config::Config;
 pub use message::*;
 #[cfg(feature = "planted-bugs")]

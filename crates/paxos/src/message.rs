@@ -215,6 +215,31 @@ pub enum Persist {
     Entries(Vec<LogEntry>),
     /// Slots up to and including this one are gone.
     Truncate(Slot),
+    /// A truncation that deletes only the entries before the archive. A restart loads none of the archived ones.
+    Archive(Archive),
+}
+
+/// The truncated slots `(after, through]`, whose entries stay on disk for absent members.
+///
+/// Invariant: `through` is the log's truncation point, and the disk holds the chosen entry of each slot (I-2). A
+/// snapshot skips slots that may hold other entries, so it ends the archive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Archive {
+    pub after: Slot,
+    pub through: Slot,
+    /// The size of the entries.
+    pub bytes: u64,
+}
+
+/// Asks the driver to answer a member with a [`Message::Learn`] of archived entries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Recall {
+    pub to: NodeId,
+    pub from_slot: Slot,
+    /// The last slot that may be read. The message may end earlier.
+    pub through: Slot,
+    /// The sender's chosen prefix.
+    pub chosen: Slot,
 }
 
 /// The durable part of a replica beside its entries.
@@ -318,6 +343,8 @@ pub struct Outputs {
     pub role_change: Option<RoleChange>,
     /// A member asked for what is truncated here: stream it a snapshot.
     pub snapshot_to: Vec<NodeId>,
+    /// Members that asked for archived entries.
+    pub recalls: Vec<Recall>,
 }
 
 /// A change of role that the shard must know.

@@ -8,7 +8,7 @@ use crate::follower::Follower;
 use crate::leader::Leader;
 use crate::log::entry_bytes;
 use crate::planted::Planted;
-use crate::{Config, Input, Leadership, Membership, Message, Now, Outputs, Persist, Recovered, RoleChange};
+use crate::{Config, Input, Leadership, Membership, Message, Now, Outputs, Recovered, RoleChange};
 
 #[derive(Debug)]
 pub(crate) enum Role {
@@ -250,7 +250,7 @@ impl Replica {
         }
         let catch_up = self.core.catch_up.as_ref().and_then(|c| c.retry_at());
         let role = match &self.role {
-            Role::Follower(_) => Some(self.core.election_at),
+            Role::Follower(_) => self.core.election_timer(),
             Role::Candidate(candidate) => Some(candidate.next_wake()),
             Role::Leader(leader) => Some(leader.next_wake()),
             Role::Failed => return None,
@@ -421,6 +421,7 @@ impl Outputs {
         self.chosen.clear();
         self.proposed.clear();
         self.snapshot_to.clear();
+        self.recalls.clear();
         self.role_change = None;
     }
 }
@@ -431,9 +432,6 @@ impl Core {
         let is_dataless = self.kind().is_some_and(|kind| !kind.holds_data());
         let keeps = is_dataless && !self.planted(Planted::WitnessCutsLog);
         let slot = if keeps { slot.min(self.settled) } else { slot };
-        if slot > self.log.truncated() {
-            self.log.truncate(slot);
-            out.persist.push(Persist::Truncate(slot));
-        }
+        self.cut_log(slot, out);
     }
 }

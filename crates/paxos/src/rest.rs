@@ -1,6 +1,6 @@
 //! Rest: a group in which nothing happens costs nothing.
 //!
-//! A leader whose log is chosen, and known as chosen by every member, has one thing left to do: to extend its lease. For
+//! A leader whose log is chosen, and known as chosen by every member that is not away, only has to extend its lease. For
 //! a group at rest that is done outside, in one message per pair of nodes for all groups at once (the *beats* of
 //! `meridian-shard`). The replica then has no timers and sends nothing.
 //!
@@ -16,14 +16,14 @@
 use meridian_types::{Ballot, NodeId, Slot, Timestamp};
 
 use crate::replica::{Replica, Role};
-use crate::{Input, Now};
+use crate::{Input, Message, Now};
 
 /// What a leader at rest stands on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestingPoint {
     /// Its ballot.
     pub ballot: Ballot,
-    /// The whole log, chosen and known to every member.
+    /// The whole log, chosen and known to every member that is not away.
     pub through: Slot,
     /// Where its lease ended when it was asked.
     pub lease_end: Timestamp,
@@ -60,12 +60,12 @@ impl Input {
 }
 
 impl Replica {
-    /// Where a leader with nothing left to do stands; `None` on anybody else.
-    pub fn resting_point(&self, now: Now) -> Option<RestingPoint> {
+    /// Where an idle leader stands; `None` on any other replica. The members that are not away must be a quorum.
+    pub fn resting_point(&self, is_away: impl Fn(NodeId) -> bool, now: Now) -> Option<RestingPoint> {
         let Role::Leader(leader) = &self.role else { return None };
         let leadership = leader.leadership(now)?;
         let core = &self.core;
-        let is_idle = leader.is_idle(core)
+        let is_idle = leader.is_idle(core, is_away)
             && !core.gives_way
             && core.is_settled()
             && core.voter.would_grant(core.node(), now.tt)
@@ -92,6 +92,12 @@ impl Replica {
             && core.membership.kind(core.node()).is_some()
     }
 
+    /// True for a canvass that this replica would refuse, because its vote for another node still runs.
+    pub fn is_futile(&self, from: NodeId, message: &Message, now: Now) -> bool {
+        matches!(message, Message::Prepare { lease, .. } if lease.is_canvass())
+            && self.core.blocked_by(from, now).is_some()
+    }
+
     /// Rests from here on.
     pub fn rest(&mut self) {
         self.resting = true;
@@ -107,6 +113,13 @@ impl Replica {
         self.resting = false;
     }
 
+    /// Makes a leader send a heartbeat with its next tick, which tells a lagging member what it lacks.
+    pub fn probe_members(&mut self, now: Now) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.renew_now(now);
+        }
+    }
+
     /// Takes over what beats carried for this leader. Nothing is asked of anybody.
     pub fn take_over_leading(&mut self, beats: &LeaderBeats, now: Now) {
         if let Role::Leader(leader) = &mut self.role {
@@ -120,6 +133,7 @@ impl Replica {
         if let Some(end) = beats.vote_end {
             core.voter.extend(beats.ballot, end);
         }
+        core.leader_hint = Some(beats.ballot.node);
         let jitter = core.jitter();
         core.election_at = core.election_at.max(beats.heard + core.config.lease + jitter);
     }

@@ -34,8 +34,11 @@ const DEPARTURES_EVERY: StdDuration = StdDuration::from_secs(3);
 /// A node that is asked to empty another one answers after so long, and after a move at the least.
 const DEPARTURE_ROUND: StdDuration = StdDuration::from_secs(5);
 
-/// A node that stops gives its leadership away within this time, or keeps it.
-const HAND_OVER_WITHIN: StdDuration = StdDuration::from_secs(3);
+/// A node that stops keeps its leaderships if it has got rid of none for so long. Its sessions wait no longer either.
+const HAND_OVER_PATIENCE: StdDuration = StdDuration::from_secs(3);
+
+/// The limit of hand-overs that make progress. The systemd unit kills the process after 15 s.
+const HAND_OVER_WITHIN: StdDuration = StdDuration::from_secs(11);
 
 /// A successor that was not ready is asked again after so long.
 const HAND_OVER_AGAIN: StdDuration = StdDuration::from_millis(50);
@@ -98,8 +101,18 @@ impl Member {
         }
     }
 
+    /// Hands over the leaderships, and ends the sessions. Long hand-overs go on while the sessions end.
+    pub(crate) async fn withdraw(&self) {
+        let mut handing_over = std::pin::pin!(self.hand_over());
+        if tokio::time::timeout(HAND_OVER_PATIENCE, &mut handing_over).await.is_ok() {
+            self.end_sessions().await;
+        } else {
+            tokio::join!(handing_over, self.end_sessions());
+        }
+    }
+
     /// Gives leadership to other nodes, so that their clients need not wait until its leases are over.
-    pub(crate) async fn hand_over(&self) {
+    async fn hand_over(&self) {
         self.ready.store(false, Ordering::Release);
         let me = self.admin.me().address;
         if self.admin.known_addresses().iter().all(|address| *address == me) {
@@ -110,8 +123,23 @@ impl Member {
                 tokio::time::sleep(HAND_OVER_AGAIN).await;
             }
         };
-        if tokio::time::timeout(HAND_OVER_WITHIN, handing_over).await.is_err() {
-            tracing::warn!("no other node took over what this one leads");
+        let led = || self.store.node.led_groups().len();
+        let stalled = async {
+            // Nodes that stop together pass shards back and forth, so only a new low is progress.
+            let (mut least, mut since) = (led(), Instant::now());
+            while since.elapsed() < HAND_OVER_PATIENCE {
+                tokio::time::sleep(HAND_OVER_AGAIN).await;
+                let left = led();
+                if left < least {
+                    (least, since) = (left, Instant::now());
+                }
+            }
+        };
+        tokio::select! {
+            () = handing_over => {}
+            _ = tokio::time::timeout(HAND_OVER_WITHIN, stalled) => {
+                tracing::warn!(shards = led(), "no other node took over what this one leads");
+            }
         }
     }
 

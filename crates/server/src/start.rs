@@ -280,8 +280,7 @@ async fn run(
         }
     };
     refused?;
-    member.hand_over().await;
-    member.end_sessions().await;
+    member.withdraw().await;
     if let Some(failed_at) = failed_at {
         stop.run_until_cancelled(scrapes.await_one(failed_at)).await;
     }

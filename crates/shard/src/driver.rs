@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use meridian_paxos::{Envelope, HardState, LogEntry, Message, Persist, PersistToken};
+use meridian_paxos::{Envelope, HardState, LogEntry, Message, Persist, PersistToken, Recall};
 use meridian_storage::WriteBatch;
 use meridian_types::{Ballot, GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
 
@@ -279,6 +279,8 @@ pub struct Outputs {
     pub close_requests: Vec<Timestamp>,
     /// Members that need a snapshot, streamed by the driver from the data engine at the applied slot.
     pub snapshot_to: Vec<NodeId>,
+    /// Members that need archived entries, which the driver reads from the log engine.
+    pub recalls: Vec<Recall>,
     /// This node is no longer a member: drop the replica and its data.
     pub removed: bool,
     /// The node now leads (`Some(true)`), or stopped leading (`Some(false)`) this group.

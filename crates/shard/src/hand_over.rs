@@ -17,6 +17,24 @@ impl Replica {
         self.paxos.keeps_up(node)
     }
 
+    /// See [`paxos::Replica::followed_ballot`].
+    pub fn followed_ballot(&self) -> meridian_types::Ballot {
+        self.paxos.followed_ballot()
+    }
+
+    /// See [`paxos::Replica::election`]. A winner's election runs until it serves.
+    pub fn election(&self) -> paxos::Election {
+        match &self.leader {
+            Some(leader) if !leader.serving => paxos::Election::Running,
+            _ => self.paxos.election(),
+        }
+    }
+
+    /// See [`paxos::Replica::admit_election`].
+    pub fn admit_election(&mut self) {
+        self.paxos.admit_election();
+    }
+
     /// See [`crate::Input::GiveWay`].
     pub fn gives_way(&self) -> bool {
         self.paxos.gives_way()

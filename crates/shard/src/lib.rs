@@ -49,6 +49,7 @@ mod abandon;
 mod absorb;
 mod accepts;
 mod apply;
+mod archive;
 mod base;
 pub mod beats;
 mod checks;

@@ -145,7 +145,7 @@ impl Replica {
                 let keep = Slot::new(self.data_durable.get().saturating_sub(self.config.log_retain));
                 let most = self.config.log_bytes.max(self.paxos.lagging_bytes(cx.now)).min(LOG_BYTES_MAX);
                 let keep = keep.max(self.paxos.too_much_log(most)).min(self.data_durable);
-                if keep > self.paxos.truncated() {
+                if keep > self.paxos.truncated() || self.paxos.is_archive_too_large() {
                     self.paxos(paxos::Input::Truncate(keep), &mut cx);
                 }
             }
@@ -182,6 +182,7 @@ impl Replica {
         cx.out.send.append(&mut from.send);
         cx.out.send_after_persist.append(&mut from.send_after_persist);
         cx.out.snapshot_to.append(&mut from.snapshot_to);
+        cx.out.recalls.append(&mut from.recalls);
         for entry in from.chosen.drain(..) {
             self.state.enqueue(entry, cx.now.tt);
         }

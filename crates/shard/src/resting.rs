@@ -1,7 +1,7 @@
 //! Replicas of groups in which nothing happens: see [`crate::beats`] and `meridian_paxos`' `rest` module.
 
 use meridian_paxos as paxos;
-use meridian_types::{Ballot, Duration, Slot};
+use meridian_types::{Ballot, Duration, NodeId, Slot};
 
 use crate::beats::{FollowerCarried, LeaderCarried};
 use crate::replica::Replica;
@@ -42,7 +42,7 @@ impl Input {
 
 impl Replica {
     /// Where this leader may rest: nothing is under way, nothing is locked, nobody waits.
-    pub fn resting_point(&self, now: Now) -> Option<paxos::RestingPoint> {
+    pub fn resting_point(&self, is_away: impl Fn(NodeId) -> bool, now: Now) -> Option<paxos::RestingPoint> {
         let leader = self.leader.as_ref()?;
         // Beats close timestamps behind the clock.
         let is_idle = self.ahead == Duration::ZERO
@@ -50,7 +50,7 @@ impl Replica {
             && self.reads.is_empty()
             && self.state.is_idle()
             && self.state.confirmed == self.paxos.last_slot();
-        if is_idle { self.paxos.resting_point(now) } else { None }
+        if is_idle { self.paxos.resting_point(is_away, now) } else { None }
     }
 
     /// True when this follower may rest where its leader says.
@@ -59,6 +59,11 @@ impl Replica {
             && !self.needs_snapshot()
             && self.leader.is_none()
             && self.paxos.stands_at(ballot, through, now)
+    }
+
+    /// See [`paxos::Replica::is_futile`].
+    pub fn is_futile(&self, from: NodeId, message: &paxos::Message, now: Now) -> bool {
+        self.paxos.is_futile(from, message, now)
     }
 
     /// Rests from here on.
@@ -76,8 +81,13 @@ impl Replica {
         self.paxos.rouse();
     }
 
+    /// See [`paxos::Replica::probe_members`].
+    pub fn probe_members(&mut self, now: Now) {
+        self.paxos.probe_members(now);
+    }
+
     /// The members of the group beside this one.
-    pub fn others(&self) -> impl Iterator<Item = meridian_types::NodeId> + '_ {
+    pub fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
         let me = self.config.paxos.node;
         self.state.descriptor.replicas.iter().map(|(node, _)| *node).filter(move |n| *n != me)
     }

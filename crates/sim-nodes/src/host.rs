@@ -105,6 +105,7 @@ pub(crate) struct Host {
     request: BootstrapRequest,
     rng: SmallRng,
     log_retain: u64,
+    archives_logs: bool,
     /// Those of processes that ended.
     past_snapshots: (u64, u64),
     process: Option<Process>,
@@ -130,6 +131,8 @@ impl Host {
             request,
             rng: SmallRng::seed_from_u64(seed),
             log_retain: if seed.is_multiple_of(2) { 20 } else { NodeOptions::default().log_retain },
+            // Most short logs have no archive, so that snapshots stay frequent.
+            archives_logs: !matches!(seed % 8, 2 | 4 | 6),
             past_snapshots: (0, 0),
             process: None,
         }
@@ -215,6 +218,7 @@ impl Host {
             // So few that whoever was away needs a snapshot.
             options: NodeOptions {
                 log_retain: if is_calm { NodeOptions::default().log_retain } else { self.log_retain },
+                archives_logs: is_calm || self.archives_logs,
                 page_rows_min: 1,
                 // Reads through a window are counted in lumps, which are too coarse for a simulated load.
                 window_reads_min: if globe.is_some() && !self.surroundings.has_regions() {

@@ -5,6 +5,7 @@
 //! | `keys::local::hard_state` | ballot promised, lease vote, commit |
 //! | `keys::local::log_truncated` | slot |
 //! | `keys::local::log_removed` | generation of a descriptor |
+//! | `keys::local::log_archive` | two slots, size |
 //! | `keys::local::log_entry` | ballot, kind, content |
 //!
 //! A record is `crc32c(key, body)` in four bytes, then the body, whose first byte is [`FORMAT`]. The checksum covers the
@@ -12,12 +13,17 @@
 
 use bytes::{BufMut, Bytes};
 use meridian_keys::local;
-use meridian_paxos::{Command, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Persist};
+use meridian_paxos::{
+    Archive, Command, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Persist, Recall,
+};
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 use meridian_types::{Ballot, Duration, GroupId, NodeId, Slot, Span, Timestamp};
 
 /// Version of the encoding.
 const FORMAT: u8 = 1;
+
+/// Archived entries of about this size go into one message.
+const RECALL_BYTES: usize = 1 << 20;
 
 const NOOP: u8 = 0;
 const NORMAL: u8 = 1;
@@ -28,6 +34,7 @@ const MEMBERSHIP: u8 = 2;
 pub(crate) struct LogState {
     pub(crate) hard: HardState,
     pub(crate) truncated: Slot,
+    pub(crate) archive: Option<Archive>,
     pub(crate) entries: Vec<LogEntry>,
 }
 
@@ -44,6 +51,13 @@ pub(crate) fn push(batch: &mut WriteBatch, group: GroupId, persist: Vec<Persist>
             Persist::Truncate(slot) => {
                 batch.delete_span(Family::Log, local::log_entries(group, Slot::ZERO, Some(slot.next())));
                 put(batch, local::log_truncated(group), |b| b.put_u64_le(slot.get()));
+                batch.delete(Family::Log, local::log_archive(group));
+            }
+            Persist::Archive(Archive { after, through, bytes }) => {
+                batch.delete_span(Family::Log, local::log_entries(group, Slot::ZERO, Some(after.next())));
+                put(batch, local::log_truncated(group), |b| b.put_u64_le(through.get()));
+                let numbers = [after.get(), through.get(), bytes];
+                put(batch, local::log_archive(group), |b| numbers.into_iter().for_each(|n| b.put_u64_le(n)));
             }
         }
     }
@@ -154,6 +168,11 @@ impl Body {
         self.0.is_empty().then_some(slot)
     }
 
+    fn archive(mut self) -> Option<Archive> {
+        let (after, through, bytes) = (Slot::new(self.u64()?), Slot::new(self.u64()?), self.u64()?);
+        self.0.is_empty().then_some(Archive { after, through, bytes })
+    }
+
     fn generation(mut self) -> Option<u64> {
         let generation = self.u64()?;
         self.0.is_empty().then_some(generation)
@@ -207,6 +226,7 @@ pub(crate) fn forget(engine: &dyn Engine, group: GroupId, generation: u64) -> Re
     let mut batch = WriteBatch::new();
     batch.delete_span(Family::Log, local::log_entries(group, Slot::ZERO, None));
     batch.delete(Family::Log, local::log_truncated(group));
+    batch.delete(Family::Log, local::log_archive(group));
     push(&mut batch, group, vec![Persist::HardState(HardState { commit: Slot::ZERO, ..hard })]);
     put(&mut batch, local::log_removed(group), |b| b.put_u64_le(generation));
     engine.write(batch, Durability::Synced)
@@ -220,6 +240,32 @@ pub(crate) fn removed_at(engine: &dyn Engine, group: GroupId) -> Result<u64, Sto
 /// The slot after which the log of a group begins.
 pub(crate) fn truncated(engine: &dyn Engine, group: GroupId) -> Result<Slot, StorageError> {
     Ok(read(engine, &local::log_truncated(group), Body::slot)?.unwrap_or_default())
+}
+
+/// The archive of a log that begins after `truncated`. Release 0.4 deletes the entries and leaves the record, so a
+/// record counts only if it ends there.
+fn archive(engine: &dyn Engine, group: GroupId, truncated: Slot) -> Result<Option<Archive>, StorageError> {
+    Ok(read(engine, &local::log_archive(group), Body::archive)?.filter(|kept| kept.through == truncated))
+}
+
+/// The slot up to which a group's entries are deleted.
+pub(crate) fn deleted(engine: &dyn Engine, group: GroupId) -> Result<Slot, StorageError> {
+    let truncated = truncated(engine, group)?;
+    Ok(archive(engine, group, truncated)?.map_or(truncated, |kept| kept.after))
+}
+
+/// Reads archived entries for one message. There are none if the archive has been dropped.
+pub(crate) fn recall(
+    engine: &dyn Engine,
+    group: GroupId,
+    recall: Recall,
+) -> Result<Vec<LogEntry>, StorageError> {
+    let span = local::log_entries(group, recall.from_slot, Some(recall.through.next()));
+    let entries = entries(engine, &span, RECALL_BYTES)?;
+    // Dropping the files of deleted entries can uncover older ones, so this check comes after the read.
+    let is_kept = deleted(engine, group)? < recall.from_slot
+        && entries.iter().zip(recall.from_slot.get()..).all(|(entry, slot)| entry.slot.get() == slot);
+    Ok(if is_kept { entries } else { Vec::new() })
 }
 
 /// Checks I-3 for a message that a node sends at this moment: its `log` holds all that the message promises. For
@@ -291,14 +337,21 @@ pub(crate) fn verify(engine: &dyn Engine) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Reads everything of one group.
+/// Reads everything of one group but its archived entries.
 pub(crate) fn load(engine: &dyn Engine, group: GroupId) -> Result<LogState, StorageError> {
     let hard = read(engine, &local::hard_state(group), Body::hard)?.unwrap_or_default();
     let truncated = truncated(engine, group)?;
-    let mut entries = Vec::new();
-    let mut cursor = engine.cursor(Family::Log, &local::log_entries(group, truncated.next(), None));
+    let entries = entries(engine, &local::log_entries(group, truncated.next(), None), usize::MAX)?;
+    Ok(LogState { hard, truncated, archive: archive(engine, group, truncated)?, entries })
+}
+
+/// The entries of a span, until they have `enough` bytes.
+fn entries(engine: &dyn Engine, span: &Span, enough: usize) -> Result<Vec<LogEntry>, StorageError> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut cursor = engine.cursor(Family::Log, span);
     let mut more = cursor.first()?;
-    while more {
+    while more && bytes < enough {
+        bytes += cursor.value().len();
         let key = cursor.key();
         let (_, slot) = local::decode_log_entry(key).map_err(|_| corrupt(key))?;
         let record = Bytes::copy_from_slice(cursor.value());
@@ -306,7 +359,7 @@ pub(crate) fn load(engine: &dyn Engine, group: GroupId) -> Result<LogState, Stor
         entries.push(entry);
         more = cursor.next()?;
     }
-    Ok(LogState { hard, truncated, entries })
+    Ok(entries)
 }
 
 #[cfg(test)]
@@ -346,7 +399,7 @@ mod tests {
         let hard = HardState { promised: ballot(9), vote, commit: Slot::new(4) };
         write(&engine, vec![Persist::Entries(entries.clone()), Persist::HardState(hard.clone())]);
         let loaded = load(&engine, GROUP).unwrap();
-        assert_eq!(loaded, LogState { hard, truncated: Slot::ZERO, entries });
+        assert_eq!(loaded, LogState { hard, truncated: Slot::ZERO, archive: None, entries });
         assert_eq!(load(&engine, GroupId::new(8)).unwrap(), LogState::default(), "groups are apart");
     }
 
@@ -363,6 +416,31 @@ mod tests {
     }
 
     #[test]
+    fn archived_entries_are_recalled_but_not_loaded() {
+        let engine = MemoryEngine::new();
+        let entries: Vec<_> = (1..=5).map(|s| entry(s, Command::Noop)).collect();
+        let kept = Archive { after: Slot::new(1), through: Slot::new(3), bytes: 96 };
+        write(&engine, vec![Persist::Entries(entries.clone()), Persist::Archive(kept)]);
+        let loaded = load(&engine, GROUP).unwrap();
+        assert_eq!((loaded.archive, &loaded.entries[..]), (Some(kept), &entries[3..]));
+        let from = |slot| {
+            let asked = Recall {
+                to: NodeId::new(3),
+                from_slot: Slot::new(slot),
+                through: kept.through,
+                chosen: kept.through,
+            };
+            recall(&engine, GROUP, asked).unwrap()
+        };
+        assert_eq!((from(1), from(2)), (vec![], entries[1..3].to_vec()));
+        // Release 0.4 moves the truncation point and leaves the archive's record.
+        let mut batch = WriteBatch::new();
+        put(&mut batch, local::log_truncated(GROUP), |b| b.put_u64_le(4));
+        engine.write(batch, Durability::Synced).unwrap();
+        assert_eq!((load(&engine, GROUP).unwrap().archive, from(2)), (None, vec![]));
+    }
+
+    #[test]
     fn forgetting_keeps_the_promise_and_by_which_generation_the_node_left() {
         let engine = MemoryEngine::new();
         let vote = Some((ballot(9), Timestamp::from_nanos(55)));
@@ -375,7 +453,7 @@ mod tests {
         assert_eq!(removed_at(&engine, GROUP).unwrap(), 0);
         forget(&engine, GROUP, 5).unwrap();
         let hard = HardState { promised: ballot(9), vote, commit: Slot::ZERO };
-        let expected = LogState { hard, truncated: Slot::ZERO, entries: vec![] };
+        let expected = LogState { hard, truncated: Slot::ZERO, archive: None, entries: vec![] };
         assert_eq!(load(&engine, GROUP).unwrap(), expected);
         assert_eq!(removed_at(&engine, GROUP).unwrap(), 5);
         forget(&engine, GROUP, 4).unwrap();

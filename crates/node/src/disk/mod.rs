@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use meridian_keys::local;
+use meridian_paxos::{LogEntry, Recall};
 use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{
     Cached, Durability, Engine, Family, Gaps, Hole, Mutation, NextRow, PageCache, Reader, Scope, Space,
@@ -172,6 +173,12 @@ impl Disk {
         log_store::truncated(&*self.log, group)
     }
 
+    /// See [`log_store::recall`].
+    pub(crate) fn recall(&self, group: GroupId, recall: Recall) -> Result<Vec<LogEntry>, StorageError> {
+        let _timed = self.enter(Operation::Background);
+        log_store::recall(&*self.log, group, recall)
+    }
+
     /// See [`log_store::removed_at`].
     pub(crate) fn removed_at(&self, group: GroupId) -> Result<u64, StorageError> {
         let _timed = self.enter(Operation::Read);
@@ -194,7 +201,7 @@ impl Disk {
     pub(crate) fn reclaim_logs(&self, groups: impl Iterator<Item = GroupId>) {
         let _timed = self.enter(Operation::Background);
         for group in groups {
-            match self.truncated(group) {
+            match log_store::deleted(&*self.log, group) {
                 Ok(Slot::ZERO) | Err(_) => {}
                 Ok(last) => {
                     let [first, last] = [Slot::ZERO, last].map(|slot| local::log_entry(group, slot));

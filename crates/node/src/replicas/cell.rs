@@ -50,6 +50,25 @@ pub(crate) enum Phase {
     Stopped,
 }
 
+/// A replica's place in the queue of elections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ticket {
+    Waiting(Rank),
+    Admitted,
+}
+
+/// The order in which elections are admitted.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Rank {
+    /// The shard holds the shard map or the catalog, which every client needs.
+    System,
+    /// A request has found the shard without a leader.
+    Wanted,
+    Idle,
+    /// The last attempt has failed, no quorum is live, or the replica cannot lead.
+    Doubtful,
+}
+
 pub(crate) struct Core {
     pub(crate) replica: Replica,
     pub(crate) outputs: Outputs,
@@ -72,6 +91,7 @@ pub(crate) struct Core {
     pub(crate) absorbed: Option<GroupId>,
     /// Whether the group rests, with node-wide beats in place of its own heartbeats.
     pub(crate) rest: Rest,
+    pub(crate) ticket: Option<Ticket>,
     /// The last slot at the previous idle check. It has not changed since `idle_since` (monotonic time).
     pub(crate) idle_at: Slot,
     pub(crate) idle_since: Timestamp,
@@ -135,6 +155,7 @@ impl Cell {
                 neighbour: None,
                 absorbed: None,
                 rest: Rest::Awake,
+                ticket: None,
                 idle_at: NEVER_IDLE,
                 idle_since: Timestamp::ZERO,
                 demand: Demand::new(Timestamp::ZERO),

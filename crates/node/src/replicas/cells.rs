@@ -65,6 +65,10 @@ impl Cells {
         awake.iter().filter_map(|group| leading.get(group).cloned()).collect()
     }
 
+    pub(crate) fn busy_leader_count(&self) -> usize {
+        self.awake_leaders.lock().len()
+    }
+
     /// As [`Cells::all`], without those that rest.
     pub(crate) fn awake(&self) -> Vec<Arc<Cell>> {
         let is_awake = |cell: &&Arc<Cell>| !cell.rests.load(Ordering::Acquire);

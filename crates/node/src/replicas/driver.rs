@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use meridian_paxos::Recall;
 use meridian_shard::{
     Fetch, Input, ReadMode, ReadOp, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError,
     UnfitReason,
@@ -40,6 +41,9 @@ pub(crate) struct Effects {
     own: Option<Result<Response, ShardError>>,
     recovery: SmallVec<[Recovery; 0]>,
     snapshot_to: SmallVec<[NodeId; 1]>,
+    recalls: Vec<Recall>,
+    /// The queue of elections has changed.
+    elections: bool,
     close: SmallVec<[(NodeId, Timestamp); 1]>,
     /// The replica has gathered batches that no thread is writing yet.
     pub(crate) applies: bool,
@@ -116,7 +120,7 @@ impl Replicas {
         if let (Phase::Installing, Input::SnapshotInstalled(state)) = (core.phase, &input) {
             (core.phase, core.applied) = (Phase::Serving, state.applied);
         }
-        if core.phase != Phase::Serving {
+        if core.phase != Phase::Serving || self.sleeps_through(&mut core, &input) {
             return;
         }
         self.drive(host, cell, &mut core, input, None, &mut effects);
@@ -235,6 +239,7 @@ impl Replicas {
         effects: &mut Effects,
     ) {
         let _abort = AbortOnPanic { was_unwinding: std::thread::panicking() };
+        let is_request = matches!(input, Input::Request { .. });
         let mut next = Some(input);
         while let Some(input) = next.take() {
             let (now, epoch) = (self.clock.now(), cell.rows_epoch());
@@ -269,6 +274,7 @@ impl Replicas {
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
         }
+        effects.elections |= self.note_election(host, core, is_request);
         if let Some(at) = core.replica.next_wake() {
             host.turns().schedule(cell, at);
         }
@@ -303,6 +309,7 @@ impl Replicas {
             effects.removed = Some(replica.descriptor().generation);
         }
         effects.snapshot_to.extend(out.snapshot_to.drain(..));
+        effects.recalls.append(&mut out.recalls);
         if !out.close_requests.is_empty() {
             let leader = replica.leader_hint().filter(|leader| *leader != self.node);
             let requests = out.close_requests.drain(..);
@@ -355,6 +362,12 @@ impl Replicas {
         }
         for peer in effects.snapshot_to {
             host.snapshots().start(host, cell.group, peer);
+        }
+        for recall in effects.recalls {
+            self.recall(host, cell.group, recall);
+        }
+        if effects.elections {
+            self.admit_elections(host);
         }
         for (leader, at) in effects.close {
             self.peers.ask_to_close(leader, cell.group, at);

@@ -6,8 +6,10 @@ mod census;
 pub(crate) mod core_lock;
 pub(crate) mod driver;
 mod early;
+mod elections;
 pub(crate) mod giving_way;
 pub(crate) mod merges;
+mod recalls;
 mod removal;
 pub(crate) mod resting;
 
@@ -23,6 +25,8 @@ use parking_lot::Mutex;
 use self::cell::{Cell, Phase};
 use self::cells::Cells;
 use self::early::Early;
+use self::elections::Elections;
+use self::recalls::Recalls;
 use self::resting::Resting;
 use crate::clock::NodeClock;
 use crate::counters::Counters;
@@ -64,6 +68,8 @@ pub(crate) struct Replicas {
     cells: Cells,
     resting: Resting,
     early: Mutex<Early>,
+    elections: Mutex<Elections>,
+    recalls: Mutex<Recalls>,
     readers: Readers,
     recovery: OnceLock<Arc<dyn RecoveryHandler>>,
 }
@@ -90,6 +96,8 @@ impl Replicas {
             cells: Cells::default(),
             resting: Resting::new(seed << 20),
             early: Mutex::default(),
+            elections: Mutex::default(),
+            recalls: Mutex::default(),
             readers: Readers::new(disk.clone(), counters.clone()),
             recovery: OnceLock::new(),
         }
@@ -150,11 +158,13 @@ impl Replicas {
         config.log_retain = self.options.log_retain;
         config.paxos.economize();
         config.paxos.teaches_until_change = true;
+        config.paxos.queues_elections = true;
         #[cfg(feature = "planted-bugs")]
         if let Some(crate::Planted::Shard(bug)) = self.bugs.get() {
             config.planted = Some(*bug);
         }
-        let replica = Replica::new(config, recovered, self.clock.now());
+        let mut replica = Replica::new(config, recovered, self.clock.now());
+        replica.recover_archive(log.archive);
         Ok(Some(Arc::new(Cell::new(group, replica, applied))))
     }
 

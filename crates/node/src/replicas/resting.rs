@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   housekeeping --100 ms--> leaders with nothing to do join --> Beat to each partner ----> their replicas rest
-//!   Awake --join--> Joining --every member has answered--> Leading --anything but a read--> Awake
+//!   Awake --join--> Joining --the live members answer----> Leading --anything but a read--> Awake
 //!   Awake <--------- anything but a read, leave, gap, silence ---------- Following
 //! ```
 //! Invariant: a cell's `rest` says where its group is listed, and changes under the cell's lock; the lists are locked
@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use meridian_paxos::Now;
+use meridian_paxos::{Election, Message, Now};
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::Input;
 use meridian_shard::beats::{Beat, BeatAnswer, Following, Leading, Standing};
@@ -33,6 +33,11 @@ const IDLE: Duration = Duration::from_millis(2_000);
 /// messages than their commits are.
 const AWAKE_MAX: usize = 64;
 const IDLE_AMONG_MANY: Duration = Duration::from_millis(50);
+
+/// A node that has returned is invited into so many groups in a round, less the leaders that are awake: those groups in
+/// which it lags will wake too.
+const INVITATIONS_MAX: usize = 256;
+const INVITATIONS_MIN: usize = 4;
 
 /// How far closed timestamps of resting groups lag behind the clock, as those of others do.
 const CLOSE_LAG: Duration = Duration::from_millis(100);
@@ -115,6 +120,18 @@ impl Replicas {
         }
     }
 
+    /// True if a resting replica among many drops this input. A node that returns canvasses in all groups that have not
+    /// invited it yet, and would wake them faster than it catches up.
+    pub(super) fn sleeps_through(&self, core: &mut Core, input: &Input) -> bool {
+        let Input::Paxos { from, message: message @ Message::Prepare { .. } } = input else { return false };
+        if !core.replica.is_resting() || self.cells.count() <= AWAKE_MAX {
+            return false;
+        }
+        let now = self.clock.now();
+        self.take_over(core, now);
+        core.replica.is_futile(*from, message, now)
+    }
+
     /// Takes over what the beats carried, if the replica rests.
     pub(crate) fn take_over(&self, core: &mut Core, now: Now) {
         let group = core.replica.descriptor().group;
@@ -164,7 +181,9 @@ impl Replicas {
         for group in groups {
             let Some(cell) = self.cells.get(group) else { continue };
             let mut core = cell.core.lock();
-            self.wake(&cell, &mut core, self.clock.now());
+            let now = self.clock.now();
+            self.wake(&cell, &mut core, now);
+            core.replica.probe_members(now);
             drop(core);
             self.step(host, &cell, Input::Tick);
         }
@@ -183,9 +202,12 @@ impl Replicas {
         if now.mono.since(core.idle_since) < if awake > AWAKE_MAX { IDLE_AMONG_MANY } else { IDLE } {
             return;
         }
-        let Some(point) = core.replica.resting_point(now) else { return };
         let mut leading = self.resting.leading.lock();
-        leading.join(cell.group, point, core.replica.others());
+        let is_away = |node| leading.is_away(node) && !self.bugs.has(Planted::RestOnlyWithAll);
+        let Some(point) = core.replica.resting_point(is_away, now) else { return };
+        let others = core.replica.descriptor().replicas.iter().filter(|(node, _)| *node != self.node);
+        let counts_votes = !self.bugs.has(Planted::RestWithoutQuorum);
+        leading.join(cell.group, point, others.map(|(node, kind)| (*node, kind.votes() && counts_votes)));
         core.rest = Rest::Joining;
         if leading.is_confirmed(cell.group) {
             drop(leading);
@@ -212,15 +234,20 @@ impl Replicas {
                 peers.push((peer, false));
             }
         }
+        let invitations = if host.has(Planted::InviteAllAtOnce) {
+            usize::MAX
+        } else {
+            INVITATIONS_MAX.saturating_sub(self.cells.busy_leader_count()).max(INVITATIONS_MIN)
+        };
         let mut rouse = Vec::new();
         let mut beats = Vec::with_capacity(peers.len());
         {
             let mut leading = self.resting.leading.lock();
-            for peer in leading.overdue(now.mono, ANSWER_PATIENCE) {
+            let soon = now.tt.map_or(Timestamp::ZERO, |tt| tt.latest() + ANSWER_PATIENCE);
+            for peer in [leading.overdue(now.mono, ANSWER_PATIENCE), leading.running_out(soon)].concat() {
                 rouse.extend(leading.lose(peer));
             }
-            let soon = now.tt.map_or(Timestamp::ZERO, |tt| tt.latest() + ANSWER_PATIENCE);
-            rouse.extend(leading.running_out(soon));
+            leading.invite_back(invitations);
             leading.begin_round(now, CLOSE_LAG);
             let ask = round.is_multiple_of(ASK_EVERY);
             beats.extend(
@@ -279,6 +306,8 @@ impl Replicas {
                 if rests {
                     core.rest = Rest::Following(from);
                     core.replica.rest();
+                    // This ends an election that the replica may be queued for.
+                    self.take_over(&mut core, self.clock.now());
                     cell.rests.store(true, Ordering::Release);
                 }
                 rests
@@ -306,7 +335,8 @@ impl Replicas {
             if core.rest != Rest::Joining || !self.resting.leading.lock().is_confirmed(group) {
                 continue;
             }
-            if core.replica.resting_point(now).is_some_and(|p| p.through == core.idle_at) {
+            let is_away = |node| self.resting.leading.lock().is_away(node);
+            if core.replica.resting_point(is_away, now).is_some_and(|p| p.through == core.idle_at) {
                 self.rest(&cell, &mut core);
             } else {
                 self.wake(&cell, &mut core, now);
@@ -329,7 +359,10 @@ impl Replicas {
         // Many groups at rest would all campaign at once, and no client waits for them.
         let cells = if self.cells.count() <= AWAKE_MAX { self.cells.all() } else { self.cells.awake() };
         for cell in cells {
-            let follows = cell.core.lock().replica.leader_hint() == Some(peer);
+            let follows = {
+                let core = cell.core.lock();
+                core.replica.leader_hint() == Some(peer) && core.replica.election() != Election::Due
+            };
             if follows {
                 self.step(host, &cell, Input::Suspect(peer));
             }

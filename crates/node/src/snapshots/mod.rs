@@ -107,6 +107,8 @@ pub(crate) struct Snapshots {
     horizons: Arc<Horizons>,
     next_id: AtomicU64,
     sending: Mutex<BTreeMap<u64, Sending>>,
+    /// The streams that wait for one of those to end. Locked after `sending`.
+    queued: Mutex<VecDeque<(GroupId, NodeId)>>,
     /// `None` while no job handles them.
     arrivals: Mutex<Option<VecDeque<Arrival>>>,
     /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
@@ -136,6 +138,7 @@ impl Snapshots {
             horizons,
             next_id: AtomicU64::new(seed << 20),
             sending: Mutex::default(),
+            queued: Mutex::default(),
             arrivals: Mutex::default(),
             receiving: Mutex::default(),
             installing: Mutex::default(),
@@ -151,6 +154,7 @@ impl Snapshots {
 
     /// Tells the streams to a peer that the connection broke.
     pub(crate) fn peer_lost(&self, peer: NodeId) {
+        self.queued.lock().retain(|(_, to)| *to != peer);
         for stream in self.sending.lock().values().filter(|s| s.to == peer) {
             // The stream may have ended meanwhile.
             stream.events.send(StreamEvent::PeerLost).ok();

@@ -26,6 +26,9 @@ const WINDOW: u32 = 16;
 /// Streams that one node sends at a time.
 const STREAMS_MAX: usize = 4;
 
+/// Streams that may wait for those. The receivers of further ones ask again.
+const QUEUED_MAX: usize = 256;
+
 /// Poll interval while the sender waits for a reconnection.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -52,15 +55,23 @@ enum StreamError {
 }
 
 impl Snapshots {
-    pub(crate) fn on_unknown_group(self: &Arc<Self>, host: &dyn Host, from: NodeId, group: GroupId) {
+    /// Like [`Snapshots::start`], if `to` is a member.
+    pub(crate) fn send_to_member(self: &Arc<Self>, host: &dyn Host, to: NodeId, group: GroupId) {
         let Some(cell) = host.cells().get(group) else { return };
         // Followers send a snapshot too: the group may need the new replica to elect a leader. If the peer was removed
         // earlier, it accepts only a descriptor newer than the removal.
         let core = cell.core.lock();
-        let is_member = core.replica.descriptor().replicas.iter().any(|(node, _)| *node == from);
+        let is_member = core.replica.descriptor().replicas.iter().any(|(node, _)| *node == to);
         drop(core);
         if is_member {
-            self.start(host, group, from);
+            self.start(host, group, to);
+        }
+    }
+
+    fn start_queued(self: &Arc<Self>, host: &dyn Host) {
+        while self.sending.lock().len() < STREAMS_MAX {
+            let Some((group, to)) = self.queued.lock().pop_front() else { return };
+            self.send_to_member(host, to, group);
         }
     }
 
@@ -84,7 +95,14 @@ impl Snapshots {
         {
             let mut sending = self.sending.lock();
             let is_under_way = sending.values().any(|s| s.to == to && s.group == group);
-            if is_under_way || sending.len() >= STREAMS_MAX {
+            if is_under_way {
+                return;
+            }
+            if sending.len() >= STREAMS_MAX {
+                let mut queued = self.queued.lock();
+                if queued.len() < QUEUED_MAX && !queued.contains(&(group, to)) {
+                    queued.push_back((group, to));
+                }
                 return;
             }
             sending.insert(id, Sending { to, group, events: sender });
@@ -104,6 +122,7 @@ impl Snapshots {
                 }
             }
             snapshots.sending.lock().remove(&id);
+            snapshots.start_queued(&*host);
         });
     }
 

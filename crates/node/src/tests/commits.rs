@@ -146,7 +146,8 @@ fn a_split_survives_the_loss_of_all_buffered_writes() {
 
 #[test]
 fn logs_are_cut_when_together_they_take_more_than_the_node_gives_them() {
-    let mut cluster = Cluster::new(NodeOptions { log_bytes: 10_000, ..NodeOptions::default() });
+    let mut cluster =
+        Cluster::new(NodeOptions { archives_logs: false, log_bytes: 10_000, ..NodeOptions::default() });
     cluster.stop(2);
     let large = "x".repeat(1_000);
     let commits: Vec<Timestamp> = (0..40).map(|_| cluster.commit(0, GROUP, &[write("a", &large)])).collect();
@@ -169,7 +170,8 @@ fn logs_are_cut_when_together_they_take_more_than_the_node_gives_them() {
 /// replica that runs, which can't lead alone: node 2 must get its own together with the left half's snapshot.
 #[test]
 fn a_snapshot_that_passes_a_split_brings_the_other_half_along() {
-    let mut cluster = Cluster::new(NodeOptions { log_retain: 2, ..NodeOptions::default() });
+    let mut cluster =
+        Cluster::new(NodeOptions { archives_logs: false, log_retain: 2, ..NodeOptions::default() });
     let ts = cluster.commit(0, GROUP, &[write("a", "1"), write("z", "1")]);
     cluster.await_caught_up(2, GROUP);
     cluster.stop(2);

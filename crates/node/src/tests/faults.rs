@@ -44,7 +44,8 @@ fn a_restarted_node_catches_up_from_the_log() {
 
 #[test]
 fn a_node_that_was_away_for_longer_than_the_log_gets_a_snapshot() {
-    let mut cluster = Cluster::new(NodeOptions { log_retain: 2, ..NodeOptions::default() });
+    let mut cluster =
+        Cluster::new(NodeOptions { archives_logs: false, log_retain: 2, ..NodeOptions::default() });
     commit_many(&mut cluster, 5);
     cluster.await_caught_up(2, GROUP);
     cluster.stop(2);
@@ -66,7 +67,7 @@ fn a_node_that_was_away_for_longer_than_the_log_gets_a_snapshot() {
 
 #[test]
 fn a_snapshot_goes_on_where_the_connection_broke() {
-    let options = NodeOptions { log_retain: 2, ..NodeOptions::default() };
+    let options = NodeOptions { archives_logs: false, log_retain: 2, ..NodeOptions::default() };
     let mut cluster = Cluster::apart(StdDuration::from_millis(3), options);
     cluster.stop(2);
     // Many times the chunks that may be under way, so that the stream is in its middle for a while.
@@ -252,7 +253,8 @@ fn a_full_disk_holds_a_commit_up_and_reads_go_on() {
 #[test]
 fn a_snapshot_that_meets_a_full_disk_comes_when_there_is_room() {
     for full in [Family::Node, Family::Data] {
-        let mut cluster = Cluster::new(NodeOptions { log_retain: 0, ..NodeOptions::default() });
+        let mut cluster =
+            Cluster::new(NodeOptions { archives_logs: false, log_retain: 0, ..NodeOptions::default() });
         cluster.await_caught_up(2, GROUP);
         cluster.stop(2);
         commit_many(&mut cluster, 20);

@@ -147,7 +147,8 @@ fn whoever_is_removed_behind_a_split_keeps_the_other_half() {
     const RIGHT: GroupId = GroupId::new(2);
     const LATER: GroupId = GroupId::new(3);
     for log_retain in [NodeOptions::default().log_retain, 0] {
-        let mut cluster = Cluster::empty(5, NodeOptions { log_retain, ..NodeOptions::default() });
+        let mut cluster =
+            Cluster::empty(5, NodeOptions { archives_logs: false, log_retain, ..NodeOptions::default() });
         cluster.bootstrap(&[0, 1, 2], GROUP);
         let ts = cluster.commit(0, GROUP, &[write("a", "1"), write("z", "1")]);
         for away in [1, 2] {
@@ -207,7 +208,8 @@ fn has_rows(engine: &Arc<MemoryEngine>) -> bool {
 /// Two voters and a witness. What only the leader and the witness have reaches the other voter when the leader is gone.
 #[test]
 fn a_witness_votes_keeps_the_log_and_has_no_data() {
-    let mut cluster = Cluster::empty(4, NodeOptions { log_retain: 0, ..NodeOptions::default() });
+    let mut cluster =
+        Cluster::empty(4, NodeOptions { archives_logs: false, log_retain: 0, ..NodeOptions::default() });
     cluster.bootstrap(&[0, 1], GROUP);
     let ts = cluster.commit(0, GROUP, &[write("k", "1")]);
     cluster.truncate_log(0, GROUP);

@@ -136,6 +136,7 @@ impl Remote {
                 transport,
                 seed: self.starts,
                 options: NodeOptions {
+                    archives_logs: false,
                     log_retain: 2,
                     turns: 1 << (self.starts % 3),
                     ..NodeOptions::default()

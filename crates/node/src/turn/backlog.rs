@@ -66,7 +66,7 @@ pub(super) fn persist_bytes(persist: &[Persist]) -> usize {
     };
     let one = |persist: &Persist| match persist {
         Persist::Entries(entries) => entries.iter().map(|e| entry(&e.command)).sum(),
-        Persist::HardState(_) | Persist::Truncate(_) => RECORD_BYTES,
+        Persist::HardState(_) | Persist::Truncate(_) | Persist::Archive(_) => RECORD_BYTES,
     };
     persist.iter().map(one).sum()
 }

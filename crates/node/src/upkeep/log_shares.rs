@@ -34,7 +34,7 @@ impl Shares {
 }
 
 /// The size to which the largest are cut so that all fit into the budget, and what is left of that.
-fn level(mut sizes: Vec<usize>, mut budget: usize) -> (usize, usize) {
+pub(super) fn level(mut sizes: Vec<usize>, mut budget: usize) -> (usize, usize) {
     sizes.sort_unstable();
     for (at, size) in sizes.iter().enumerate() {
         let share = budget / (sizes.len() - at);

@@ -19,6 +19,7 @@ impl Upkeep {
             return;
         }
         let cells = host.cells().all();
+        self.limit_archives(host, &cells);
         let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
         let shares = Shares::of(&logs, self.disk.rooms().log_bytes(self.options.log_bytes));
         let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))

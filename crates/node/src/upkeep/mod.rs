@@ -1,5 +1,6 @@
 //! Jobs that may take long: making room, truncating logs, collecting garbage, and sorted files.
 
+mod archives;
 mod files;
 pub(crate) mod garbage;
 pub(crate) mod jobs;
@@ -28,6 +29,7 @@ pub(crate) struct Upkeep {
     counters: Arc<Counters>,
     horizons: Arc<Horizons>,
     running: jobs::Running,
+    absences: Mutex<archives::Absences>,
     /// The looks for room so far, and for how many of the last ones a write has waited.
     room_looks: Mutex<(u64, u64)>,
     is_vacuuming: AtomicBool,
@@ -58,6 +60,7 @@ impl Upkeep {
             counters,
             horizons,
             running: Default::default(),
+            absences: Mutex::default(),
             room_looks: Mutex::default(),
             is_vacuuming: false.into(),
             is_merging_files: false.into(),

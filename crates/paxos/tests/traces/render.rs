@@ -1,6 +1,8 @@
 //! One line per thing that happens.
 
-use meridian_paxos::{Command, LeaseRequest, LogEntry, MemberKind, Membership, Message, Persist, RoleChange};
+use meridian_paxos::{
+    Archive, Command, LeaseRequest, LogEntry, MemberKind, Membership, Message, Persist, RoleChange,
+};
 use meridian_types::{NodeId, Timestamp};
 
 pub(crate) fn ms(t: Timestamp) -> String {
@@ -81,7 +83,9 @@ pub(crate) fn persist(p: &Persist) -> String {
             format!("writes promise {} vote {vote} commit {}", h.promised, h.commit)
         }
         Persist::Entries(e) => format!("writes {}", entries(e)),
-        Persist::Truncate(slot) => format!("truncates through {slot}"),
+        Persist::Truncate(slot) | Persist::Archive(Archive { through: slot, .. }) => {
+            format!("truncates through {slot}")
+        }
     }
 }
 

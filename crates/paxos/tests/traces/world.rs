@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use meridian_paxos::{
-    Command, Config, Envelope, HardState, Input, LogEntry, MemberKind, Membership, Now, Outputs, Persist,
-    PersistToken, Recovered, Replica,
+    Archive, Command, Config, Envelope, HardState, Input, LogEntry, MemberKind, Membership, Now, Outputs,
+    Persist, PersistToken, Recovered, Replica,
 };
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, TtInterval};
 
@@ -235,7 +235,7 @@ impl World {
                 match write {
                     Persist::HardState(hard) => node.hard = hard,
                     Persist::Entries(e) => node.entries.extend(e.into_iter().map(|e| (e.slot, e))),
-                    Persist::Truncate(slot) => {
+                    Persist::Truncate(slot) | Persist::Archive(Archive { through: slot, .. }) => {
                         node.entries = node.entries.split_off(&slot.next());
                         node.truncated = slot;
                     }

@@ -1,6 +1,6 @@
 //! The side of the node that leads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use meridian_paxos::{LeaderBeats, LeaseRequest, RestingPoint};
 use meridian_types::{Duration, GroupId, NodeId, Timestamp, TtInterval};
@@ -13,6 +13,10 @@ use crate::Now;
 #[derive(Debug)]
 struct Member {
     node: NodeId,
+    /// It counts towards a quorum.
+    votes: bool,
+    /// It is in no stream, and is not invited to one.
+    is_absent: bool,
     /// The beat that said so; `None` until it is sent.
     joined: Option<u64>,
     confirmed: bool,
@@ -29,8 +33,33 @@ struct Group {
 }
 
 impl Group {
+    /// The votes that the leader needs beside its own.
+    fn votes_needed(&self) -> usize {
+        self.members.iter().filter(|m| m.votes).count().div_ceil(2)
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.members.iter().filter(|m| m.votes && m.confirmed).count() >= self.votes_needed()
+    }
+
     fn is_confirmed(&self) -> bool {
-        self.members.iter().all(|m| m.confirmed)
+        self.has_quorum() && self.members.iter().all(|m| m.confirmed || m.is_absent)
+    }
+
+    /// The time up to which a quorum's votes carry its lease.
+    fn lease_end(&self, streams: &BTreeMap<NodeId, Stream>) -> Timestamp {
+        let mut ends: SmallVec<[Timestamp; 4]> =
+            self.members.iter().filter(|m| m.votes).map(|m| m.lease_end(streams)).collect();
+        ends.sort_unstable();
+        let reached = ends.get(ends.len() - self.votes_needed());
+        reached.map_or(Timestamp::MAX, |end| self.point.lease_end.max(*end))
+    }
+}
+
+impl Member {
+    fn lease_end(&self, streams: &BTreeMap<NodeId, Stream>) -> Timestamp {
+        let stream = streams.get(&self.node).filter(|_| self.confirmed);
+        stream.map_or(self.kept, |stream| stream.lease_end.max(self.kept))
     }
 }
 
@@ -45,16 +74,16 @@ struct Stream {
     lease_end: Timestamp,
     /// Confirmed members.
     confirmed: usize,
-    joins: Vec<GroupId>,
+    joins: BTreeSet<GroupId>,
     leaves: Vec<GroupId>,
     /// Sent and not answered.
-    joining: Vec<GroupId>,
+    joining: BTreeSet<GroupId>,
 }
 
 /// What an answer settled.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Settled {
-    /// Every member rests: so may the leader.
+    /// A quorum rests, and so does every member that is not away: so may the leader.
     pub resting: Vec<GroupId>,
     /// These have to go on by themselves.
     pub rouse: Vec<GroupId>,
@@ -63,7 +92,8 @@ pub struct Settled {
 /// The groups that a node leads and that rest, or are about to, and the streams to the other nodes.
 ///
 /// Invariant: a group's `confirmed` member has the group in its stream, unless it has said otherwise in an answer that is
-/// still under way; `closed` is below the end of every lease of a group here.
+/// still under way; `closed` is below the end of every lease of a group here. Each group is either in
+/// `unconfirmed`, or has a quorum of confirmed members.
 #[derive(Debug)]
 pub struct Leading {
     length: Duration,
@@ -77,8 +107,12 @@ pub struct Leading {
     /// The greatest timestamp of [`Leading::promise`], and the number of promises.
     promised: Timestamp,
     promises: u64,
-    /// Groups that are to be roused because a member is in its stream no more, with what its vote carried.
-    kept: BTreeMap<GroupId, Timestamp>,
+    /// The groups that are joining or are to be roused, with the ends of their leases.
+    unconfirmed: BTreeMap<GroupId, Timestamp>,
+    /// The nodes that have granted no vote since their stream ended, or since they refused one.
+    away: BTreeSet<NodeId>,
+    /// The groups from which each node is absent.
+    absences: BTreeMap<NodeId, BTreeSet<GroupId>>,
 }
 
 impl Leading {
@@ -94,41 +128,78 @@ impl Leading {
             closes: false,
             promised: Timestamp::ZERO,
             promises: 0,
-            kept: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            away: BTreeSet::new(),
+            absences: BTreeMap::new(),
         }
     }
 
-    /// `group` has come to rest at `point` on this node; `others` are its other members.
+    /// `group` has come to rest at `point` on this node; `others` are its other members, and whether they vote.
     ///
     /// # Panics
     /// When it is here already.
-    pub fn join(&mut self, group: GroupId, point: RestingPoint, others: impl Iterator<Item = NodeId>) {
-        let members: SmallVec<[Member; 4]> = others
-            .map(|node| Member { node, joined: None, confirmed: false, kept: Timestamp::ZERO })
-            .collect();
-        for member in &members {
-            let next_stream = &mut self.next_stream;
-            let stream = self.streams.entry(member.node).or_insert_with(|| new_stream(next_stream));
-            stream.joins.push(group);
+    pub fn join(
+        &mut self,
+        group: GroupId,
+        point: RestingPoint,
+        others: impl Iterator<Item = (NodeId, bool)>,
+    ) {
+        let member = |(node, votes)| Member {
+            node,
+            votes,
+            is_absent: self.is_away(node),
+            joined: None,
+            confirmed: false,
+            kept: Timestamp::ZERO,
+        };
+        let joining = Group { point, promises: self.promises, members: others.map(member).collect() };
+        for member in &joining.members {
+            if member.is_absent {
+                self.absences.entry(member.node).or_default().insert(group);
+            } else {
+                let stream =
+                    self.streams.entry(member.node).or_insert_with(|| new_stream(&mut self.next_stream));
+                stream.joins.insert(group);
+            }
         }
-        let former = self.groups.insert(group, Group { point, promises: self.promises, members });
+        if !joining.is_confirmed() {
+            self.unconfirmed.insert(group, point.lease_end);
+        }
+        let former = self.groups.insert(group, joining);
         assert!(former.is_none(), "group {group} rests twice");
     }
 
-    /// Whether all members of `group` rest, in a group of one at once.
+    /// True if groups rest without this node. Its beats are the one probe for all of them.
+    pub fn is_away(&self, node: NodeId) -> bool {
+        self.away.contains(&node)
+    }
+
+    /// Invites the nodes that have returned into the groups that rest without them, until `most` joins are unanswered.
+    /// A replica that has missed nothing joins, and wakes no other. One that lags declines, which rouses its leader.
+    pub fn invite_back(&mut self, most: usize) {
+        self.absences.retain(|_, groups| !groups.is_empty());
+        for (node, groups) in self.absences.iter_mut().filter(|(node, _)| !self.away.contains(node)) {
+            let Some(stream) = self.streams.get_mut(node) else { continue };
+            while stream.joins.len() + stream.joining.len() < most
+                && let Some(id) = groups.pop_first()
+            {
+                let group = self.groups.get_mut(&id).expect("an absence ends with its group's rest");
+                group.members.iter_mut().filter(|m| m.node == *node).for_each(|m| m.is_absent = false);
+                stream.joins.insert(id);
+            }
+        }
+    }
+
+    /// True once the leader of `group` may rest; in a group of one at once.
     pub fn is_confirmed(&self, group: GroupId) -> bool {
-        self.groups.get(&group).is_some_and(Group::is_confirmed)
+        self.groups.contains_key(&group) && !self.unconfirmed.contains_key(&group)
     }
 
     /// What the beats have carried for `group`.
     pub fn carried(&self, group: GroupId) -> Option<LeaderCarried> {
         let group = self.groups.get(&group)?;
         let own = self.asked.map(|tt| (tt.earliest() + self.length, tt.latest() + self.length));
-        let end_of = |m: &Member| {
-            let stream = self.streams.get(&m.node).filter(|_| m.confirmed);
-            stream.map_or(m.kept, |s| s.lease_end.max(m.kept))
-        };
-        let votes = group.members.iter().map(|m| (m.node, end_of(m))).collect();
+        let votes = group.members.iter().map(|m| (m.node, m.lease_end(&self.streams))).collect();
         let closed =
             if self.promises > group.promises { self.closed.max(self.promised) } else { self.closed };
         Some(LeaderCarried { beats: LeaderBeats { own, votes }, closed })
@@ -138,11 +209,14 @@ impl Leading {
     pub fn leave(&mut self, group: GroupId) -> Option<LeaderCarried> {
         let carried = self.carried(group);
         let left = self.groups.remove(&group)?;
-        self.kept.remove(&group);
+        self.unconfirmed.remove(&group);
         for member in left.members {
+            if let Some(groups) = self.absences.get_mut(&member.node) {
+                groups.remove(&group);
+            }
             let Some(stream) = self.streams.get_mut(&member.node) else { continue };
-            stream.joins.retain(|g| *g != group);
-            stream.joining.retain(|g| *g != group);
+            stream.joins.remove(&group);
+            stream.joining.remove(&group);
             stream.confirmed -= usize::from(member.confirmed);
             if member.joined.is_some() {
                 stream.leaves.push(group);
@@ -176,9 +250,7 @@ impl Leading {
     /// The time up to which the other members' votes carry the leases of all groups here.
     fn first_lease_end(&self) -> Timestamp {
         let resting = self.streams.values().filter(|s| s.confirmed > 0).map(|s| s.lease_end);
-        let joining = self.streams.values().flat_map(|s| s.joins.iter().chain(&s.joining));
-        let joining = joining.filter_map(|g| self.groups.get(g)).map(|g| g.point.lease_end);
-        resting.chain(joining).chain(self.kept.values().copied()).min().unwrap_or(Timestamp::MAX)
+        resting.chain(self.unconfirmed.values().copied()).min().unwrap_or(Timestamp::MAX)
     }
 
     /// The next beat for `peer`. With `ask` it asks for an extension; so does every one with something to settle.
@@ -194,9 +266,9 @@ impl Leading {
             member.joined = Some(sequence);
             let RestingPoint { ballot, through, .. } = group.point;
             joins.push(Join { group: id, ballot, through });
-            stream.joining.push(id);
+            stream.joining.insert(id);
         }
-        let is_asking = self.closes && (ask || !joins.is_empty());
+        let is_asking = self.closes && (ask || !joins.is_empty() || self.away.contains(&peer));
         let request = |tt: TtInterval| LeaseRequest { leader_earliest: tt.earliest(), length: self.length };
         let lease = self.asked.filter(|_| is_asking).map(request);
         if lease.is_some() {
@@ -234,47 +306,63 @@ impl Leading {
             if std::mem::take(&mut member.confirmed) {
                 stream.confirmed -= 1;
                 member.kept = member.kept.max(stream.lease_end);
-                self.kept.insert(*id, member.kept);
             }
+            stream.joining.remove(id);
             settled.rouse.push(*id);
         }
         if let Some(grant) = answer.lease {
             stream.lease_end = stream.lease_end.max(grant.leader_earliest + grant.length);
+            self.away.remove(&from);
+        } else {
+            self.away.insert(from);
         }
         for id in std::mem::take(&mut stream.joining) {
             let group = self.groups.get_mut(&id).expect("what joins is here");
             let member = group.members.iter_mut().find(|m| is_answered(m));
             match member {
-                None => stream.joining.push(id),
-                Some(_) if settled.rouse.contains(&id) => {}
+                None => {
+                    stream.joining.insert(id);
+                }
                 Some(_) if answer.lease.is_none() => settled.rouse.push(id),
                 Some(member) => {
                     member.confirmed = true;
                     stream.confirmed += 1;
-                    if group.is_confirmed() {
+                    if group.is_confirmed() && self.unconfirmed.remove(&id).is_some() {
                         settled.resting.push(id);
                     }
                 }
             }
         }
+        self.unconfirm(&settled.rouse);
         settled
     }
 
-    /// Ends the stream to `peer`. The groups in it have to go on by themselves.
+    /// Keeps closed timestamps and promises below the leases of groups that are about to be roused.
+    fn unconfirm(&mut self, groups: &[GroupId]) {
+        self.unconfirmed.extend(groups.iter().map(|id| (*id, self.groups[id].lease_end(&self.streams))));
+    }
+
+    /// Ends the stream to `peer`. Returns the groups to rouse: those that were still joining, or have no quorum left.
     pub fn lose(&mut self, peer: NodeId) -> Vec<GroupId> {
-        let Some(stream) = self.streams.remove(&peer) else { return Vec::new() };
+        self.away.insert(peer);
+        // A dead node loses an empty stream in every round, which must not visit the groups.
+        let has_groups = |s: &Stream| s.confirmed + s.joins.len() + s.joining.len() > 0;
+        let Some(stream) = self.streams.remove(&peer).filter(has_groups) else { return Vec::new() };
         let mut lost = Vec::new();
         for (id, group) in &mut self.groups {
-            if let Some(member) = group.members.iter_mut().find(|m| m.node == peer) {
-                if member.confirmed {
-                    member.kept = member.kept.max(stream.lease_end);
-                    self.kept.insert(*id, member.kept);
-                }
-                member.confirmed = false;
-                member.joined = None;
+            let Some(member) = group.members.iter_mut().find(|m| m.node == peer && !m.is_absent) else {
+                continue;
+            };
+            if member.confirmed {
+                member.kept = member.kept.max(stream.lease_end);
+            }
+            (member.is_absent, member.confirmed, member.joined) = (true, false, None);
+            self.absences.entry(peer).or_default().insert(*id);
+            if !group.has_quorum() || self.unconfirmed.contains_key(id) {
                 lost.push(*id);
             }
         }
+        self.unconfirm(&lost);
         lost
     }
 
@@ -284,14 +372,9 @@ impl Leading {
         self.streams.iter().filter(|(_, s)| is_late(s)).map(|(n, _)| *n).collect()
     }
 
-    /// The groups whose lease ends before `t` unless it is extended: something keeps their voters from granting.
-    pub fn running_out(&self, t: Timestamp) -> Vec<GroupId> {
-        let short = |n: &NodeId| self.streams.get(n).is_none_or(|s| s.lease_end < t);
-        if self.streams.values().all(|s| s.confirmed == 0 || s.lease_end >= t) {
-            return Vec::new();
-        }
-        let is_short = |g: &Group| g.members.iter().any(|m| m.confirmed && short(&m.node));
-        self.groups.iter().filter(|(_, g)| is_short(g)).map(|(id, _)| *id).collect()
+    /// The peers whose votes end before `t`, although groups rest on them.
+    pub fn running_out(&self, t: Timestamp) -> Vec<NodeId> {
+        self.streams.iter().filter(|(_, s)| s.confirmed > 0 && s.lease_end < t).map(|(n, _)| *n).collect()
     }
 
     /// How many groups rest or are about to.
@@ -314,8 +397,8 @@ fn new_stream(next: &mut u64) -> Stream {
         unanswered: VecDeque::new(),
         lease_end: Timestamp::ZERO,
         confirmed: 0,
-        joins: Vec::new(),
+        joins: BTreeSet::new(),
         leaves: Vec::new(),
-        joining: Vec::new(),
+        joining: BTreeSet::new(),
     }
 }

@@ -9,8 +9,9 @@
 //!     Beat{leaves: g} ---------------------------------->  g's replicas go on by themselves
 //! ```
 //! The beats of one node to another are a *stream*: numbered without gaps. A lost beat or answer, a restart of either
-//! side, or silence ends the stream, and every group in it goes on by itself; so what one side believes of the other never rests on a message
-//! that was not delivered.
+//! side, or silence ends the stream, so neither side relies on a message that was not delivered. The stream's followers
+//! then wake, and their node is *away* until it grants a vote again. A leader rests on while its other members are a
+//! quorum, and invites the absent one back later (docs/decisions/0180).
 //!
 //! Why it is safe:
 //!
@@ -43,7 +44,7 @@ pub struct Join {
     pub group: GroupId,
     /// Its leader's ballot.
     pub ballot: Ballot,
-    /// Its last slot, known as chosen by every member.
+    /// Its last slot, known as chosen by a quorum.
     pub through: Slot,
 }
 

@@ -41,7 +41,7 @@ impl Pair {
 
     fn join(&mut self, id: u64, t: u64) {
         let others: Vec<NodeId> = self.following.keys().copied().collect();
-        self.leading.join(group(id), point(at(t)), others.into_iter());
+        self.leading.join(group(id), point(at(t)), others.into_iter().map(|node| (node, true)));
     }
 
     /// Delivers one beat to one follower; the answer, if one is asked for.
@@ -135,6 +135,7 @@ fn a_lost_beat_or_answer_ends_the_stream_on_both_sides() {
         let carried = pair.leading.leave(group(7)).unwrap();
         assert_eq!(carried.beats.votes, [(voter, ms(9_998) + LENGTH)]);
         // A new stream begins, and the group may join again.
+        pair.round(10_250);
         pair.join(7, 10_300);
         assert_eq!(pair.round(10_300).resting, [group(7)]);
     }
@@ -166,8 +167,9 @@ fn a_follower_without_a_sure_clock_extends_nothing() {
     assert_eq!(before, Some(ms(10_002) + LENGTH));
     pair.leading.answer(voter, &answer);
     assert_eq!(pair.leading.carried(group(7)).unwrap().beats.votes, [(voter, ms(9_998) + LENGTH)]);
-    assert_eq!(pair.leading.running_out(ms(13_000)), [group(7)]);
+    assert_eq!(pair.leading.running_out(ms(13_000)), [voter]);
     assert_eq!(pair.leading.running_out(ms(12_900)), []);
+    assert_eq!(pair.leading.lose(voter), [group(7)]);
 }
 
 #[test]
@@ -200,6 +202,42 @@ fn silence_breaks_a_stream() {
     assert_eq!(pair.leading.overdue(ms(99_000), LENGTH), [], "everything was answered");
     pair.leading.beat(NodeId::new(2), true, ms(14_000));
     assert_eq!(pair.leading.overdue(ms(17_000), LENGTH), [NodeId::new(2)]);
+}
+
+#[test]
+fn a_group_rests_on_a_quorum_and_closes_nothing_beyond_it() {
+    let mut pair = Pair::new(4);
+    pair.join(7, 10_000);
+    pair.round(10_000);
+    for node in [2, 3].map(NodeId::new) {
+        pair.following.remove(&node);
+        assert_eq!(pair.leading.lose(node), []);
+    }
+    for t in [12_000, 14_000, 16_000] {
+        assert_eq!(pair.round(t), Settled::default());
+    }
+    assert_eq!(pair.leading.carried(group(7)).unwrap().closed, ms(15_898));
+    pair.following.remove(&NodeId::new(4));
+    assert_eq!(pair.leading.lose(NodeId::new(4)), [group(7)]);
+    // The last voter still grants, before the leader is roused.
+    pair.round(18_000);
+    pair.round(20_000);
+    assert_eq!(pair.leading.carried(group(7)).unwrap().closed, (ms(15_998) + LENGTH).prev());
+    assert!(!pair.leading.promise(ms(20_000), at(20_000)));
+}
+
+#[test]
+fn a_node_that_returns_is_invited_into_a_few_groups_at_a_time() {
+    let (mut pair, absent) = (Pair::new(2), NodeId::new(3));
+    pair.leading.lose(absent);
+    (0..10).for_each(|id| pair.join(id, 10_000));
+    assert_eq!(pair.round(10_000).resting.len(), 10);
+    for rejoined in [0, 4, 8, 10] {
+        assert_eq!(pair.following[&absent].len(), rejoined);
+        pair.leading.invite_back(4);
+        assert_eq!(pair.round(10_100), Settled::default());
+    }
+    assert_eq!(pair.leading.lose(NodeId::new(2)), []);
 }
 
 /// Random joins, leaves on either side, lost messages and restarts. At every moment, what the leader may count of a
@@ -235,6 +273,7 @@ fn what_a_leader_counts_is_what_a_voter_gave() {
                 }
                 _ => {
                     pair.leading.begin_round(at(t), LAG);
+                    pair.leading.invite_back(2);
                     for to in [NodeId::new(2), NodeId::new(3)] {
                         let beat = pair.leading.beat(to, rng.below(2) == 0, ms(t));
                         if rng.below(20) == 0 {

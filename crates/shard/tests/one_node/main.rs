@@ -141,7 +141,7 @@ impl Shard {
                     Persist::Entries(entries) => {
                         self.log.extend(entries.iter().map(|entry| (entry.slot, entry.clone())));
                     }
-                    Persist::Truncate(_) => {}
+                    Persist::Truncate(_) | Persist::Archive(_) => {}
                 }
             }
             if !out.persist.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use meridian_paxos::{Command, HardState, LogEntry, MemberKind, Membership, Persist, PersistToken};
+use meridian_paxos::{Archive, Command, HardState, LogEntry, MemberKind, Membership, Persist, PersistToken};
 use meridian_shard::{Config, Now, Outputs, Recovered, Replica, RequestId, ShardDescriptor};
 use meridian_storage::{CrashPoint, Durability, Engine, MemoryEngine};
 use meridian_truetime::SystemClock;
@@ -41,7 +41,9 @@ impl Log {
             match write {
                 Persist::HardState(hard) => self.hard = hard,
                 Persist::Entries(entries) => self.entries.extend(entries.into_iter().map(|e| (e.slot, e))),
-                Persist::Truncate(slot) => self.truncate(slot),
+                Persist::Truncate(slot) | Persist::Archive(Archive { through: slot, .. }) => {
+                    self.truncate(slot)
+                }
             }
         }
     }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_paxos::{MemberKind, Persist};
+use meridian_paxos::{Archive, MemberKind, Persist};
 use meridian_storage::CrashPoint;
 use meridian_types::{GroupId, NodeId, Slot};
 
@@ -17,7 +17,7 @@ impl Cluster {
     /// Judges what a witness is about to drop.
     pub(super) fn witness_cuts(&mut self, id: NodeId, group: GroupId, writes: &[Persist]) {
         let cut = writes.iter().filter_map(|write| match write {
-            Persist::Truncate(slot) => Some(*slot),
+            Persist::Truncate(slot) | Persist::Archive(Archive { through: slot, .. }) => Some(*slot),
             Persist::Entries(_) | Persist::HardState(_) => None,
         });
         let Some(cut) = cut.max() else { return };

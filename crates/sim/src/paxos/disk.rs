@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use meridian_paxos::{HardState, LogEntry, Membership, Persist, PersistToken, Recovered};
+use meridian_paxos::{Archive, HardState, LogEntry, Membership, Persist, PersistToken, Recovered};
 use meridian_types::{SeededRng, Slot, Timestamp};
 
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Disk {
             match write {
                 Persist::HardState(hard) => self.hard = hard,
                 Persist::Entries(entries) => self.entries.extend(entries.into_iter().map(|e| (e.slot, e))),
-                Persist::Truncate(slot) => {
+                Persist::Truncate(slot) | Persist::Archive(Archive { through: slot, .. }) => {
                     self.entries = self.entries.split_off(&slot.next());
                     self.truncated = self.truncated.max(slot);
                 }

@@ -1,0 +1,95 @@
+//! Hands all of a node's leaderships to other voters, many at a time (docs/decisions/0181).
+//!
+//! It asks the local replicas directly, so it needs neither the shard map nor the system shard.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use meridian_paxos::MemberKind;
+use meridian_rpc::{CallError, ShardClient};
+use meridian_shard::{Request, ShardError};
+use meridian_types::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::node::Node;
+use crate::replicas::cell::Cell;
+
+/// Hand-overs under way. They share frames and syncs, and each is an election that passes no queue.
+const HAND_OVERS_MAX: usize = 64;
+
+/// So many neighbouring shards get the same successor, so that a small database stays on one node.
+const NEIGHBOURS: usize = 32;
+
+/// Open transactions may keep their locks for this time from the beginning of a drain.
+const QUIET_WITHIN: Duration = Duration::from_secs(1);
+
+/// One hand-over may take this long, with its wait for a split or a change of members.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A candidate gives up after this time.
+const WIN_WITHIN: Duration = Duration::from_millis(1_500);
+
+const POLL_EVERY: Duration = Duration::from_millis(20);
+
+impl Node {
+    /// Tries once to hand over each shard that this node leads, the busy ones first. It prefers the `willing` nodes.
+    pub fn hand_over_all<'a>(&'a self, willing: &'a BTreeSet<NodeId>) -> BoxFuture<'a, ()> {
+        let mut cells = self.inner.replicas.cells().leading();
+        cells.sort_by_cached_key(|cell| {
+            (cell.rests.load(Ordering::Acquire), cell.core.lock().replica.descriptor().span.start.clone())
+        });
+        let quiet_until = Instant::now() + QUIET_WITHIN;
+        let hand_over = move |(place, cell): (usize, Arc<Cell>)| async move {
+            if let Some(to) = self.successor(&cell, willing, place / NEIGHBOURS) {
+                // The caller counts the shards that are left.
+                timeout(PATIENCE, self.hand_over(&cell, to, quiet_until)).await.ok();
+            }
+        };
+        Box::pin(
+            futures::stream::iter(cells.into_iter().enumerate())
+                .for_each_concurrent(HAND_OVERS_MAX, hand_over),
+        )
+    }
+
+    /// The best live voter. Equally good ones take turns.
+    fn successor(&self, cell: &Cell, willing: &BTreeSet<NodeId>, turn: usize) -> Option<NodeId> {
+        let (me, core) = (self.inner.node, cell.core.lock());
+        let is_voter =
+            |node: &NodeId| core.replica.descriptor().replicas.contains(&(*node, MemberKind::Voter));
+        let flaws = |node: &NodeId| {
+            let is_far = self.region_of(*node) != self.region_of(me);
+            (!willing.contains(node), !core.replica.keeps_up(*node), self.is_lossy(*node), is_far)
+        };
+        let voters = core.replica.others().filter(|node| is_voter(node) && self.is_live(*node));
+        let mut voters: Vec<_> = voters.map(|node| (flaws(&node), node)).collect();
+        let (least, _) = *voters.iter().min()?;
+        voters.retain(|(flaws, _)| *flaws == least);
+        Some(voters[turn % voters.len()].1)
+    }
+
+    /// Returns once the successor has won: it may need this node's vote, and must not be given more than it can take.
+    async fn hand_over(&self, cell: &Cell, to: NodeId, quiet_until: Instant) {
+        let followed = || cell.core.lock().replica.followed_ballot();
+        let before = followed();
+        loop {
+            let request = Request::TransferLeader { to };
+            let request =
+                if Instant::now() < quiet_until { Request::WhenQuiet(Box::new(request)) } else { request };
+            match self.call(self.inner.node, cell.group, request).await {
+                Ok(_) => break,
+                Err(CallError::Shard(ShardError::WouldBlock | ShardError::Overloaded)) => {
+                    sleep(POLL_EVERY).await
+                }
+                Err(_) => return,
+            }
+        }
+        let won_by = Instant::now() + WIN_WITHIN;
+        while followed() == before && self.is_live(to) && Instant::now() < won_by {
+            sleep(POLL_EVERY).await;
+        }
+    }
+}
