@@ -4,6 +4,7 @@
 //! have the feature.
 
 mod cluster;
+mod failover;
 mod nodes;
 mod paxos;
 mod placement;

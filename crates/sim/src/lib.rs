@@ -10,6 +10,7 @@
 //! | [`cluster`] | a cluster: several shards, transactions over them, every kind of fault; what `meridian sim` runs |
 //! | [`paxos`] | one Paxos group alone, with faults far denser than a cluster could bear |
 //! | [`clock`] | the clocks of both |
+//! | [`failover`] | thousands of groups on nodes whose steps cost processor time, while one node is away |
 //! | [`growth`] | hundreds of nodes without faults, to count messages and entries |
 //! | [`windows`] | one node, whose reads do not lock their replica |
 //! | [`wrong_clocks`] | clocks alone, whose sources jump, are set back, or differ |
@@ -17,6 +18,7 @@
 
 pub mod clock;
 pub mod cluster;
+pub mod failover;
 pub mod growth;
 pub mod paxos;
 mod scheduler;

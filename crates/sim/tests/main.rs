@@ -1,4 +1,5 @@
 //! Seeds of the simulated cores.
 
 mod cluster;
+mod failover;
 mod paxos;

@@ -1,0 +1,43 @@
+//! The bugs around a node's absence. The first seed must find each; `meridian-sim` runs it without them.
+
+use meridian_node::Planted;
+use meridian_sim::failover::{lose_leader, lose_quorum, miss_entries};
+
+fn assert_found<T: std::fmt::Debug>(outcome: Result<T, String>, says: &str) {
+    assert!(outcome.as_ref().is_err_and(|found| found.contains(says)), "{outcome:?}");
+}
+
+#[test]
+fn groups_that_stay_awake_for_a_dead_node_are_found() {
+    assert_found(lose_leader(1, 2_000, |node| node.plant(Planted::RestOnlyWithAll)), "do not");
+}
+
+#[test]
+fn unbounded_elections_are_found() {
+    assert_found(lose_leader(1, 2_000, |node| node.plant(Planted::UnboundedElections)), "a client waits");
+}
+
+#[test]
+fn a_client_behind_idle_shards_is_found() {
+    assert_found(lose_leader(1, 2_000, |node| node.plant(Planted::ElectInOrder)), "a client waits");
+}
+
+#[test]
+fn a_return_that_wakes_all_groups_is_found() {
+    assert_found(lose_leader(1, 2_000, |node| node.plant(Planted::InviteAllAtOnce)), "wakes too many");
+}
+
+#[test]
+fn a_rest_without_a_quorum_is_found() {
+    assert_found(lose_quorum(1, |node| node.plant(Planted::RestWithoutQuorum)), "I-8");
+}
+
+#[test]
+fn a_missing_archive_is_found() {
+    assert_found(miss_entries(1, |node| node.plant(Planted::ArchiveNothing)), "needs a snapshot");
+}
+
+#[test]
+fn an_archive_for_a_dead_node_is_found() {
+    assert_found(miss_entries(1, |node| node.plant(Planted::ArchiveForEver)), "a dead node");
+}
