@@ -337,6 +337,10 @@ pub trait Cluster: Send + Sync {
     /// Makes `key` the first key of a shard. No error where it is already. The border stays until [`Cluster::merge_at`].
     async fn split_at(&self, key: Key) -> Result<(), KvError>;
 
+    /// Splits a shard ahead of a load, if it is quiet. The cluster may merge the halves again.
+    async fn split_ahead(&self, _key: Key) -> Result<(), KvError> {
+        Ok(())
+    }
     /// The borders within a span that [`Cluster::split_at`] has made.
     async fn split_points(&self, span: Span) -> Result<Vec<Key>, KvError>;
 

@@ -120,7 +120,7 @@ pub trait Kv: Send + Sync {
 
     /// Reads the changes committed to a span between two timestamps, ordered by timestamp, then by key. Any replica
     /// that can serve a snapshot at `until` can answer, because nothing commits at or below `until` afterwards. Cheap
-    /// if few keys changed recently; otherwise it costs a scan of the span.
+    /// if few keys changed recently; otherwise it scans the span's files that have newer versions.
     ///
     /// [Fills](Kv::fill) appear as commits at past timestamps, so a reader that follows the changes misses them. Follow
     /// only keys that are not backfilled, such as the rows of a table in use.
@@ -129,6 +129,14 @@ pub trait Kv: Send + Sync {
     /// [`KvError::SnapshotTooOld`] if `after` is below the garbage-collection horizon, and any error of a snapshot read
     /// at `until`.
     async fn changes(&self, request: ChangesRequest) -> Result<ChangesPage, KvError>;
+
+    /// Like [`Kv::changes`], for as many of the span's first keys as one request covers. Also returns the other keys.
+    async fn changes_of_first_keys(
+        &self,
+        request: ChangesRequest,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
+        Ok((self.changes(request).await?, None))
+    }
 
     /// Removes all versions of all keys in a span with a cheap range deletion. Idempotent.
     ///

@@ -628,6 +628,10 @@ impl Cluster for ClusterAdmin {
         self.split_for_good(key).await
     }
 
+    async fn split_ahead(&self, key: Key) -> Result<(), KvError> {
+        self.split_by_itself(key, Urgency::Optional).await
+    }
+
     async fn split_points(&self, span: meridian_types::Span) -> Result<Vec<Key>, KvError> {
         self.lasting_borders(span).await
     }

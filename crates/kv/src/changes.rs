@@ -11,23 +11,81 @@ use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
 use meridian_types::{FirstChanges, Span, Timestamp};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
-use crate::gateway::Core;
+use crate::gateway::{Core, Gateway};
 use crate::read::cut_by_shard;
 use crate::router::Shard;
 
 /// So many shards are asked at once: each may answer a whole page.
 const SHARDS_AT_ONCE: usize = 16;
 
+/// The keys of a request that its page is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    AllKeys,
+    /// Those of one answer of the first shard.
+    FirstKeys,
+}
+
+impl Gateway {
+    /// A page of changes, and the keys that it is not about.
+    pub(crate) async fn read_changes(
+        &self,
+        request: ChangesRequest,
+        reach: Reach,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
+        match self.is_gated {
+            true => self.core.gated_changes(request, reach).await,
+            false => self.core.changes(request, reach, Timestamp::ZERO).await,
+        }
+    }
+}
+
 impl Core {
     /// See [`meridian_kv_api::Kv::changes`]. Replicas wait until their safe time has reached `safe`.
     pub(crate) async fn changes(
         &self,
         request: ChangesRequest,
+        reach: Reach,
+        safe: Timestamp,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
+        self.check_past(request.after.at)?;
+        self.catch_up(request.until).await?;
+        match reach {
+            Reach::FirstKeys if !request.span.is_empty() => self.changes_of_first_keys(request, safe).await,
+            Reach::FirstKeys | Reach::AllKeys => Ok((self.changes_of_all_keys(request, safe).await?, None)),
+        }
+    }
+
+    async fn changes_of_first_keys(
+        &self,
+        request: ChangesRequest,
+        safe: Timestamp,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
+        let ChangesRequest { span, after, until, max_bytes } = request;
+        let mut tries = Tries::new();
+        loop {
+            let route = self.route(&span.start, &mut tries).await?;
+            let (part, end) = (span.intersect(&route.span), ChangePosition::end_of(until));
+            let op = ReadOp::Changes { span: part.clone(), after: after.clone(), end, max_bytes };
+            match self.changes_of(route.shard, ReadMode::at(until, safe), vec![op]).await {
+                Ok(mut found) => {
+                    let (page, left) = found.remove(0);
+                    let rest =
+                        left.map(|left| left.start).or(part.end).map(|start| Span::new(start, span.end));
+                    return Ok((page, rest.filter(|rest| !rest.is_empty())));
+                }
+                Err(Failure::Moved) => tries.pause(self, "the shards of changes keep moving").await?,
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+    }
+
+    async fn changes_of_all_keys(
+        &self,
+        request: ChangesRequest,
         safe: Timestamp,
     ) -> Result<ChangesPage, KvError> {
         let ChangesRequest { span, after, until, max_bytes } = request;
-        self.check_past(after.at)?;
-        self.catch_up(until).await?;
         let mut page = FirstChanges::new(after.clone(), ChangePosition::end_of(until), max_bytes);
         let (mut rest, mut tries) = (vec![span], Tries::new());
         while !rest.is_empty() {

@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 
 use crate::admin::NodeAdmin;
 use crate::ahead::Splitter;
+use crate::changes::Reach;
 use crate::deadlock::Detector;
 use crate::heartbeat::Live;
 use crate::hedge::Hedging;
@@ -310,11 +311,15 @@ impl Kv for Gateway {
         self.core.settle(span).await
     }
 
+    async fn changes_of_first_keys(
+        &self,
+        request: ChangesRequest,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
+        self.read_changes(request, Reach::FirstKeys).await
+    }
+
     async fn changes(&self, request: ChangesRequest) -> Result<ChangesPage, KvError> {
-        match self.is_gated {
-            true => self.core.gated_changes(request).await,
-            false => self.core.changes(request, Timestamp::ZERO).await,
-        }
+        Ok(self.read_changes(request, Reach::AllKeys).await?.0)
     }
 
     fn share_locks(

@@ -9,13 +9,16 @@
 
 use bytes::Bytes;
 use meridian_keys::version;
-use meridian_storage::{Cursor, Family, Reader, StorageError};
+use meridian_storage::{Cursor, Reader, StorageError};
 use meridian_types::{Change, ChangePosition, ChangesPage, FirstChanges, Key, Span, Timestamp};
 
-use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, shown_since, split, split_stored};
+use crate::{Marks, corrupt, leave_row, shown_since, split, split_stored};
 
 /// So many versions are looked at for one page: some ten milliseconds' work.
 const LOOKED_AT_MAX: usize = 16_384;
+/// A page also ends with the row that brings its changes to this size. A caller that allows more thus gets all changes of
+/// the first rows, and can read a span once, in the order of keys.
+const TAKEN_BYTES_MAX: usize = 4 << 20;
 
 /// Which changes are looked for.
 #[derive(Clone, Debug)]
@@ -34,19 +37,31 @@ pub struct HistoryOptions<'a> {
     pub marks: Option<&'a Marks>,
 }
 
+impl HistoryOptions<'_> {
+    /// A timestamp below the stored timestamps of all wanted versions. Those of a load lie before its commit.
+    fn floor(&self) -> Timestamp {
+        let after = self.after.snapshot();
+        let mut marks = self.marks.into_iter().flat_map(|marks| &marks.shown);
+        let oldest = marks.find(|(_, shown)| shown.is_some_and(|shown| shown > after));
+        oldest.map_or(after, |(mark, _)| after.min(mark.prev()))
+    }
+}
+
 /// Reads changes of the first rows of a span. The page is about the keys before those that are left.
 pub fn history<R: Reader + ?Sized>(
     reader: &R,
     options: &HistoryOptions<'_>,
 ) -> Result<(ChangesPage, Option<Span>), StorageError> {
     let page = FirstChanges::new(options.after.clone(), options.end.clone(), options.max_bytes);
-    let mut history = History { options, page, looked_at: 0 };
+    let mut history = History { options, page, looked_at: 0, taken_bytes: 0 };
     let rest = if options.span.is_empty() {
         None
     } else if let Some(keys) = options.keys {
         history.of_keys(&mut *reader.rows(), keys)?
     } else {
-        history.of_all(&mut *reader.cursor(Family::Data, &version::versions_in(options.span)))?
+        let floor = options.floor();
+        let mut finder = reader.versions_above(&version::versions_in(options.span), floor);
+        history.of_found(&mut *finder, floor, &mut *reader.rows())?
     };
     let rest = rest.map(|start| Span::new(start, options.span.end.clone())).filter(|rest| !rest.is_empty());
     Ok((history.page.finish(), rest))
@@ -56,11 +71,17 @@ struct History<'a> {
     options: &'a HistoryOptions<'a>,
     page: FirstChanges,
     looked_at: usize,
+    taken_bytes: usize,
 }
 
 impl History<'_> {
     fn is_enough(&self) -> bool {
-        self.looked_at >= LOOKED_AT_MAX
+        self.looked_at >= LOOKED_AT_MAX || self.taken_bytes >= TAKEN_BYTES_MAX
+    }
+
+    fn take(&mut self, change: Change) {
+        self.taken_bytes += change.bytes();
+        self.page.push(change);
     }
 
     /// Both return the first key that was not looked at, if there is one.
@@ -72,55 +93,41 @@ impl History<'_> {
             }
             row.clear();
             version::push_row_prefix(&mut row, key.as_bytes());
-            if seek_version(cursor, &mut row, self.options.end.at)? && cursor.key().starts_with(&row) {
-                let _in_next_row = self.of_row(cursor, &mut row)?;
-            }
+            self.of_row(cursor, &mut row)?;
         }
         Ok(None)
     }
 
-    fn of_all(&mut self, cursor: &mut dyn Cursor) -> Result<Option<Key>, StorageError> {
+    /// `finder` only names the rows with a version above `floor`. It may lack files, so `rows` reads them.
+    fn of_found(
+        &mut self,
+        finder: &mut dyn Cursor,
+        floor: Timestamp,
+        rows: &mut dyn Cursor,
+    ) -> Result<Option<Key>, StorageError> {
         let mut row = Vec::new();
-        let mut more = cursor.first()?;
+        let mut more = finder.first()?;
         while more {
-            let (prefix, commit) = split(cursor)?;
+            let (prefix, newest) = split(finder)?;
             if self.is_enough() {
                 return version::user_key(prefix).map(Some).map_err(|e| corrupt(prefix, &e.to_string()));
             }
-            row.clear();
-            row.extend_from_slice(prefix);
-            if commit > self.options.end.at {
-                more = self.older(cursor, &mut row)?;
-                if !more || !cursor.key().starts_with(&row) {
-                    continue;
-                }
+            prefix.clone_into(&mut row);
+            self.looked_at += 1;
+            if newest > floor {
+                self.of_row(rows, &mut row)?;
             }
-            more = self.of_row(cursor, &mut row)?;
+            more = leave_row(finder, &mut row)?;
         }
         Ok(None)
     }
 
-    /// Moves from a version of a row that is too new to the first one that is not, or to the next row.
-    fn older(&mut self, cursor: &mut dyn Cursor, row: &mut Vec<u8>) -> Result<bool, StorageError> {
-        for _ in 0..STEPS_BEFORE_SEEK {
-            self.looked_at += 1;
-            if !cursor.next()? {
-                return Ok(false);
-            }
-            let (prefix, commit) = split(cursor)?;
-            if prefix != row.as_slice() || commit <= self.options.end.at {
-                return Ok(true);
-            }
-        }
-        seek_version(cursor, row, self.options.end.at)
-    }
-
-    /// Takes in the changes of a row, from the version under the cursor on, and leaves the row. False at the end of all rows.
-    fn of_row(&mut self, cursor: &mut dyn Cursor, row: &mut [u8]) -> Result<bool, StorageError> {
+    /// Takes in the changes of the row with this prefix.
+    fn of_row(&mut self, cursor: &mut dyn Cursor, row: &mut Vec<u8>) -> Result<(), StorageError> {
         let key = version::user_key(row).map_err(|e| corrupt(row, &e.to_string()))?;
         // The change whose value before is still to come.
         let mut open: Option<(Timestamp, Option<Bytes>)> = None;
-        let mut more = true;
+        let mut more = seek_version(cursor, row, self.options.end.at)?;
         while more && cursor.key().starts_with(row) {
             self.looked_at += 1;
             let (_, commit) = split(cursor)?;
@@ -130,7 +137,7 @@ impl History<'_> {
             if let Some(at) = shown {
                 let value = || value.map(Bytes::copy_from_slice);
                 if let Some((newer, after)) = open.take() {
-                    self.page.push(Change { at: newer, key: key.clone(), value: after, before: value() });
+                    self.take(Change { at: newer, key: key.clone(), value: after, before: value() });
                 }
                 if self.page.wants(at, key.as_bytes()) {
                     open = Some((at, value()));
@@ -141,21 +148,9 @@ impl History<'_> {
             more = cursor.next()?;
         }
         if let Some((at, value)) = open {
-            self.page.push(Change { at, key, value, before: None });
+            self.take(Change { at, key, value, before: None });
         }
-        if !more {
-            return Ok(false);
-        }
-        for _ in 0..STEPS_BEFORE_SEEK {
-            if !cursor.key().starts_with(row) {
-                return Ok(true);
-            }
-            if !cursor.next()? {
-                return Ok(false);
-            }
-        }
-        version::make_row_end(row);
-        cursor.seek(row)
+        Ok(())
     }
 }
 

@@ -195,9 +195,13 @@ impl Recent {
 impl Replica {
     /// The keys to look at for changes, by position in `ops`, as far as this leader remembers them.
     pub(crate) fn changed_keys(&self, ops: &[ReadOp]) -> Vec<(usize, Vec<Key>)> {
-        let Some(leader) = &self.leader else { return Vec::new() };
+        if self.leader.is_none() {
+            return Vec::new();
+        }
         let keys = ops.iter().enumerate().filter_map(|(at, op)| match op {
-            ReadOp::Changes { span, after, .. } => Some((at, leader.recent.changed(span, after.snapshot())?)),
+            ReadOp::Changes { span, after, .. } => {
+                Some((at, self.keys_written_after(span, after.snapshot())?))
+            }
             ReadOp::Versions { span, after, .. } => Some((at, self.keys_written_after(span, (*after)?)?)),
             _ => None,
         });

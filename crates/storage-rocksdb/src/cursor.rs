@@ -24,20 +24,27 @@ pub(crate) enum Source<'a> {
     Latest(&'a RocksEngine),
     /// The same, as far as memtables and the block cache have it.
     Cached(&'a RocksEngine),
+    /// The same, without the files that have no version above the timestamp.
+    Above(&'a RocksEngine, meridian_types::Timestamp),
     /// A snapshot, and the number of holes that the engine had made before it.
     Snapshot(&'a RocksEngine, &'a Snapshot<'a>, usize),
 }
 
 impl<'a> Source<'a> {
     fn engine(self) -> &'a RocksEngine {
-        let (Source::Latest(engine) | Source::Cached(engine) | Source::Snapshot(engine, ..)) = self;
+        let (Source::Latest(engine)
+        | Source::Cached(engine)
+        | Source::Above(engine, _)
+        | Source::Snapshot(engine, ..)) = self;
         engine
     }
 
     fn holes_known(self) -> usize {
         match self {
             Source::Snapshot(_, _, known) => known,
-            Source::Latest(engine) | Source::Cached(engine) => engine.mender.holes_made(),
+            Source::Latest(engine) | Source::Cached(engine) | Source::Above(engine, _) => {
+                engine.mender.holes_made()
+            }
         }
     }
 }
@@ -127,6 +134,10 @@ fn open<'a>(source: Source<'a>, family: Family, span: &Span, order: Order) -> Ra
     options.set_prefix_same_as_start(order != Order::Total);
     match source {
         Source::Latest(engine) => engine.db().raw_iterator_cf_opt(engine.handle(family), options),
+        Source::Above(engine, floor) => {
+            crate::newest::skip_files_up_to(&mut options, floor);
+            engine.db().raw_iterator_cf_opt(engine.handle(family), options)
+        }
         Source::Cached(engine) => {
             options.set_read_tier(ReadTier::BlockCache);
             engine.db().raw_iterator_cf_opt(engine.handle(family), options)

@@ -8,7 +8,7 @@ use meridian_storage::{
     Cursor, Durability, Engine, Family, MarkHole, Mutation, NextRow, Reader, Room, Scope, Space,
     StorageError, Verified, WriteBatch,
 };
-use meridian_types::{Key, Span};
+use meridian_types::{Key, Span, Timestamp};
 use rocksdb::{
     ColumnFamily, CompactOptions, DB, DBPinnableSlice, ReadOptions, ReadTier, Snapshot, WriteOptions,
 };
@@ -446,6 +446,10 @@ impl Reader for RocksEngine {
 
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
         Box::new(RocksCursor::new(Source::Latest(self), family, span))
+    }
+
+    fn versions_above<'a>(&'a self, span: &Span, floor: Timestamp) -> Box<dyn Cursor + 'a> {
+        Box::new(RocksCursor::new(Source::Above(self, floor), Family::Data, span))
     }
 
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {

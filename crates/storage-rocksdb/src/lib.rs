@@ -50,6 +50,9 @@ mod fragments;
 mod garbage;
 mod manifest;
 mod mend;
+// The bindings have no way to set a collector of properties, or a filter of tables.
+#[allow(unsafe_code)]
+mod newest;
 mod options;
 mod probe;
 mod small_files;

@@ -282,6 +282,7 @@ impl Options {
     }
 
     fn tune_data(&self, options: &mut rocksdb::Options, table: &mut BlockBasedOptions, block: usize) {
+        crate::newest::record(options);
         options.set_prefix_extractor(row_prefix_extractor());
         options.set_memtable_prefix_bloom_ratio(0.05);
         options.set_write_buffer_size(self.memtable(self.data_memtable_bytes));

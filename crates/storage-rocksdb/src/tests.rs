@@ -582,6 +582,54 @@ fn the_history_of_a_short_key_with_many_versions_is_read() {
     assert_eq!(page.changes.iter().map(|change| change.at).collect::<Vec<_>>(), [at(40)]);
 }
 
+#[test]
+fn a_search_for_changes_passes_over_old_files_after_a_restart() {
+    let folder = Folder::new();
+    let engine = open(&folder.0);
+    let flush = |write: &dyn Fn(&mut WriteBatch)| {
+        let mut batch = WriteBatch::new();
+        write(&mut batch);
+        engine.write(batch, Durability::Buffered).unwrap();
+        engine.db().flush_cf(engine.handle(Family::Data)).unwrap();
+    };
+    // Compactions would mix the files.
+    engine.db().set_options_cf(engine.handle(Family::Data), &[("disable_auto_compactions", "true")]).unwrap();
+    flush(&|batch| (1..=200).for_each(|key| mvcc::put_version(batch, &[key], ts(10), b"old")));
+    engine.compact(Family::Data, &Span::ALL);
+    flush(&|batch| mvcc::hide_version(batch, &[3], ts(20), ts(20), Some(b"loaded")));
+    flush(&|batch| [7, 9].into_iter().for_each(|key| mvcc::put_version(batch, &[key], ts(40), b"new")));
+    flush(&|batch| mvcc::erase_versions(batch, [(&Key::new(vec![9]), ts(40))].into_iter()));
+    // A file of an earlier release has no timestamp.
+    let (plain, path) = (rocksdb::Options::default(), folder.0.join("earlier"));
+    let mut file = rocksdb::SstFileWriter::create(&plain);
+    file.open(&path).unwrap();
+    file.put(meridian_keys::version::encode(&[250], ts(45)), b"\x01earlier").unwrap();
+    file.finish().unwrap();
+    engine.db().ingest_external_file_cf(engine.handle(Family::Data), vec![path]).unwrap();
+    drop(engine);
+
+    let engine = open(&folder.0);
+    let (mut cursor, mut shown) = (engine.versions_above(&Span::ALL, ts(30)), Vec::new());
+    let mut more = cursor.first().unwrap();
+    while more {
+        shown.push(cursor.key()[0]);
+        more = cursor.next().unwrap();
+    }
+    assert_eq!(shown, [7, 9, 250]);
+    let marks = mvcc::Marks { shown: [(ts(20), Some(ts(35)))].into(), settled: ts(20) };
+    let options = mvcc::HistoryOptions {
+        span: &Span::ALL,
+        after: meridian_types::ChangePosition::end_of(ts(30)),
+        end: meridian_types::ChangePosition::end_of(ts(50)),
+        max_bytes: 1 << 20,
+        keys: None,
+        marks: Some(&marks),
+    };
+    let changes = mvcc::history(&engine, &options).unwrap().0.changes;
+    let found: Vec<_> = changes.iter().map(|c| (c.key.as_bytes()[0], c.at, c.before.is_some())).collect();
+    assert_eq!(found, [(3, ts(35), true), (7, ts(40), true), (250, ts(45), false)]);
+}
+
 fn bytes_in_files(folder: &Folder, extension: &str) -> u64 {
     let files = std::fs::read_dir(&folder.0).unwrap().map(|entry| entry.unwrap().path());
     let files = files.filter(|path| path.extension().is_some_and(|e| e == extension));

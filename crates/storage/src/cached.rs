@@ -19,6 +19,11 @@ impl<E: Engine + ?Sized> Reader for Cached<'_, E> {
         self.0.cached_cursor(family, span)
     }
 
+    /// Always misses. The engine passes over most files, which is cheaper than a scan of their cached blocks.
+    fn versions_above<'a>(&'a self, _span: &Span, _floor: Timestamp) -> Box<dyn Cursor + 'a> {
+        Box::new(Missing)
+    }
+
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
         self.0.cached_rows()
     }
@@ -37,5 +42,42 @@ impl<E: Engine + ?Sized> Reader for Cached<'_, E> {
 
     fn gaps(&self) -> Option<&Gaps> {
         self.0.gaps()
+    }
+}
+
+/// A cursor whose every move needs the disk.
+struct Missing;
+
+impl Cursor for Missing {
+    fn seek(&mut self, _key: &[u8]) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn seek_before(&mut self, _key: &[u8]) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn first(&mut self) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn last(&mut self) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn next(&mut self) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn prev(&mut self) -> Result<bool, StorageError> {
+        Err(StorageError::Miss)
+    }
+
+    fn key(&self) -> &[u8] {
+        panic!("the cursor is not on a key")
+    }
+
+    fn value(&self) -> &[u8] {
+        panic!("the cursor is not on a key")
     }
 }

@@ -152,6 +152,12 @@ pub trait Reader: Send + Sync {
     /// A cursor over `span`, unpositioned.
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a>;
 
+    /// A cursor that shows at least the keys of [`Family::Data`] in `span` whose timestamps lie above `floor`. It may pass
+    /// over files, and so miss older versions and show erased ones. Use it only to find rows, and read those otherwise.
+    fn versions_above<'a>(&'a self, span: &Span, _floor: Timestamp) -> Box<dyn Cursor + 'a> {
+        self.cursor(Family::Data, span)
+    }
+
     /// A cursor over [`Family::Data`] for looking at many rows, one after another: it is made once, and moved by
     /// [`Cursor::seek`]. After a seek it shows the sought row's keys from there on. Whether it shows any of other rows
     /// behind them is up to the engine, so that one with a filter of rows may ask that first.

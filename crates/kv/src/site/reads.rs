@@ -8,6 +8,7 @@ use meridian_kv_api::{ChangesPage, ChangesRequest, KvError, KvWrite, SiteRole};
 use meridian_standby::planted::{Bug, is_planted};
 use meridian_types::{Duration, Key, Span, Timestamp};
 
+use crate::changes::Reach;
 use crate::gateway::Core;
 
 /// How long a standby lets a read above its frontier wait.
@@ -92,16 +93,17 @@ impl Core {
     pub(crate) async fn gated_changes(
         self: &Arc<Self>,
         request: ChangesRequest,
-    ) -> Result<ChangesPage, KvError> {
+        reach: Reach,
+    ) -> Result<(ChangesPage, Option<Span>), KvError> {
         let (tenure, until) = (self.site.tenure(), request.until);
         if self.site.is_plain() || !Keys::Span(&request.span).has_shared() {
-            return self.changes(request, Timestamp::ZERO).await;
+            return self.changes(request, reach, Timestamp::ZERO).await;
         }
         self.catch_up(until).await?;
         // A first copy has no earlier versions, so the changes before it would be incomplete.
         let after = request.after.at.min(until);
         let safe = self.check_read(tenure, until).await?;
-        let page = self.changes(request, safe).await?;
+        let page = self.changes(request, reach, safe).await?;
         self.check_read(tenure, after).await?;
         Ok(page)
     }

@@ -253,6 +253,10 @@ impl Reader for Fenced {
         self.fenced_cursor(family, span, || self.engine.cursor(family, span))
     }
 
+    fn versions_above<'a>(&'a self, span: &Span, floor: meridian_types::Timestamp) -> Box<dyn Cursor + 'a> {
+        self.fenced_cursor(Family::Data, span, || self.engine.versions_above(span, floor))
+    }
+
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
         self.fenced_rows(|| self.engine.rows())
     }

@@ -263,6 +263,10 @@ impl Reader for RowCache {
         self.engine.cursor(family, span)
     }
 
+    fn versions_above<'a>(&'a self, span: &Span, floor: Timestamp) -> Box<dyn Cursor + 'a> {
+        self.engine.versions_above(span, floor)
+    }
+
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
         self.engine.rows()
     }

@@ -28,6 +28,10 @@ impl Reader for TimedReader<'_> {
         Box::new(TimedCursor { disk: self.0, cursor: self.0.reader().cursor(family, span) })
     }
 
+    fn versions_above<'a>(&'a self, span: &Span, floor: Timestamp) -> Box<dyn Cursor + 'a> {
+        Box::new(TimedCursor { disk: self.0, cursor: self.0.reader().versions_above(span, floor) })
+    }
+
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
         Box::new(TimedCursor { disk: self.0, cursor: self.0.reader().rows() })
     }

@@ -14,7 +14,7 @@
 //! none.
 
 mod census;
-// The crate's only unsafe code: the bindings take a file system only as an Env that C++ has made.
+// The bindings take a file system only as an Env that C++ has made.
 #[allow(unsafe_code)]
 mod env;
 mod header;
