@@ -251,6 +251,8 @@ tests:
       - {series: 'meridian_login_services_silent{cluster="well", instance="a"}', values: 0x19 1}
       - {series: 'meridian_login_services_silent{cluster="ill", instance="a"}', values: 1x20}
       - {series: 'meridian_login_services_silent{cluster="ill", instance="b"}', values: 1x20}
+      - {series: 'meridian_backup_pins_overdue{cluster="well"}', values: 0x20}
+      - {series: 'meridian_backup_pins_overdue{cluster="ill"}', values: 1x20}
       - {series: 'meridian_backups_lacking_keys{cluster="well"}', values: 0x20}
       - {series: 'meridian_backups_lacking_keys{cluster="ill"}', values: 1x20}
       - {series: 'meridian_certificates_stale{cluster="well"}', values: 0x19 1}
@@ -277,6 +279,7 @@ tests:
           - {labels: '{alertname="MeridianLoginServiceSilent", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianLoginRulesInvalid", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianAuditLogStalled", cluster="ill"}', value: 1}
+          - {labels: '{alertname="MeridianBackupKeepsVersions", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianBackupLacksKey", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianCertificatesInvalid", cluster="ill"}', value: 1}
           - {labels: '{alertname="MeridianMasterKeyFails", cluster="ill"}', value: 1}

@@ -288,6 +288,12 @@ groups:
         annotations:
           summary: "{{ $value }} of the newest backups lack a key that was out of reach"
           action: SHOW BACKUP names the missing key. Bring it back, and add it again with ALTER BACKUP.
+      - alert: MeridianBackupKeepsVersions
+        expr: max by (job, cluster) (meridian_backup_pins_overdue) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} backups or schedules keep old versions far beyond gc.ttl"
+          action: meridian.jobs shows them. Resume, speed up or cancel each, before backups.pin_max ends its chain.
       - alert: MeridianScheduleFails
         expr: max by (job, cluster, kind, id) (meridian_schedule_failed{kind!="backup"}) > 0
         for: 5m

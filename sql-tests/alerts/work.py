@@ -40,7 +40,7 @@ def pass_two_hours(cluster: Cluster) -> None:
         node.await_ready()
 
 
-@provokes("BackupFails BackupPaused JobFailed PreparedTransactionForgotten")
+@provokes("BackupFails BackupKeepsVersions BackupPaused JobFailed PreparedTransactionForgotten")
 def backups(drill: Run) -> None:
     """Three nodes report each fault. It pages once, and outlasts the loss of the system shard's leader."""
     cluster = drill.cluster(3)
@@ -50,8 +50,9 @@ def backups(drill: Run) -> None:
         (cluster.folder / name).mkdir()
         node.sql(f"CREATE SCHEDULE {name} FOR BACKUP TABLE t INTO 'file://{cluster.folder / name}' EVERY '10 seconds'")
     await_series(drill, cluster, "schedule_last_success_timestamp_seconds", "> 0", 2)
-    alerts = ("BackupFails", "BackupPaused", "JobFailed", "PreparedTransactionForgotten")
+    alerts = ("BackupFails", "BackupKeepsVersions", "BackupPaused", "JobFailed", "PreparedTransactionForgotten")
     with drill.provoking(cluster, *alerts):
+        node.set("gc.ttl", "10s")
         (cluster.folder / "unmounted").rename(cluster.folder / "elsewhere")
         node.sql(f"PAUSE JOB {job_id(node, 'schedule', 'forgotten')}")
         node.sql("SET schema_change_mode = 'async'", "CREATE UNIQUE INDEX ON t (n)")

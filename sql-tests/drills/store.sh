@@ -40,7 +40,7 @@ removes_a_chain() { # quoted address
     sql "$any_node" -c 'CREATE TABLE small AS SELECT 1 AS id' -c "BACKUP TABLE small INTO $1" >/dev/null
     old=$(sql "$any_node" -c "SHOW BACKUPS IN $1" | cut -d'|' -f2)
     sql "$any_node" -c "SET CLUSTER SETTING gc.ttl = '10s'"
-    sleep 15
+    sleep 20
     sql "$any_node" -c "CREATE SCHEDULE often FOR BACKUP TABLE small INTO $1 EVERY '10 seconds' KEEP '1 second'" >/dev/null
     patiently has_one_chain_after "$1" "$old"
     sql "$any_node" -c 'DROP SCHEDULE often' -c "RESTORE TABLE small FROM $1 INTO again" >/dev/null

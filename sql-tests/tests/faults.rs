@@ -5,6 +5,7 @@
 mod advisory;
 mod available_drill;
 mod backup;
+mod backup_work;
 mod bank;
 mod clocks;
 mod connections;

@@ -18,6 +18,8 @@ pub(crate) const MANIFEST: &str = "/manifest";
 const BEGUN: &str = "/begun";
 /// The last line of that file once the manifest is written. It tells a lost manifest from one that is yet to come.
 const COMPLETED: &str = "It was completed.\n";
+/// Manifests, or indexes of files, that are read at a time.
+pub(crate) const READS: usize = 16;
 /// Bytes from a file's end that are read to find its index: nearly always all of it.
 const TAIL: u64 = 64 << 10;
 
@@ -85,6 +87,15 @@ pub(crate) async fn is_completed(folder: &dyn Folder, path: &str) -> Result<bool
 pub async fn mark(folder: &dyn Folder, path: &str, about: &str, is_completed: bool) -> Result<()> {
     let text = format!("{about}{}", if is_completed { COMPLETED } else { "" });
     folder.put(&format!("{path}{BEGUN}"), text.into()).await
+}
+
+/// Checks that this node reaches the folder in which a backup was begun, and has its key.
+///
+/// # Errors
+/// It does not.
+#[boxed]
+pub async fn check_begun(folder: &dyn Folder, path: &str) -> Result<()> {
+    folder.get(&format!("{path}{BEGUN}")).await.map(drop)
 }
 
 /// Removes a chain. [`expired`] finds chains by their first manifest, so that goes last, and a removal that breaks off is
@@ -192,19 +203,31 @@ pub fn chain_of(folder: &dyn Folder, found: &[Found], last: &Manifest) -> Result
         }
     }
     chain.reverse();
+    if let [.., previous, last] = &mut chain[..]
+        && last.is_difference()
+        && !previous.is_difference()
+    {
+        *last = last.as_whole(previous);
+    }
     Ok(chain)
 }
 
 /// Reads the index of a file of rows. `known` is what the manifest says of it.
-pub(crate) async fn read_index(folder: &dyn Folder, name: &str, known: Option<&File>) -> Result<FileIndex> {
-    let size = match known {
-        Some(file) => file.bytes,
-        None => {
-            let files = folder.list(name.rsplit_once('/').map_or("", |(path, _)| path)).await?;
-            let found = files.into_iter().find(|(found, _)| found == name);
-            found.ok_or_else(|| BackupError::Missing { name: folder.full_name(name) })?.1
-        }
-    };
+pub(crate) async fn read_index(folder: &dyn Folder, name: &str, known: &File) -> Result<FileIndex> {
+    let (index, crc) = read_index_of_size(folder, name, known.bytes).await?;
+    if known.crc != crc {
+        let what = "it is not the file that the manifest names".to_owned();
+        return Err(BackupError::Damaged { name: folder.full_name(name), what });
+    }
+    Ok(index)
+}
+
+/// The index of a file of so many bytes, with its checksum.
+pub(crate) async fn read_index_of_size(
+    folder: &dyn Folder,
+    name: &str,
+    size: u64,
+) -> Result<(FileIndex, u32)> {
     let full_name = folder.full_name(name);
     let from = size.saturating_sub(TAIL);
     // One byte more than there should be, so that a file that has grown is noticed, too.
@@ -214,55 +237,21 @@ pub(crate) async fn read_index(folder: &dyn Folder, name: &str, known: Option<&F
     let end = tail.len().checked_sub(TRAILER as usize).filter(|_| has_its_size);
     let end = end.ok_or_else(|| damaged("it does not have its size"))?;
     let (start, crc) = index_start(&full_name, size, &tail[end..])?;
-    if known.is_some_and(|file| file.crc != crc) {
-        return Err(damaged("it is not the file that the manifest names"));
-    }
     let index = match start.checked_sub(from) {
         Some(at) => tail.slice(at as usize..end),
         None => folder.get_range(name, start..size - TRAILER).await?,
     };
-    FileIndex::read(&full_name, &index, crc, start)
-}
-
-/// The files that an unfinished backup has already, without a gap, with their indexes. `name_of` names a file by its
-/// number.
-///
-/// # Errors
-/// The folder can't be read.
-pub async fn finished_files(
-    folder: &dyn Folder,
-    path: &str,
-    name_of: impl Fn(usize) -> String,
-) -> Result<Vec<(File, FileIndex)>> {
-    let there: HashMap<String, u64> = folder.list(path).await?.into_iter().collect();
-    let mut files = Vec::new();
-    for number in 1.. {
-        let name = name_of(number);
-        let full = format!("{path}/{name}");
-        let Some(size) = there.get(&full) else { break };
-        match read_index(folder, &full, None).await {
-            Ok(index) => {
-                // The index is read with its own checksum, which the trailer has.
-                let trailer = folder.get_range(&full, size - TRAILER..*size).await?;
-                let (_, crc) = index_start(&full, *size, &trailer)?;
-                files.push((File::of(&name, *size, crc, &index), index));
-            }
-            // It is written again, and all behind it.
-            Err(BackupError::Damaged { .. }) => break,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(files)
+    Ok((FileIndex::read(&full_name, &index, crc, start)?, crc))
 }
 
 impl File {
     /// The name of a backup's file by its number, from 1.
-    pub fn name_of(number: usize) -> String {
+    pub fn name_of(number: u64) -> String {
         format!("rows-{number:06}")
     }
 
     /// What the manifest says of a file.
-    fn of(name: &str, bytes: u64, crc: u32, index: &FileIndex) -> File {
+    pub(crate) fn of(name: &str, bytes: u64, crc: u32, index: &FileIndex) -> File {
         let mut storages: Vec<u32> = index.blocks.iter().map(|b| b.storage).collect();
         storages.dedup();
         File { name: name.to_owned(), bytes, crc, storages, entries: index.entries() }
@@ -290,7 +279,7 @@ pub async fn check(folder: &dyn Folder, manifest: &Manifest) -> Result<u64> {
     }
     for (at, file) in manifest.all_files().enumerate() {
         let name = format!("{}/{}", manifest.folder(), file.name);
-        let index = read_index(folder, &name, Some(file)).await?;
+        let index = read_index(folder, &name, file).await?;
         let full_name = folder.full_name(&name);
         for block in &index.blocks {
             let stored =

@@ -7,7 +7,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_types::{KeyValues, Timestamp};
+use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::chain::read_index;
 use crate::folder::Folder;
@@ -52,6 +52,13 @@ impl Layers {
         Ok(Layers::of(layers))
     }
 
+    /// Only the rows in a span.
+    #[must_use]
+    pub fn within(mut self, span: Span) -> Layers {
+        self.layers.iter_mut().for_each(|layer| layer.span = span.clone());
+        self
+    }
+
     fn of(layers: Vec<Layer>) -> Layers {
         let values = vec![None; layers.len()];
         Layers { layers, heads: BinaryHeap::new(), values, has_begun: false }
@@ -82,6 +89,7 @@ impl Layers {
         if !self.has_begun {
             self.has_begun = true;
             for layer in 0..self.layers.len() {
+                self.layers[layer].skip_early_files().await?;
                 self.advance(layer).await?;
             }
         }
@@ -113,6 +121,7 @@ struct Layer {
     path: String,
     storage: u32,
     files: VecDeque<File>,
+    span: Span,
     /// The file that is read, and its blocks that are not read yet.
     name: String,
     blocks: VecDeque<BlockRef>,
@@ -136,6 +145,7 @@ impl Layer {
             storage,
             files: files.iter().filter(has_rows).cloned().collect(),
             name: String::new(),
+            span: Span::ALL,
             blocks: VecDeque::new(),
             read: VecDeque::new(),
             until: None,
@@ -164,18 +174,45 @@ impl Layer {
         loop {
             if let Some(block) = self.read.front_mut() {
                 match block.next() {
-                    Some(entry) => return Ok(Some(entry)),
+                    Some(entry) if self.span.contains(&entry.0) => return Ok(Some(entry)),
+                    Some(_) => {}
                     None => drop(self.read.pop_front()),
                 }
             } else if self.blocks.is_empty() {
                 let Some(file) = self.files.pop_front() else { return Ok(None) };
                 self.name = format!("{}/{}", self.path, file.name);
-                let index = read_index(&*self.folder, &self.name, Some(&file)).await?;
-                self.blocks = index.blocks.into_iter().filter(|b| b.storage == self.storage).collect();
+                let mut blocks = self.blocks_of(&file).await?;
+                let below = |key: &Key| blocks.partition_point(|block| block.first[..] < *key.as_bytes());
+                let (start, end) =
+                    (below(&self.span.start), self.span.end.as_ref().map_or(blocks.len(), below));
+                if end < blocks.len() {
+                    self.files.clear();
+                }
+                self.blocks = blocks.drain(start.saturating_sub(1).min(end)..end).collect();
             } else {
                 self.read_blocks().await?;
             }
         }
+    }
+
+    async fn blocks_of(&self, file: &File) -> Result<Vec<BlockRef>> {
+        let index = read_index(&*self.folder, &format!("{}/{}", self.path, file.name), file).await?;
+        Ok(index.blocks.into_iter().filter(|block| block.storage == self.storage).collect())
+    }
+
+    /// Finds the last file that begins below the span, by bisection. Versions of one key may lie in several files.
+    async fn skip_early_files(&mut self) -> Result<()> {
+        let (mut low, mut high) = (0, self.files.len());
+        while high - low > 1 && self.span.start != Key::MIN {
+            let middle = usize::midpoint(low, high);
+            let blocks = self.blocks_of(&self.files[middle]).await?;
+            match blocks.first().is_some_and(|block| block.first[..] < *self.span.start.as_bytes()) {
+                true => low = middle,
+                false => high = middle,
+            }
+        }
+        self.files.drain(..low);
+        Ok(())
     }
 
     async fn read_blocks(&mut self) -> Result<()> {

@@ -17,35 +17,44 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod chain;
+mod contents;
 mod error;
 mod folder;
 mod keys;
 mod layers;
 mod location;
 mod manifest;
+mod parts;
+mod pins;
 mod plan;
 mod provenance;
 mod rows;
 mod survey;
+mod weights;
 mod written;
 
 pub use chain::{
-    BASE_EVERY, Found, Step, backups, chain_of, check, check_sizes, expired, finished_files, mark, next_step,
+    BASE_EVERY, Found, Step, backups, chain_of, check, check_begun, check_sizes, expired, mark, next_step,
     remove,
 };
+pub use contents::{Contents, Entries, Removed};
 pub use error::BackupError;
 pub use folder::{Folder, LocalFolder, open};
 pub use keys::ChainKeys;
 pub use layers::{Layers, Page};
 pub use location::{KeyChange, KeyUse, Location, Rekeyed};
 pub use manifest::{
-    Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
+    Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Sharing, Table,
+    backup_name,
 };
 pub use meridian_master_key::{KeyError, MasterKey};
-pub use plan::{Attempt, BackupPlan, LostPart, PlanError, RestorePlan, SchedulePlan};
+pub use parts::{Count, Part, Pass, Position, Receipt, receipts, uncovered};
+pub use pins::{Pin, PinLimits, Pins};
+pub use plan::{Attempt, BackupPlan, Checkpoint, LostPart, PlanError, RestorePlan, SchedulePlan};
 pub use provenance::Provenance;
-pub use rows::{FileIndex, Position, RowsWriter};
+pub use rows::{FileIndex, RowsWriter};
 pub use survey::Survey;
+pub use weights::weights;
 pub use written::{check_written, remove_unfinished};
 
 /// Results of this crate.

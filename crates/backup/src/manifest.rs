@@ -5,10 +5,10 @@ use chrono::DateTime;
 use meridian_types::Timestamp;
 use prost::Message;
 
-use crate::{BackupError, Provenance, Result};
+use crate::{BackupError, Provenance, Removed, Result};
 
-/// The format that is written. Readers know it and all before it.
-pub const FORMAT: u32 = 1;
+/// The newest format, which has differences of catalogs. A file without one is written in format 1.
+pub const FORMAT: u32 = 2;
 const LINE: &str = "meridian backup, format ";
 
 /// What a backup is of.
@@ -49,6 +49,17 @@ pub struct Record {
     /// Its bytes, as the catalog stores them.
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: Bytes,
+    /// A descriptor's id.
+    #[prost(uint32, tag = "80")]
+    pub id: u32,
+    /// Descriptors are ordered by rank, from 1, and then by id. Both are 0 up to release 0.4.
+    #[prost(uint32, tag = "81")]
+    pub rank: u32,
+}
+
+impl Record {
+    /// The rank of databases.
+    pub const DATABASE: u32 = 1;
 }
 
 /// Where a sequence stands.
@@ -80,6 +91,23 @@ pub struct Table {
     /// How many rows it had; absent where others lie among them.
     #[prost(uint64, optional, tag = "5")]
     pub rows: Option<u64>,
+    /// Present where others lie among its rows.
+    #[prost(message, optional, tag = "80")]
+    pub sharing: Option<Sharing>,
+}
+
+/// What the next backup must know of a table that shares its storage, to continue from changes alone.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Sharing {
+    /// The table's own storage, which a rewrite replaces.
+    #[prost(uint32, tag = "1")]
+    pub own_storage: u32,
+    /// Some of the other tables are not in the backup.
+    #[prost(bool, tag = "2")]
+    pub has_others: bool,
+    /// The rows of all that are.
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
 }
 
 /// A file of rows.
@@ -108,7 +136,8 @@ pub struct Epoch {
     /// Its first moment. It ends where the next epoch begins.
     #[prost(fixed64, tag = "1")]
     pub from: u64,
-    /// The file with its catalog, in the form of a manifest without files.
+    /// The file with its catalog, in the form of a manifest without files. In format 2 it has
+    /// [`Manifest::differences`] instead, which continue those of the files before it.
     #[prost(string, tag = "2")]
     pub file: String,
 }
@@ -133,11 +162,6 @@ pub struct History {
 impl History {
     /// The storage that versions of sequences' counters are filed under. No table has this number.
     pub const COUNTERS: u32 = 0;
-
-    /// The epoch that a moment lies in.
-    pub fn epoch_at(&self, at: Timestamp) -> Option<&Epoch> {
-        self.epochs.iter().rfind(|epoch| epoch.from <= at.as_nanos())
-    }
 }
 
 /// Something that the cluster had, and that a restore does not make.
@@ -216,6 +240,12 @@ pub struct Manifest {
     /// Absent where a release has written it that also left out publications, casts and the built-in roles.
     #[prost(message, optional, tag = "16")]
     pub omissions: Option<Omissions>,
+    /// Present in a [difference](crate::Contents).
+    #[prost(message, optional, tag = "80")]
+    pub removed: Option<Removed>,
+    /// In the file of an epoch: changes of the catalog in order, each with its first moment as `until`.
+    #[prost(message, repeated, tag = "81")]
+    pub differences: Vec<Manifest>,
 }
 
 impl Manifest {
@@ -253,7 +283,8 @@ impl Manifest {
 
     /// The file's bytes.
     pub fn to_bytes(&self) -> Bytes {
-        let mut out = format!("{LINE}{FORMAT}\n").into_bytes();
+        let format = if self.is_difference() || !self.differences.is_empty() { FORMAT } else { 1 };
+        let mut out = format!("{LINE}{format}\n").into_bytes();
         let start = out.len();
         self.encode(&mut out).expect("a vector has room");
         let crc = crc32c::crc32c(&out[start..]);
@@ -313,9 +344,9 @@ mod tests {
             damaged[at] ^= 1;
             assert!(Manifest::from_bytes("m", &damaged).is_err(), "byte {at}");
         }
-        let later = b"meridian backup, format 2\nwhatever it has";
+        let later = b"meridian backup, format 3\nwhatever it has";
         let refused = Manifest::from_bytes("m", later).unwrap_err();
-        assert_eq!(refused.to_string(), "\"m\" has format 2, and this release reads formats up to 1");
+        assert_eq!(refused.to_string(), "\"m\" has format 3, and this release reads formats up to 2");
     }
 
     #[test]

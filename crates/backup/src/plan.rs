@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::Provenance;
-use crate::manifest::{File, Scope};
+use crate::manifest::Scope;
 
 /// A backup that is to be written.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -44,7 +44,7 @@ pub struct BackupPlan {
     /// The numbers of the tables whose rows it has; none for all tables of the databases.
     #[prost(uint32, repeated, tag = "11")]
     pub tables: Vec<u32>,
-    /// The attempts after the first whose files count, in order. The last one writes all further files.
+    /// Only a runner of release 0.4 reads these. See [`Attempt::without_files`].
     #[prost(message, repeated, tag = "135")]
     pub attempts: Vec<Attempt>,
     /// An upload of the manifest has begun. It may arrive at any time, so no file may be removed any more.
@@ -60,9 +60,12 @@ pub struct BackupPlan {
     /// A master key of the location does not open the chain, because it was out of reach when the chain began.
     #[prost(bool, tag = "362")]
     pub lacks_keys: bool,
+    /// The statement has named no moment, so a full backup that steps in may take a later one.
+    #[prost(bool, tag = "80")]
+    pub may_move: bool,
 }
 
-/// A try to write the rest of a backup. Its files have names of their own, so a late upload replaces no other's file.
+/// The files that a runner of release 0.4 continues. It expects each to begin where the one before it ends.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Attempt {
     /// The start of its files' names.
@@ -73,28 +76,17 @@ pub struct Attempt {
     pub first: u64,
 }
 
+impl Attempt {
+    /// Makes such a runner find no files, and begin again. No claim has the number 0.
+    pub fn without_files() -> Attempt {
+        Attempt { prefix: "0-".to_owned(), first: 1 }
+    }
+}
+
 impl BackupPlan {
     /// The backup's folder.
     pub fn folder(&self) -> String {
         format!("{}/{}", self.chain, self.name)
-    }
-
-    /// Begins an attempt that continues after so many files of rows.
-    pub fn begin_attempt(&mut self, prefix: String, files: usize) {
-        let first = files as u64 + 1;
-        self.attempts.retain(|attempt| attempt.first < first);
-        self.attempts.push(Attempt { prefix, first });
-    }
-
-    /// The name of the file of rows with this number, from 1.
-    pub fn rows_file(&self, number: usize) -> String {
-        let attempt = self.attempts.iter().rfind(|attempt| attempt.first <= number as u64);
-        format!("{}{}", attempt.map_or("", |attempt| &attempt.prefix), File::name_of(number))
-    }
-
-    /// The start of the names of the current attempt's files. The first attempt has none.
-    pub fn prefix(&self) -> &str {
-        self.attempts.last().map_or("", |attempt| &attempt.prefix)
     }
 }
 
@@ -146,6 +138,51 @@ pub struct RestorePlan {
     /// The URL of the master key; empty for a plain backup.
     #[prost(string, tag = "360")]
     pub key: String,
+    /// Absent below cluster version 5, and once the storages are given up.
+    #[prost(message, optional, tag = "80")]
+    pub checkpoint: Option<Checkpoint>,
+}
+
+/// How far a restore has come. Invariant: none of its storages was ever abandoned.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Checkpoint {
+    /// The new ids, as pairs of the first and the last one of a run.
+    #[prost(uint32, repeated, tag = "1")]
+    pub id_runs: Vec<u32>,
+    /// A checksum of the objects' old and new ids. They differ if the cluster has gained or lost one that they use.
+    #[prost(fixed32, tag = "2")]
+    pub digest: u32,
+    /// The lineage, and the beginning of the view, in which the rows were written.
+    #[prost(bytes = "vec", tag = "3")]
+    pub site: Vec<u8>,
+    /// Rows and index entries are durable for the backup's storages below this one, and in it for the keys below `key`.
+    #[prost(uint32, tag = "4")]
+    pub storage: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub key: bytes::Bytes,
+    /// The number of those rows.
+    #[prost(uint64, tag = "6")]
+    pub rows: u64,
+    /// The storages that still lack the entries that need large values.
+    #[prost(uint32, repeated, tag = "7")]
+    pub partial: Vec<u32>,
+}
+
+impl Checkpoint {
+    /// The start of a restore with these ids.
+    pub fn new(ids: &[u32], digest: u32, site: Vec<u8>) -> Checkpoint {
+        let runs = ids.chunk_by(|a, b| a + 1 == *b).flat_map(|run| [run[0], run[run.len() - 1]]);
+        Checkpoint { id_runs: runs.collect(), digest, site, ..Checkpoint::default() }
+    }
+
+    pub fn ids(&self) -> Vec<u32> {
+        self.id_runs.as_chunks().0.iter().flat_map(|[first, last]| *first..=*last).collect()
+    }
+
+    /// The value of [`Checkpoint::digest`] for pairs of an old and a new id.
+    pub fn digest_of(pairs: impl Iterator<Item = [u32; 2]>) -> u32 {
+        pairs.flatten().fold(0, |digest, id| crc32c::crc32c_append(digest, &id.to_le_bytes()))
+    }
 }
 
 /// A part of another table that went with a dropped table.
@@ -225,22 +262,16 @@ macro_rules! bytes {
     )*};
 }
 
-bytes!(BackupPlan, RestorePlan, SchedulePlan);
+bytes!(BackupPlan, RestorePlan, SchedulePlan, crate::Pins);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_file_is_that_of_the_last_attempt_that_began_at_or_before_it() {
-        let names = |plan: &BackupPlan| [1, 2, 3].map(|number| plan.rows_file(number));
-        let mut plan = BackupPlan::default();
-        assert_eq!(names(&plan), ["rows-000001", "rows-000002", "rows-000003"]);
-        plan.begin_attempt("b-".into(), 1);
-        plan.begin_attempt("c-".into(), 2);
-        assert_eq!(names(&plan), ["rows-000001", "b-rows-000002", "c-rows-000003"]);
-        plan.begin_attempt("d-".into(), 1);
-        assert_eq!(names(&plan), ["rows-000001", "d-rows-000002", "d-rows-000003"]);
-        assert_eq!(plan.prefix(), "d-");
+    fn a_checkpoint_keeps_its_ids_as_runs() {
+        let ids = [7, 8, 9, 20, 3, 4];
+        let checkpoint = Checkpoint::new(&ids, 0, Vec::new());
+        assert_eq!((checkpoint.ids(), checkpoint.id_runs), (ids.to_vec(), vec![7, 9, 20, 20, 3, 4]));
     }
 }

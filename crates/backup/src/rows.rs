@@ -7,8 +7,7 @@
 //! index    := protobuf `FileIndex`: where each block is, its checksum, the storage it is of, its first key
 //! trailer  := length of the index, its CRC-32C (both 4 bytes, little-endian), "MBR1"
 //! ```
-//! Keys ascend within a storage, and a file begins where the one before it ends, so that a writer can go on behind the last
-//! complete file.
+//! Keys ascend within a storage, also from one file of a manifest to the next.
 //!
 //! A file of versions has the same form. A key comes once for each version, oldest first, and its value is the commit's
 //! timestamp (8 bytes, little-endian), then 1 and the row, or 0 where the row was deleted.
@@ -17,7 +16,7 @@ use bytes::Bytes;
 use meridian_types::Timestamp;
 use prost::Message;
 
-use crate::{BackupError, Result};
+use crate::{BackupError, Receipt, Result};
 
 /// A block is compressed once it has so many bytes: large enough to compress well, small enough to be read at once.
 const BLOCK_BYTES: usize = 512 << 10;
@@ -26,17 +25,6 @@ const BLOCK_BYTES_MAX: u32 = 256 << 20;
 const MAGIC: &[u8; 4] = b"MBR1";
 /// Bytes of the trailer.
 pub(crate) const TRAILER: u64 = 12;
-
-/// A place among the rows of a backup.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Position {
-    /// The number of the storage.
-    #[prost(uint32, tag = "1")]
-    pub storage: u32,
-    /// The first key from here on.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub key: Bytes,
-}
 
 /// A block of a file.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -64,29 +52,15 @@ pub struct BlockRef {
     pub first: Bytes,
 }
 
-/// Rows that were there when a file was written, whether they are in it or have not changed.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Seen {
-    /// The number of the storage.
-    #[prost(uint32, tag = "1")]
-    pub storage: u32,
-    /// How many.
-    #[prost(uint64, tag = "2")]
-    pub rows: u64,
-}
-
 /// What a file has.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FileIndex {
     /// Its blocks in order.
     #[prost(message, repeated, tag = "1")]
     pub blocks: Vec<BlockRef>,
-    /// How many rows were looked at for it.
-    #[prost(message, repeated, tag = "2")]
-    pub seen: Vec<Seen>,
-    /// Where the next file begins; absent in the last one.
-    #[prost(message, optional, tag = "3")]
-    pub next: Option<Position>,
+    /// In the file of rows that ends a task. Earlier releases kept their checkpoint under the tags 2 and 3.
+    #[prost(message, optional, tag = "80")]
+    pub receipt: Option<Receipt>,
 }
 
 /// Writes a file of rows in memory.
@@ -172,14 +146,6 @@ impl RowsWriter {
         self.block.extend_from_slice(value.unwrap_or_default());
     }
 
-    /// Notes that so many rows of a storage were looked at.
-    pub fn see(&mut self, storage: u32, rows: u64) {
-        match self.index.seen.last_mut().filter(|seen| seen.storage == storage) {
-            Some(seen) => seen.rows += rows,
-            None => self.index.seen.push(Seen { storage, rows }),
-        }
-    }
-
     /// Bytes of the file so far.
     pub fn bytes(&self) -> usize {
         self.out.len() + self.block.len() / 2
@@ -204,10 +170,10 @@ impl RowsWriter {
         self.entries = 0;
     }
 
-    /// The file. The next one begins at `next`.
-    pub fn finish(mut self, next: Option<Position>) -> (Bytes, FileIndex) {
+    /// The file.
+    pub fn finish(mut self, receipt: Option<Receipt>) -> (Bytes, FileIndex) {
         self.end_block();
-        self.index.next = next;
+        self.index.receipt = receipt;
         let index = self.index.encode_to_vec();
         self.out.extend_from_slice(&index);
         self.out.extend_from_slice(&(index.len() as u32).to_le_bytes());
@@ -329,9 +295,8 @@ mod tests {
                 let value = [n as u8; 40];
                 writer.push(storage, &n.to_be_bytes(), (n % 3 > 0).then_some(&value[..(n % 41) as usize]));
             }
-            writer.see(storage, 20_000);
         }
-        writer.finish(Some(Position { storage: 9, key: Bytes::from_static(b"z") }))
+        writer.finish(Some(Receipt::default()))
     }
 
     fn read(bytes: &[u8]) -> Result<Vec<(u32, Bytes, Option<Bytes>)>> {

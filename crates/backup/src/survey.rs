@@ -9,12 +9,9 @@ use async_trait::boxed;
 use futures::{StreamExt, TryStreamExt, stream};
 use meridian_types::{Duration, Timestamp};
 
-use crate::chain::{Found, MANIFEST, is_completed, read};
+use crate::chain::{Found, MANIFEST, READS, is_completed, read};
 use crate::manifest::{backup_name, is_backup_name};
 use crate::{BackupError, Folder, Manifest, Result};
-
-/// Manifests that are read at a time.
-const READS: usize = 16;
 
 /// A folder that is named like a backup.
 #[derive(Debug)]
@@ -147,7 +144,20 @@ impl Survey {
         let found: Vec<Option<Found>> = stream::iter(unread).buffered(READS).try_collect().await?;
         self.found.extend(found.into_iter().flatten());
         self.found.sort_by(|a, b| a.place().1.cmp(b.place().1));
+        self.apply_differences();
         Ok(())
+    }
+
+    /// Gives each manifest its whole catalog, if all backups before it in its chain have been read.
+    fn apply_differences(&mut self) {
+        for at in 0..self.found.len() {
+            let Some(manifest) = self.found[at].whole().filter(|m| m.is_difference()) else { continue };
+            let is_previous = |m: &&Manifest| m.name == manifest.previous && m.chain == manifest.chain;
+            let previous = self.found[..at].iter().filter_map(Found::whole).rfind(is_previous);
+            if let Some(previous) = previous.filter(|m| !m.is_difference()) {
+                self.found[at] = Found::Whole(Box::new(manifest.as_whole(previous)));
+            }
+        }
     }
 }
 

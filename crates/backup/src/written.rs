@@ -14,7 +14,7 @@ use crate::{BackupError, BackupPlan, Folder, Manifest, Result};
 pub async fn check_written(folder: &dyn Folder, manifest: &Manifest) -> Result<()> {
     check_sizes(folder, std::slice::from_ref(manifest)).await?;
     if let Some(file) = manifest.files.last() {
-        read_index(folder, &format!("{}/{}", manifest.folder(), file.name), Some(file)).await?;
+        read_index(folder, &format!("{}/{}", manifest.folder(), file.name), file).await?;
     }
     let previous = format!("{}/{}", manifest.chain, manifest.previous);
     if !manifest.previous.is_empty() && !has_manifest(&folder.list(&previous).await?) {

@@ -47,6 +47,7 @@
 //! | Node | `20` | [`NODE_SHIFT`]: the total of the time shifts that this folder has made | when one is complete |
 //! | Node | `21` | [`NODE_SHIFT_ORDERED`]: the total that it has to reach at the next start | synced, with the log |
 //! | Node | `22` | [`NODE_SHIFT_PROGRESS`]: how far an engine has been rewritten | with each batch of a shift |
+//! | Node | `28` | [`NODE_SALVAGED`]: damaged rows were given up | synced, with the log |
 //! | Node | `30 node number` | [`sample`]: ten seconds of a node's history, for the console's charts | synced, with the log |
 
 use bytes::Bytes;
@@ -109,6 +110,8 @@ pub const NODE_SHIFT: &[u8] = &[0x20];
 pub const NODE_SHIFT_ORDERED: &[u8] = &[0x21];
 /// Node: how far this engine has been rewritten for a time shift.
 pub const NODE_SHIFT_PROGRESS: &[u8] = &[0x22];
+/// Damaged rows were given up, and the cluster has not recorded that yet.
+pub const NODE_SALVAGED: &[u8] = &[0x28];
 const NODE_SAMPLE: u8 = 0x30;
 
 fn group_kind(group: GroupId, kind: u8, room: usize) -> Vec<u8> {

@@ -25,6 +25,7 @@ mod placement;
 mod policy;
 mod records;
 mod roles;
+mod salvaged;
 mod scrubs;
 mod shard_map;
 mod site;

@@ -389,6 +389,8 @@ impl Member {
             let values = crate::statistics::fetch(gateway.clone(), catalog.clone(), self.node.clone());
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(values));
         }
+        let salvaged = crate::salvaged::report(self.log.clone(), gateway.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(salvaged));
         let pinning = self.copies.clone();
         let heed = records::heed_settings(
             settings.clone(),

@@ -128,6 +128,8 @@ pub(crate) async fn heed_settings(
         pin(&horizons);
         // Defaults could let versions go that the stored settings keep.
         if settings.is_complete() {
+            let (pins, limits) = settings.backup_pins(&gateway);
+            horizons.pin_for_backups(pins.oldest(limits));
             horizons.set_retention(settings.gc_ttl());
             horizons.set_dropped_retention(settings.dropped_ttl());
         }

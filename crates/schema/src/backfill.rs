@@ -20,9 +20,13 @@
 //! # Throughput
 //! One scan fills several indexes. A *round* reads rows for some seconds into sorted runs (`round`, `runs`), and then
 //! writes them merged. Its files thus do not overlap, and no replica has to sort them again by compactions.
+//! The nodes that have the shards of a large table run rounds side by side (`tasks`).
 
 mod round;
 mod runs;
+mod tasks;
+
+pub(crate) use tasks::prepare;
 
 use std::sync::Arc;
 
@@ -30,7 +34,7 @@ use futures::future::try_join_all;
 use meridian_catalog::{CatalogChange, CatalogSnapshot, IndexDesc, IndexId, JobPhase, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Check, Disagreement, Exclusion, key_text};
-use meridian_exec::table::{Decoded, Entries, EntryBuffer, IndexReader, IndexWriter, Prefix, pieces_span};
+use meridian_exec::table::{Decoded, Entries, EntryBuffer, IndexReader, IndexWriter, Prefix};
 use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvWrite, Locking, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
@@ -39,9 +43,6 @@ use crate::index::has_all;
 use crate::jobs::{Directive, Running};
 use crate::{DdlServices, claims};
 
-/// Written entries are ingested after this many bytes and at the end, because replicas store them twice until then.
-/// Each ingestion briefly stalls the replicas' writes.
-const SETTLED_BYTES: usize = 64 << 20;
 /// Rows that are counted for a progress report. Counting all would be a large part of the build.
 const COUNTED_MAX: u64 = 100_000;
 
@@ -138,33 +139,20 @@ pub(crate) async fn fill(
     running: &Running,
     table: &TableDesc,
     indexes: &[Entries<'_>],
-    mut spans: Vec<Span>,
+    spans: Vec<Span>,
 ) -> Result<Directive> {
-    let encoder = Arc::new(Encoder::new(catalog, table, indexes)?);
-    let mut filled: Vec<Span> =
-        indexes.iter().map(|i| whole(catalog, i.table, i.index)).collect::<Result<_>>()?;
-    filled.extend(indexes.iter().filter(|i| i.index.id == IndexId::PRIMARY).map(|i| pieces_span(i.table)));
-    filled.extend(indexes.iter().filter_map(claims::span_of));
-    let mut unsettled = 0;
-    while !spans.is_empty() && running.directive() == Directive::Go {
-        if unsettled >= SETTLED_BYTES {
-            let settled: Vec<_> =
-                filled.iter().map(|span| services.kv.settle_fills_so_far(span.clone())).collect();
-            try_join_all(settled).await.map_err(sql_error)?;
-            unsettled = 0;
+    let filler = tasks::Filler::new(services, catalog, table, indexes)?;
+    let is_filled = match filler.clone().fill(running, spans).await {
+        Ok(is_filled) => is_filled,
+        Err(error) => {
+            let Some((error, row)) = filler.encoder.failed.get().cloned() else { return Err(error) };
+            let statement = services.reading(&Arc::new(crate::placeholder())).await?;
+            return Err(statement.name_row(error, table, &row));
         }
-        unsettled += match round::run(services, running, &encoder, &mut spans).await {
-            Ok(bytes) => bytes,
-            Err(error) => {
-                let Some((error, row)) = encoder.failed.get().cloned() else { return Err(error) };
-                let statement = services.reading(&Arc::new(crate::placeholder())).await?;
-                return Err(statement.name_row(error, table, &row));
-            }
-        };
-    }
+    };
     // The user may take a pause back at any moment, and an incomplete index must not count as filled then.
-    let stop = if spans.is_empty() { Directive::Go } else { Directive::Pause };
-    services.wait_until(settle(services, &filled).await?).await?;
+    let stop = if is_filled { Directive::Go } else { Directive::Pause };
+    services.wait_until(settle(services, &filler.filled).await?).await?;
     for index in indexes {
         touch_shards(services, running, catalog, index.table, index.index).await?;
     }

@@ -79,11 +79,13 @@ mod truncate;
 mod upkeep;
 mod violations;
 
-pub use backup::{BackupPlace, LostParts, Names, check_backup_key, parse_backup_key};
 pub use drops::trim_drops;
+pub use backup::{BackupPlace, LostParts, Names, check_backup_key, note_salvage, parse_backup_key};
 pub use history::trim_history;
+pub use jobs::crew::TaskRequest;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
+pub use meridian_backup::{PinLimits, Pins};
 pub use near::outgrown_indexes;
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};

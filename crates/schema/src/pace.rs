@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_types::Timestamp;
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::afar::Announcements;
 use crate::jobless::Jobless;
+use crate::jobs::crew::Worker;
 
 /// The least rest, which tells how busy the node is: a timer on an idle machine is late by less than [`LATE`].
 const REST_MIN: Duration = Duration::from_millis(1);
@@ -56,6 +57,9 @@ struct Shared {
     rest: AtomicU64,
     /// Bytes that a backup reads in a second.
     backup_rate: AtomicU64,
+    /// That rate is for all nodes together, and not for each.
+    caps_all_backup_tasks: AtomicBool,
+    worker: Worker,
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that
     /// one bad moment is not paid for forever.
     needed: AtomicU64,
@@ -121,6 +125,8 @@ impl Pace {
         Pace(Arc::new(Shared {
             rest: AtomicU64::new(0),
             backup_rate: AtomicU64::new(BACKUP_RATE),
+            caps_all_backup_tasks: AtomicBool::new(false),
+            worker: Worker::default(),
             needed,
             recent: Mutex::default(),
             announcements: Mutex::default(),
@@ -148,6 +154,20 @@ impl Pace {
     /// Sets how many bytes a backup reads in a second.
     pub fn set_backup_rate(&self, bytes: u64) {
         self.0.backup_rate.store(bytes.max(1), Ordering::Relaxed);
+    }
+
+    /// Sets whether that rate is for all nodes together, as it is once an operator has chosen it.
+    pub fn cap_all_backup_tasks(&self, caps: bool) {
+        self.0.caps_all_backup_tasks.store(caps, Ordering::Relaxed);
+    }
+
+    pub(crate) fn caps_all_backup_tasks(&self) -> bool {
+        self.0.caps_all_backup_tasks.load(Ordering::Relaxed)
+    }
+
+    /// The node's tasks for the jobs of other nodes.
+    pub(crate) fn worker(&self) -> &Worker {
+        &self.0.worker
     }
 
     /// For a backup that begins now.

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use meridian_keys::{Pretty, version};
 use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
-use meridian_storage::{Family, Hole, Holes};
+use meridian_storage::{Durability, Engine, Family, Hole, Holes, WriteBatch};
 use meridian_storage_rocksdb::{SharedCache, check_manifest, restore_current, restore_manifest};
 use meridian_types::Key;
 
@@ -72,6 +72,9 @@ pub fn salvage<'a>(
         if !is_confirmed && !crate::recover::ask() {
             return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
         }
+        let mut note = WriteBatch::new();
+        note.put(Family::Node, meridian_keys::local::NODE_SALVAGED, Vec::new());
+        log.write(note, Durability::Synced).map_err(failed)?;
         record_holes(&*log, &Holes::default()).map_err(failed)?;
         println!("given up: start the node");
         Ok(())

@@ -16,11 +16,14 @@ pub enum Request {
     /// A schema change closes or opens its tables.
     #[prost(message, tag = "2")]
     Closure(ClosureRequest),
+    /// The runner of a job starts or follows a task. It needs version 5.
+    #[prost(message, tag = "80")]
+    Task(meridian_schema::TaskRequest),
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Envelope {
-    #[prost(oneof = "Request", tags = "1, 2")]
+    #[prost(oneof = "Request", tags = "1, 2, 80")]
     pub request: Option<Request>,
 }
 

@@ -25,6 +25,7 @@ pub fn serve_peer(
             Some(Request::Closure(request)) => {
                 meridian_services::reliances::closure::serve(&sessions.shared, &request).await
             }
+            Some(Request::Task(request)) => sessions.shared.job_services()?.serve_task(request).await?,
             None => return Err(SqlError::internal("another node's session has sent a malformed request")),
         };
         Ok(answer.into())

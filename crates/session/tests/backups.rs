@@ -223,7 +223,7 @@ async fn every_moment_between_two_backups_is_restored() {
 
     // The history is checked like the rows.
     let second = place.files()[1].clone();
-    for name in ["versions-000001", "first-000001", "catalog-000002"] {
+    for name in ["versions-000001", "first-000001", "catalog-000001", "counters-000001"] {
         let file = second.with_file_name(name);
         let whole = std::fs::read(&file).unwrap();
         let mut damaged = whole.clone();

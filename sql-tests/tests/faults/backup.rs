@@ -10,7 +10,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 const ACCOUNTS: i64 = 2_000;
 
 /// The rows of a query as text.
-async fn rows(client: &Client, sql: &str) -> Vec<Vec<String>> {
+pub(super) async fn rows(client: &Client, sql: &str) -> Vec<Vec<String>> {
     let found = client.simple_query(sql).await.unwrap_or_else(|e| panic!("{sql}: {e:?}"));
     let rows = found.iter().filter_map(|message| match message {
         SimpleQueryMessage::Row(row) => Some(row),

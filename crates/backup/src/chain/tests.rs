@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use super::*;
 use crate::layers::Layers;
 use crate::manifest::Table;
-use crate::rows::{Position, RowsWriter};
+use crate::rows::RowsWriter;
+use crate::{Position, Receipt, receipts};
 
 /// A folder in memory, and how many more files it lets be written or removed.
 #[derive(Debug, Default)]
@@ -85,7 +86,13 @@ async fn write(
         base: previous.map_or(until, |p| p.base),
         origin: "here".to_owned(),
         scope: Some(Scope { kind: Scope::CLUSTER, names: Vec::new() }),
-        tables: vec![Table { id: 7, storage: 7, name: "t".into(), is_whole: previous.is_none(), rows: None }],
+        tables: vec![Table {
+            id: 7,
+            storage: 7,
+            name: "t".into(),
+            is_whole: previous.is_none(),
+            ..Table::default()
+        }],
         ..Manifest::default()
     };
     let entries: Vec<_> = rows.iter().collect();
@@ -94,9 +101,10 @@ async fn write(
         for (key, value) in some {
             writer.push(7, &key.to_be_bytes(), value.map(u32::to_be_bytes).as_ref().map(|v| &v[..]));
         }
-        let next = Position { storage: 7, key: Bytes::new() };
-        let (bytes, index) = writer.finish(Some(next));
-        let name = File::name_of(number + 1);
+        let [from, to] =
+            [number, number + 1].map(|n| Position { storage: 7, pass: 0, key: vec![n as u8].into() });
+        let (bytes, index) = writer.finish(Some(Receipt { from, to, ..Receipt::default() }));
+        let name = File::name_of(number as u64 + 1);
         manifest.files.push(File::made(&name, &bytes, &index));
         folder.put(&format!("{}/{name}", manifest.folder()), bytes).await.unwrap();
     }
@@ -105,12 +113,16 @@ async fn write(
 }
 
 async fn rows_of(folder: &Arc<dyn Folder>, chain: &[Manifest]) -> Rows {
-    let mut layers = Layers::new(folder, chain, 7, Timestamp::MAX).unwrap();
     let mut rows = Rows::new();
-    while let Some(page) = layers.next_page(2, 1 << 20).await.unwrap() {
-        for (key, value) in page.iter() {
-            let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
-            assert!(rows.insert(number(key), Some(number(value))).is_none());
+    let border = |n: u32| meridian_types::Key::copy_from(&n.to_be_bytes());
+    for (start, end) in [(0, 4), (4, 5), (5, 17), (17, u32::MAX)] {
+        let span = meridian_types::Span::new(border(start), Some(border(end)));
+        let mut layers = Layers::new(folder, chain, 7, Timestamp::MAX).unwrap().within(span);
+        while let Some(page) = layers.next_page(2, 1 << 20).await.unwrap() {
+            for (key, value) in page.iter() {
+                let number = |bytes: &[u8]| u32::from_be_bytes(bytes.try_into().unwrap());
+                assert!(rows.insert(number(key), Some(number(value))).is_none());
+            }
         }
     }
     rows
@@ -201,8 +213,9 @@ async fn what_is_damaged_or_missing_is_named() {
         let error = check(&folder, &second).await.unwrap_err();
         assert_eq!(error.to_string(), "\"20260101T0/20260101T1/rows-000002\" is damaged");
     }
-    let resumed = finished_files(&folder, "20260101T0/20260101T1", File::name_of).await.unwrap();
-    assert_eq!(resumed.len(), 1, "a backup goes on behind the last file that is whole");
+    let resumed = receipts(&folder, "20260101T0/20260101T1").await.unwrap();
+    let kept: Vec<File> = resumed.into_iter().filter_map(|receipt| receipt.rows).collect();
+    assert_eq!(kept, [0, 2].map(|n| second.files[n].clone()), "a backup keeps only the files that are whole");
     folder.delete(name).await.unwrap();
     assert!(matches!(check(&folder, &second).await, Err(BackupError::Missing { .. })));
     folder.delete("20260101T0/20260101T0/manifest").await.unwrap();

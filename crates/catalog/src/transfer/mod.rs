@@ -3,6 +3,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `mod.rs` | the records of a backup, and the catalog that they were |
+//! | `records.rs` | single records, and which of them two catalogs share |
 //! | `choose.rs` | which of them are wanted, and what they need besides |
 //! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
@@ -11,6 +12,7 @@
 
 mod choose;
 mod land;
+mod records;
 mod renumber;
 mod roles;
 #[cfg(test)]
@@ -26,8 +28,7 @@ pub use choose::Wanted;
 pub use land::{Landed, Landing};
 
 use crate::descriptor::TableDesc;
-use crate::ids::{DatabaseId, SchemaId};
-use crate::object::Object;
+use crate::ids::DatabaseId;
 use crate::role::{RoleDesc, RoleSetting, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::Descriptor;
@@ -45,35 +46,6 @@ pub struct Carried {
 }
 
 impl CatalogSnapshot {
-    /// The records of all that lies in some databases, dropped tables left out.
-    pub fn records_of(&self, databases: &BTreeSet<DatabaseId>) -> Vec<Bytes> {
-        let is_in = |schema: SchemaId| {
-            self.schema_by_id(schema).is_some_and(|schema| databases.contains(&schema.database))
-        };
-        let own = self.databases().filter(|d| databases.contains(&d.id));
-        let own = own.map(|d| Descriptor::Database((**d).clone()));
-        let schemas = self.schemas().filter(|s| databases.contains(&s.database));
-        let schemas = schemas.map(|s| Descriptor::Schema((**s).clone()));
-        let tables = self.tables().filter(|t| is_in(t.schema));
-        let tables = tables.map(|t| Descriptor::Table(Box::new(unchanging(t))));
-        // Each kind is named, so that a new one does not compile until it is clear which database has it.
-        let objects = self.objects().filter(|object| match object {
-            Object::View(_)
-            | Object::Sequence(_)
-            | Object::Type(_)
-            | Object::Routine(_)
-            | Object::Operator(_)
-            | Object::TextSearch(_)
-            | Object::Collation(_)
-            | Object::Statistics(_) => is_in(object.head().schema),
-            Object::Publication(publication) => databases.contains(&publication.database()),
-            Object::Cast(cast) => databases.contains(&cast.database()),
-            Object::EventTrigger(trigger) => databases.contains(&trigger.database()),
-        });
-        let objects = objects.cloned().map(Descriptor::Object);
-        own.chain(schemas).chain(tables).chain(objects).map(|d| d.encode(0)).collect()
-    }
-
     /// The records of the roles that a new cluster lacks or has otherwise, by name. Without `secrets` they have only names,
     /// numbers, attributes and their settings in the databases.
     pub fn role_records(&self, databases: &BTreeSet<DatabaseId>, secrets: bool) -> Vec<(String, Bytes)> {

@@ -9,7 +9,8 @@ use crate::store::{CatalogChange, DEFAULT_DATABASE};
 
 fn carried(of: &CatalogSnapshot) -> Carried {
     let databases = BTreeSet::from([DEFAULT_DATABASE]);
-    let records = of.records_of(&databases);
+    let records: Vec<_> =
+        of.descriptor_ids().filter_map(|id| Some(of.record_of(id, &databases)?.1)).collect();
     let roles = of.role_records(&databases, true);
     Carried::read(&records, roles.iter().map(|(name, row)| (name.as_str(), row))).unwrap()
 }

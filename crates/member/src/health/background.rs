@@ -64,6 +64,12 @@ const TROUBLES: &[Trouble] = &[
         source: "SHOW BACKUP",
     },
     Trouble {
+        name: "backup_pin_overdue",
+        count: |all| all.backup_pins_overdue,
+        text: "a backup or its schedule keeps old versions far beyond gc.ttl",
+        source: "meridian.jobs",
+    },
+    Trouble {
         name: "schedule_failed",
         count: |all| other_schedules(all, |s| s.has_failed),
         text: "the last run of a row TTL or a cron job has failed",

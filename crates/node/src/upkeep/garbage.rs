@@ -16,12 +16,16 @@ use std::sync::{Arc, Weak};
 use meridian_keys::version;
 use meridian_mvcc::Garbage;
 use meridian_shard::Input;
+use meridian_storage::{Room, Space};
 use meridian_types::{Duration, Span, SpanSet, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
 use super::Upkeep;
 use crate::host::Host;
 use crate::replicas::cell::Cell;
+
+/// Backups keep no versions on a disk of which less than this part is free. Compactions need time to make room.
+const PIN_YIELDS_PART: u64 = 32;
 
 /// Spans of versions with their horizons, in order. Replicas of a node overlap for a moment only, while one takes
 /// another's place.
@@ -32,6 +36,7 @@ type Published = Arc<[(Span, Timestamp)]>;
 pub struct Horizons {
     retention_ns: AtomicU64,
     dropped_retention_ns: AtomicU64,
+    backup_pin_ns: AtomicU64,
     ceilings: RwLock<(Timestamp, Timestamp)>,
     pinned: RwLock<(SpanSet, Duration)>,
     spans: RwLock<Published>,
@@ -50,6 +55,7 @@ impl Default for Horizons {
         Horizons {
             retention_ns: AtomicU64::new(u64::MAX),
             dropped_retention_ns: AtomicU64::new(u64::MAX),
+            backup_pin_ns: AtomicU64::new(u64::MAX),
             ceilings: RwLock::new((Timestamp::MAX, Timestamp::MAX)),
             pinned: RwLock::default(),
             spans: RwLock::new(Arc::from([])),
@@ -61,12 +67,12 @@ impl Default for Horizons {
 impl Horizons {
     /// For how long versions are kept after they were overwritten or deleted.
     pub fn retention(&self) -> Duration {
-        Duration::from_nanos(self.retention_ns.load(Ordering::Relaxed))
+        Duration::from_nanos(self.retention_ns.load(Ordering::Acquire))
     }
 
     /// Changes that. What a shorter time let go does not come back with a longer one.
     pub fn set_retention(&self, retention: Duration) {
-        self.retention_ns.store(retention.as_nanos(), Ordering::Relaxed);
+        self.retention_ns.store(retention.as_nanos(), Ordering::Release);
     }
 
     /// For how long dropped tables and indexes take room, where that is shorter.
@@ -88,6 +94,19 @@ impl Horizons {
     /// Keeps the versions of shards with these keys for at least `age`, whatever the retentions say.
     pub fn pin(&self, keys: SpanSet, age: Duration) {
         *self.pinned.write() = (keys, age);
+    }
+
+    /// Keeps a moment readable in all shards, for backups (docs/decisions/0177). The retention of dropped tables and a
+    /// disk that fills up override it. A member sets it before each retention.
+    pub fn pin_for_backups(&self, moment: Option<Timestamp>) {
+        self.backup_pin_ns.store(moment.map_or(u64::MAX, Timestamp::as_nanos), Ordering::SeqCst);
+    }
+
+    /// The greatest horizon that backups allow a shard, given its leader's disk and the rooms of its other replicas.
+    fn backup_limit(&self, space: Space, mut others: impl Iterator<Item = Room>) -> Timestamp {
+        let pin = Timestamp::from_nanos(self.backup_pin_ns.load(Ordering::SeqCst));
+        let is_short = space.room != Room::Ample || space.free < space.total / PIN_YIELDS_PART;
+        if is_short || others.any(|room| room != Room::Ample) { Timestamp::MAX } else { pin }
     }
 
     /// The greatest horizon that [`Horizons::pin`] allows a shard at `now`.
@@ -177,9 +196,14 @@ impl Upkeep {
             };
             // A horizon that takes dropped rows along takes other old versions of their shard, too.
             let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
+            let (rooms, space) = (self.disk.rooms(), self.disk.rooms().space());
             for cell in host.cells().leading() {
-                let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
-                let (horizon, purge) = (horizon.min(limit), purge.min(limit));
+                let shard = cell.core.lock().replica.descriptor().clone();
+                let limit = self.horizons.limit(&shard.span, tt.earliest());
+                let others =
+                    shard.replicas.iter().filter(|(node, _)| *node != self.node && host.is_live(*node));
+                let pin = self.horizons.backup_limit(space, others.map(|(node, _)| rooms.of_peer(*node)));
+                let (horizon, purge) = (horizon.min(limit).min(pin), purge.min(limit));
                 if purge > horizon && is_dropped(&cell, purge) {
                     host.step(&cell, Input::Collect(purge));
                 } else if is_due(&cell, horizon) {
@@ -211,6 +235,19 @@ mod tests {
         assert_eq!(horizons.due(ts(100)), (ts(70), ts(75)));
         horizons.set_ceilings(ts(80), Timestamp::MAX);
         assert_eq!(horizons.due(ts(100)), (ts(50), ts(75)));
+    }
+
+    #[test]
+    fn the_pin_of_backups_yields_to_a_disk_that_fills_up() {
+        let (horizons, pin) = (Horizons::default(), Timestamp::from_nanos(7));
+        horizons.pin_for_backups(Some(pin));
+        let limit = |free, room, other| {
+            horizons.backup_limit(Space { free, total: 3_200, room }, [other].into_iter())
+        };
+        assert_eq!(limit(100, Room::Ample, Room::Ample), pin);
+        assert_eq!(limit(99, Room::Ample, Room::Ample), Timestamp::MAX);
+        assert_eq!(limit(800, Room::Short, Room::Ample), Timestamp::MAX);
+        assert_eq!(limit(800, Room::Ample, Room::Short), Timestamp::MAX);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One round of a backfill: reads rows at one snapshot, writes their entries in key order, and moves the checkpoint.
+//! One round of a backfill: reads rows at one snapshot, and writes their entries in key order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use super::Encoder;
 use super::runs::{Merge, Run};
-use crate::jobs::{Directive, Running};
+use crate::jobs::Directive;
+use crate::jobs::crew::Watch;
 use crate::{DdlServices, Pace};
 
 /// Tasks that read, encode and sort. Some of them wait for remote shards.
@@ -94,13 +95,13 @@ impl Reading {
     }
 }
 
-/// Runs a round, and leaves the unfilled rest in `spans`. Returns the size of its runs.
+/// Runs a round, and leaves the unfilled rest in `spans`. Returns its finished rows, and the size of its runs.
 pub(super) async fn run(
     services: &DdlServices,
-    running: &Running,
+    watch: &Watch,
     encoder: &Arc<Encoder>,
     spans: &mut Vec<Span>,
-) -> Result<usize> {
+) -> Result<(u64, usize)> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
     let reading = Arc::new(Reading {
         snapshot: services.kv.begin_read_only(options),
@@ -111,21 +112,21 @@ pub(super) async fn run(
         bytes: AtomicUsize::new(0),
         is_over: AtomicBool::new(false),
     });
-    let runs = read(services, running, &reading).await?;
+    let runs = read(services, watch, &reading).await?;
     // The entries are written even on a pause, so their rows need not be read again.
     if let Some(at) = reading.snapshot.read_timestamp()
-        && write(services, running, at, Merge::new(runs)).await?
+        && write(services, watch, at, Merge::new(runs)).await?
     {
         spans.clear();
         for rest in &reading.spans {
             spans.extend(rest.lock().await.take());
         }
-        running.advance(reading.rows.load(Ordering::Relaxed), spans.clone());
+        return Ok((reading.rows.load(Ordering::Relaxed), reading.bytes.load(Ordering::Relaxed)));
     }
-    Ok(reading.bytes.load(Ordering::Relaxed))
+    Ok((0, 0))
 }
 
-async fn read(services: &DdlServices, running: &Running, reading: &Arc<Reading>) -> Result<Vec<Run>> {
+async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> Result<Vec<Run>> {
     let mut workers = JoinSet::new();
     for worker in 0..WORKERS {
         workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / WORKERS));
@@ -137,7 +138,7 @@ async fn read(services: &DdlServices, running: &Running, reading: &Arc<Reading>)
             runs.extend(outcome(ended)?);
         }
         let age = if services.pace.is_throttled() { AGE_MIN } else { unthrottled };
-        if begun.elapsed() >= age || running.directive() != Directive::Go {
+        if begun.elapsed() >= age || watch.is_stopped() {
             reading.is_over.store(true, Ordering::Relaxed);
         }
     }
@@ -145,17 +146,17 @@ async fn read(services: &DdlServices, running: &Running, reading: &Arc<Reading>)
 }
 
 /// Writes entries at `at`. Returns `false` if the job was cancelled before the last one.
-async fn write(services: &DdlServices, running: &Running, at: Timestamp, mut entries: Merge) -> Result<bool> {
+async fn write(services: &DdlServices, watch: &Watch, at: Timestamp, mut entries: Merge) -> Result<bool> {
     services.wait_until(at).await?;
     let (mut writes, mut written) = (JoinSet::new(), Ok(()));
-    while !entries.is_empty() && written.is_ok() && running.directive() != Directive::Cancel {
+    while !entries.is_empty() && written.is_ok() && watch.orders().directive != Directive::Cancel {
         let next = entries.take(WRITE_BYTES);
         if writes.len() == WRITES_MAX
             && let Some(ended) = writes.join_next().await
         {
             written = outcome(ended);
         }
-        let (kv, until) = (services.kv.clone(), running.lease_end());
+        let (kv, until) = (services.kv.clone(), watch.orders().lease_end);
         writes.spawn(async move { kv.fill(at, until, vec![next]).await.map_err(sql_error) });
         services.pace.rest().await;
     }

@@ -1,127 +1,219 @@
-//! What happened between two backups of a chain: the catalogs that were in force, and every version of their tables' rows.
+//! The catalogs that were in force between two backups of a chain, and the versions of their sequences' counters.
 //!
-//! A storage that the backup before lacks is read whole at its first moment, since rewrites and restores fill storages
-//! beneath the timestamps that changes are read by. A node that takes the job over writes the history from its beginning.
+//! Each catalog is stored as its difference from the one before. Their tables tell which storages' versions the backup's
+//! tasks must write. A storage that the backup before lacks is also read whole at its first moment, since rewrites and
+//! restores fill storages beneath the timestamps that changes are read by.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_backup::{
-    BackupPlan, Counter, Epoch, File, Folder, History, Layers, Manifest, RowsWriter, Scope,
-};
-use meridian_catalog::{CatalogSnapshot, CatalogStore, CounterSite, StoredCounter, TableId};
-use meridian_datum::{Result, SqlState};
+use meridian_backup::{BackupPlan, Contents, Counter, Epoch, File, Folder, History, Layers, Manifest, Scope};
+use meridian_catalog::{CatalogSnapshot, CatalogStore, CounterSite, DatabaseId, SchemaId, StoredCounter};
+use meridian_datum::Result;
 use meridian_exec::sql_error;
-use meridian_exec::table::IndexReader;
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Span, SpanSet, Timestamp};
+use prost::Message;
 
+use super::families::{Earlier, Keys, Selection};
 use super::file_error;
-use super::source::Rows;
 use super::versions::{PIECE_BYTES, Versions};
-use super::write::{FILE_BYTES, counter_key, describe, families, sequence_of, sequences};
-use crate::jobs::{Directive, Running};
-use crate::{DdlServices, catalog_error};
-
-/// How the writing of a history has ended.
-pub(super) enum Written {
-    Whole(History),
-    /// Old versions are gone. The backup restores its own moment all the same.
-    Forgotten,
-    Stopped(Directive),
-}
+use super::write::{COUNTERS, counter_key, counters, descriptor, head, roles, sequence_of};
+use super::writer::{FILE_BYTES, Files, Writer};
+use crate::catalog_error;
 
 /// A storage for as long as the backup's tables had it.
-struct Life {
-    /// Ascending.
-    spans: Vec<Span>,
-    first: Timestamp,
-    last: Timestamp,
+pub(super) struct Life {
+    pub(super) keys: Keys,
+    /// Its first and its last moment.
+    pub(super) times: (u64, u64),
     /// The backup before lacks one of its tables.
-    is_new: bool,
-    /// Tells the rows of the backup's tables from others that are interleaved with them.
-    readers: BTreeMap<TableId, IndexReader>,
-    has_others: bool,
+    pub(super) is_new: bool,
 }
 
-impl Life {
-    fn wants(&self, key: &[u8]) -> Result<bool> {
-        if meridian_keys::pieces::contains(key) {
-            return Ok(true);
+/// A catalog, and what the backup has of it.
+struct Moment {
+    catalog: Arc<CatalogSnapshot>,
+    selection: Selection,
+}
+
+/// Writes the history of one backup, but for the rows.
+pub(super) struct Historian<'a> {
+    writer: &'a Writer,
+    plan: &'a BackupPlan,
+    previous: &'a Manifest,
+    earlier: Earlier<'a>,
+    /// The catalog of the last epoch.
+    contents: Contents,
+    lives: BTreeMap<u32, Life>,
+    /// The counters of the backup's sequences.
+    counted: BTreeSet<u32>,
+}
+
+impl<'a> Historian<'a> {
+    pub(super) fn new(writer: &'a Writer, plan: &'a BackupPlan, previous: &'a Manifest) -> Self {
+        let (earlier, contents) = (Earlier::of(Some(previous)), Contents::before_epochs(previous));
+        Historian {
+            writer,
+            plan,
+            previous,
+            earlier,
+            contents,
+            lives: BTreeMap::new(),
+            counted: BTreeSet::new(),
         }
-        if self.has_others {
-            for reader in self.readers.values() {
-                if reader.is_row(key)? {
-                    return Ok(true);
-                }
+    }
+
+    /// Returns the history without the files of rows, and the storages that it needs them of.
+    pub(super) async fn write(mut self, in_differences: bool) -> Result<(History, BTreeMap<u32, Life>)> {
+        let epochs = self.write_epochs(in_differences).await?;
+        let versions = self.write_counters().await?;
+        let new_storages =
+            self.lives.iter().filter(|(_, life)| life.is_new).map(|(storage, _)| *storage).collect();
+        Ok((History { epochs, versions, new_storages, first_rows: Vec::new() }, self.lives))
+    }
+
+    async fn write_epochs(&mut self, in_differences: bool) -> Result<Vec<Epoch>> {
+        let services = &self.writer.services;
+        let (since, until) = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
+        let moments = CatalogStore::moments(&*services.kv, since, until).await.map_err(catalog_error)?;
+        // A version of the catalog takes effect at its commit or just after it.
+        let starts = moments.into_iter().flat_map(|moment| [moment, moment.next()]).filter(|at| *at < until);
+        let starts: BTreeSet<Timestamp> = starts.chain([since, since.next()]).collect();
+        let (mut epochs, mut last) = (Vec::new(), None::<Moment>);
+        let (mut file, mut bytes) = (Manifest::default(), 0);
+        for from in starts {
+            let catalog = services.catalog.at(from).await.map_err(catalog_error)?;
+            if last.as_ref().is_some_and(|last| last.catalog.version() == catalog.version()) {
+                continue;
+            }
+            let now = Moment { selection: self.selection_in(&catalog), catalog };
+            self.follow(last.as_ref(), &now, from).await?;
+            // Statistics and the schemas of other databases make versions, too.
+            if last.replace(now).is_some() && !self.contents.has_changed() {
+                continue;
+            }
+            let until = from.as_nanos();
+            let difference = self.contents.take_difference(Manifest { until, ..Manifest::default() });
+            if !in_differences {
+                self.put_epoch(&self.contents.whole(Manifest { until, ..head(self.plan) }), &mut epochs)
+                    .await?;
+                continue;
+            }
+            if bytes >= FILE_BYTES {
+                self.put_epoch(&std::mem::take(&mut file), &mut epochs).await?;
+                bytes = 0;
+            }
+            bytes += difference.encoded_len();
+            file.differences.push(difference);
+        }
+        if in_differences {
+            self.put_epoch(&file, &mut epochs).await?;
+        }
+        Ok(epochs)
+    }
+
+    async fn put_epoch(&self, file: &Manifest, epochs: &mut Vec<Epoch>) -> Result<()> {
+        let from = file.differences.first().unwrap_or(file).until;
+        let file = self.writer.put(&format!("catalog-{:06}", epochs.len() + 1), file.to_bytes()).await?;
+        epochs.push(Epoch { from, file });
+        Ok(())
+    }
+
+    /// What the backup is of at an earlier moment. That includes databases and tables that were dropped since.
+    fn selection_in(&self, catalog: &CatalogSnapshot) -> Selection {
+        let (mut selection, scope) = (Selection::of(self.plan), self.previous.covers());
+        if scope.kind == Scope::TABLES {
+            selection.tables.extend(self.previous.tables.iter().map(|table| table.id));
+        }
+        selection.widen(&scope, catalog);
+        selection
+    }
+
+    /// The descriptors whose entries may differ between two catalogs.
+    fn touched(&self, last: Option<&Moment>, now: &Moment) -> BTreeSet<u32> {
+        if let Some(last) = last {
+            let mut ids = now.catalog.unshared_ids(&last.catalog);
+            let name = |catalog: &CatalogSnapshot, id| {
+                let database = catalog.database_by_id(DatabaseId(id)).map(|database| database.name.clone());
+                database.or_else(|| catalog.schema_by_id(SchemaId(id)).map(|schema| schema.name.clone()))
+            };
+            // These names are part of the tables' names, and decide which databases the backup has.
+            let is_renamed =
+                |id: &u32| name(&last.catalog, *id).zip(name(&now.catalog, *id)).is_some_and(|(a, b)| a != b);
+            if !ids.iter().any(is_renamed) {
+                ids.extend(now.selection.tables.symmetric_difference(&last.selection.tables));
+                return ids;
             }
         }
-        Ok(!self.has_others)
+        now.catalog.descriptor_ids().chain(self.contents.descriptors.keys().copied()).collect()
     }
-}
 
-/// The counters of the backup's sequences.
-type Counted = BTreeSet<u32>;
-
-/// Numbered files of one kind.
-struct Files<'a> {
-    folder: &'a dyn Folder,
-    path: &'a str,
-    /// The start of their names.
-    kind: String,
-    open: RowsWriter,
-    done: Vec<File>,
-}
-
-impl Files<'_> {
-    /// Writes the open file, if it has at least so many bytes.
-    async fn write_from(&mut self, bytes: usize) -> Result<()> {
-        if self.open.bytes() >= bytes {
-            let (bytes, index) = std::mem::take(&mut self.open).finish(None);
-            let name = format!("{}-{:06}", self.kind, self.done.len() + 1);
-            self.done.push(File::made(&name, &bytes, &index));
-            self.folder.put(&format!("{}/{name}", self.path), bytes).await.map_err(file_error)?;
+    /// Brings the contents and the lives from one catalog to the next, which is in force `from` then on.
+    async fn follow(&mut self, last: Option<&Moment>, now: &Moment, from: Timestamp) -> Result<()> {
+        let (Moment { catalog, selection }, touched) = (now, self.touched(last, now));
+        for id in &touched {
+            self.contents.descriptors.set(*id, descriptor(catalog, selection, *id));
+        }
+        let has_same_roles = |last: &Moment| {
+            std::ptr::eq(last.catalog.roles(), catalog.roles())
+                && last.selection.databases == selection.databases
+        };
+        if !last.is_some_and(has_same_roles) {
+            let roles =
+                roles(catalog, selection, self.plan).into_iter().map(|role| (role.name.clone(), role));
+            self.contents.roles.set_all(roles.collect());
+        }
+        self.follow_tables(last, now, &touched, from)?;
+        // A table may have begun to use a sequence that has not changed itself.
+        let mut sequences = match selection.tables.is_empty() {
+            true => selection.sequences(catalog, touched.iter().copied()),
+            false => selection.sequences(catalog, catalog.descriptor_ids()),
+        };
+        sequences.retain(|one| self.counted.insert(one.counter_id().0) || touched.contains(&one.head.id.0));
+        for (id, counter) in counters(&self.writer.services, &sequences, from).await? {
+            self.contents.counters.set(id, counter);
         }
         Ok(())
     }
-}
 
-/// Writes the history of one backup.
-pub(super) struct Historian<'a> {
-    pub(super) services: &'a DdlServices,
-    pub(super) running: &'a Running,
-    pub(super) folder: &'a dyn Folder,
-    /// The backup's folder.
-    pub(super) path: &'a str,
-    pub(super) plan: &'a BackupPlan,
-    pub(super) previous: &'a Manifest,
-}
-
-impl Historian<'_> {
-    pub(super) async fn write(&self) -> Result<Written> {
-        match self.write_all().await {
-            Err(e) if e.state == SqlState::SNAPSHOT_TOO_OLD => Ok(Written::Forgotten),
-            other => other,
+    fn follow_tables(
+        &mut self,
+        last: Option<&Moment>,
+        now: &Moment,
+        touched: &BTreeSet<u32>,
+        from: Timestamp,
+    ) -> Result<()> {
+        let before = last
+            .map(|last| last.selection.families(&last.catalog, touched.iter().copied()))
+            .unwrap_or_default();
+        let relatives = before.values().flat_map(|family| &family.entries).map(|entry| entry.id);
+        let mut entries: BTreeMap<u32, _> =
+            touched.iter().copied().chain(relatives).map(|id| (id, None)).collect();
+        for storage in before.keys() {
+            self.lives.entry(*storage).and_modify(|life| life.times.1 = from.prev().as_nanos());
         }
+        for (storage, family) in now.selection.families(&now.catalog, entries.keys().copied()) {
+            let new = Life { keys: Keys::default(), times: (from.as_nanos(), 0), is_new: false };
+            let life = self.lives.entry(storage).or_insert(new);
+            life.keys.add(family.keys(&now.catalog)?);
+            life.times.1 = self.plan.until;
+            life.is_new |= !self.earlier.has(&family);
+            entries.extend(family.entries.into_iter().map(|entry| (entry.id, Some(entry))));
+        }
+        entries.into_iter().for_each(|(id, entry)| self.contents.tables.set(id, entry));
+        Ok(())
     }
 
-    async fn write_all(&self) -> Result<Written> {
-        let (mut lives, mut counted) = (BTreeMap::new(), Counted::default());
-        let epochs = self.write_epochs(&mut lives, &mut counted).await?;
-        let (folder, path, kv) = (self.folder, self.path, &*self.services.kv);
-        let files = |kind: &str| {
-            let kind = format!("{}{kind}", self.plan.prefix());
-            Files { folder, path, kind, open: RowsWriter::default(), done: Vec::new() }
-        };
-        let (mut first_rows, mut versions) = (files("first"), files("versions"));
-
+    async fn write_counters(&self) -> Result<Vec<File>> {
+        let (kv, mut versions) = (&*self.writer.services.kv, Files::named("counters", 1));
         let between = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
         // Only the buckets that a root has named can have parts. The others may lie in a region that is away.
         let mut buckets = SpanSet::default();
         let snapshot =
             kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(between.0), single_operation: false });
-        let roots: Vec<_> = counted.iter().map(|id| counter_key(*id)).collect();
-        for some in roots.chunks(super::write::COUNTERS) {
+        let roots: Vec<_> = self.counted.iter().map(|id| counter_key(*id)).collect();
+        for some in roots.chunks(COUNTERS) {
             let found = snapshot.multi_get(some.to_vec(), Locking::PLAIN).await.map_err(sql_error)?;
             found.iter().flatten().try_for_each(|root| note_buckets(root, &mut buckets))?;
         }
@@ -133,150 +225,40 @@ impl Historian<'_> {
             let mut changed = Versions::new(kv, span, between, PIECE_BYTES);
             while let Some(changes) = changed.next().await? {
                 for change in &changes {
-                    if sequence_of(&change.key).is_some_and(|id| counted.contains(&id)) {
+                    if sequence_of(&change.key).is_some_and(|id| self.counted.contains(&id)) {
                         change.value.iter().try_for_each(|stored| note_buckets(stored, &mut buckets))?;
                         let (key, value) = (change.key.as_bytes(), change.value.as_deref());
                         versions.open.push_version(History::COUNTERS, key, change.at, value);
                     }
                 }
-                versions.write_from(FILE_BYTES).await?;
+                versions.write_from(self.writer, FILE_BYTES).await?;
             }
         }
-
-        let (mut pages, mut throttle) = (0, self.services.pace.of_backup());
-        let spans: Vec<(u32, &Life, &Span)> = lives
-            .iter()
-            .flat_map(|(storage, life)| life.spans.iter().map(move |span| (*storage, life, span)))
-            .collect();
-        for (storage, life, span) in spans {
-            let mut rows = life.is_new.then(|| Rows::new(kv, life.first, span.clone()));
-            let mut changed = Versions::new(kv, span.clone(), (life.first, life.last), PIECE_BYTES);
-            loop {
-                match self.running.directive() {
-                    Directive::Go => {}
-                    stopped => return Ok(Written::Stopped(stopped)),
-                }
-                if let Some(rows) = &mut rows
-                    && let Some(page) = rows.next_page().await?
-                {
-                    for (key, value) in page.iter() {
-                        if life.wants(key)? {
-                            first_rows.open.push(storage, key, Some(value));
-                        }
-                    }
-                    first_rows.write_from(FILE_BYTES).await?;
-                    throttle.spend(page.iter().map(|(key, value)| key.len() + value.len()).sum()).await;
-                } else if let Some(changes) = changed.next().await? {
-                    for change in &changes {
-                        if life.wants(change.key.as_bytes())? {
-                            versions.open.push_version(
-                                storage,
-                                change.key.as_bytes(),
-                                change.at,
-                                change.value.as_deref(),
-                            );
-                        }
-                    }
-                    versions.write_from(FILE_BYTES).await?;
-                    let sizes = changes
-                        .iter()
-                        .map(|c| c.key.as_bytes().len() + c.value.as_ref().map_or(0, |v| v.len()));
-                    throttle.spend(sizes.sum()).await;
-                } else {
-                    break;
-                }
-                self.services.pace.before_page(pages).await;
-                pages += 1;
-            }
-        }
-        first_rows.write_from(1).await?;
-        versions.write_from(1).await?;
-        let new_storages =
-            lives.iter().filter(|(_, life)| life.is_new).map(|(storage, _)| *storage).collect();
-        Ok(Written::Whole(History {
-            epochs,
-            versions: versions.done,
-            new_storages,
-            first_rows: first_rows.done,
-        }))
+        versions.write_from(self.writer, 1).await?;
+        Ok(versions.done)
     }
+}
 
-    /// Writes the catalogs, and notes the storages of their tables and their sequences' counters.
-    async fn write_epochs(
-        &self,
-        lives: &mut BTreeMap<u32, Life>,
-        counted: &mut Counted,
-    ) -> Result<Vec<Epoch>> {
-        let (since, until) = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
-        let moments = CatalogStore::moments(&*self.services.kv, since, until).await.map_err(catalog_error)?;
-        // A version of the catalog takes effect at its commit or just after it.
-        let starts = moments.into_iter().flat_map(|moment| [moment, moment.next()]).filter(|at| *at < until);
-        let starts: BTreeSet<Timestamp> = starts.chain([since, since.next()]).collect();
-        let (mut epochs, mut version, mut last) = (Vec::new(), None, None::<Manifest>);
-        for from in starts {
-            let catalog = self.services.catalog.at(from).await.map_err(catalog_error)?;
-            if version.replace(catalog.version()) == Some(catalog.version()) {
-                continue;
-            }
-            let plan = self.plan_at(&catalog, from);
-            let families = families(&catalog, &plan);
-            let manifest = describe(self.services, &catalog, &plan, &families).await?;
-            // Statistics and the schemas of other databases make versions, too.
-            let is_same = |last: &Manifest| {
-                (&last.descriptors, &last.roles, &last.tables)
-                    == (&manifest.descriptors, &manifest.roles, &manifest.tables)
-            };
-            if last.as_ref().is_some_and(is_same) {
-                continue;
-            }
-            for (_, life) in lives.iter_mut().filter(|(storage, _)| !families.contains_key(storage)) {
-                life.last = life.last.min(from.prev());
-            }
-            for (&storage, family) in &families {
-                let (spans, readers) = (Vec::new(), BTreeMap::new());
-                let life =
-                    Life { spans, first: from, last: until, is_new: false, readers, has_others: false };
-                let life = lives.entry(storage).or_insert(life);
-                life.spans.extend(family.spans(&catalog, storage)?);
-                life.spans.sort_by(|a, b| a.start.cmp(&b.start));
-                life.spans.dedup();
-                life.last = until;
-                life.has_others |= family.has_others;
-                life.is_new |= !family.is_in(self.previous, storage);
-                for table in &family.tables {
-                    life.readers.insert(table.id, IndexReader::new(&catalog, table, &table.primary, &[])?);
-                }
-            }
-            counted.extend(sequences(&catalog, &plan).iter().map(|sequence| sequence.counter_id().0));
-            let file = format!("{}catalog-{:06}", self.plan.prefix(), epochs.len() + 1);
-            self.folder
-                .put(&format!("{}/{file}", self.path), manifest.to_bytes())
-                .await
-                .map_err(file_error)?;
-            epochs.push(Epoch { from: from.as_nanos(), file });
-            last = Some(manifest);
+/// The catalog at a moment between two backups. `epochs` are those of the later one that have begun by then.
+async fn catalog_at(
+    folder: &dyn Folder,
+    [previous, last]: &[Manifest; 2],
+    epochs: &[Epoch],
+    at: Timestamp,
+) -> Result<Manifest> {
+    let mut differences = Vec::new();
+    for epoch in epochs.iter().rev() {
+        let name = format!("{}/{}", last.folder(), epoch.file);
+        let bytes = folder.get(&name).await.map_err(file_error)?;
+        let file = Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)?;
+        if file.differences.is_empty() {
+            return Ok(file);
         }
-        Ok(epochs)
+        differences.extend(file.differences.into_iter().rev().filter(|one| one.moment() <= at));
     }
-
-    /// What the backup is of at an earlier moment. That includes databases and tables that were dropped since.
-    fn plan_at(&self, catalog: &CatalogSnapshot, at: Timestamp) -> BackupPlan {
-        let mut plan = BackupPlan { until: at.as_nanos(), ..self.plan.clone() };
-        let scope = self.previous.covers();
-        if scope.kind == Scope::TABLES {
-            plan.tables.extend(self.previous.tables.iter().map(|table| table.id));
-            let partitions = plan.tables.iter().flat_map(|id| {
-                [catalog.partition_tree(TableId(*id)), catalog.descendants(TableId(*id))].concat()
-            });
-            let partitions: Vec<u32> = partitions.map(|table| table.id.0).collect();
-            plan.tables.extend(partitions);
-        } else {
-            let is_in =
-                |name: &str| scope.kind == Scope::CLUSTER || scope.names.iter().any(|own| own == name);
-            plan.databases.extend(catalog.databases().filter(|d| is_in(&d.name)).map(|d| d.id.0));
-        }
-        plan
-    }
+    let mut contents = Contents::before_epochs(previous);
+    differences.iter().rev().for_each(|difference| contents.apply(difference));
+    Ok(contents.whole(Manifest { files: Vec::new(), rows: 0, history: None, ..last.clone() }))
 }
 
 /// The catalog at a moment that the last backup of a chain covers, as a manifest. Its sequences stand where they stood then.
@@ -287,10 +269,10 @@ pub(super) async fn described(
 ) -> Result<Manifest> {
     let last = chain.last().expect("a chain has a backup");
     let history = last.history.as_ref().filter(|_| at < last.moment());
-    let Some(epoch) = history.and_then(|history| history.epoch_at(at)) else { return Ok(last.clone()) };
-    let name = format!("{}/{}", last.folder(), epoch.file);
-    let bytes = folder.get(&name).await.map_err(file_error)?;
-    let mut manifest = Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)?;
+    let epochs = history.map_or(&[][..], |history| &history.epochs);
+    let begun = &epochs[..epochs.partition_point(|epoch| epoch.from <= at.as_nanos())];
+    let Some(pair) = chain.last_chunk().filter(|_| !begun.is_empty()) else { return Ok(last.clone()) };
+    let mut manifest = catalog_at(&**folder, pair, begun, at).await?;
     // The file's place decides whether it was authenticated, so it must not speak for another backup.
     (manifest.chain, manifest.name) = (last.chain.clone(), last.name.clone());
     manifest.until = at.as_nanos();

@@ -1,29 +1,32 @@
 //! The job that restores a backup.
 //!
-//! A node that takes it over begins again, with new ids for everything. It first removes what earlier runners have
-//! loaded: the job's record names each storage before anything is written to it.
+//! The job's record names each storage before anything is written to it. A node that takes the job over goes on from the
+//! checkpoint, with the same ids. Without a usable one it removes what earlier runners have loaded, and draws new ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_backup::{Folder, KeyUse, Layers, Manifest, RestorePlan, Scope, Survey, chain_of};
-use meridian_catalog::{Carried, DatabaseId, JobPhase, Landing, TableId, Wanted};
+use meridian_backup::{Checkpoint, Folder, KeyUse, Layers, Manifest, Pin, RestorePlan, Scope};
+use meridian_catalog::{
+    Carried, CatalogSnapshot, DatabaseId, Job, JobPhase, Landed, Landing, TableId, Wanted,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys as keys;
 use meridian_keys::large_object::Space;
 use meridian_kv_api::KvWrite;
-use meridian_types::Timestamp;
+use meridian_types::{Gate, Span, Timestamp};
 
 use super::history::described;
 use super::keys::open_for_job;
-use super::oids::Oids;
 use super::patience::Patience;
-use super::rows::{Loading, Pages};
+use super::rows::Pages;
+use super::slices::Loader;
 use super::source::Rows;
-use super::write::{counter_key, manifest, past, storage_of};
+use super::write::{chain_up_to, counter_key, past};
 use super::{file_error, large_objects};
+use crate::jobs::crew::{Work, decode};
 use crate::jobs::{Directive, Running, is_outage};
 use crate::rows::table_span;
 use crate::{DdlServices, foreign_key};
@@ -40,7 +43,11 @@ pub(crate) fn cancelled(what: &str) -> SqlError {
 /// The catalog of a backup.
 pub(super) fn carried(manifest: &Manifest) -> Result<Carried> {
     let roles = manifest.roles.iter().map(|role| (role.name.as_str(), &role.bytes));
-    Carried::read(manifest.descriptors.iter().map(|record| &record.bytes), roles).map_err(|what| {
+    let read = match manifest.is_difference() {
+        true => Err(format!("It continues that of backup {}, which can't be read.", manifest.previous)),
+        false => Carried::read(manifest.descriptors.iter().map(|record| &record.bytes), roles),
+    };
+    read.map_err(|what| {
         let message = format!("the catalog of backup {} can't be read", manifest.name);
         SqlError::new(SqlState::DATA_CORRUPTED, message).with_detail(what)
     })
@@ -70,7 +77,6 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         let plan = RestorePlan::from_bytes(&running.job().plan);
         let plan =
             plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
-        abandon(services, running, &plan).await?;
         let loaded = match running.directive() {
             Directive::Go => restore(services, running, plan).await,
             stopped => Ok(stopped),
@@ -98,8 +104,9 @@ async fn abandon(services: &DdlServices, running: &Running, plan: &RestorePlan) 
     if plan.storages.is_empty() && plan.shared_storages.is_empty() {
         return Ok(());
     }
-    // The tables appear in the transaction that ends the job. So they have not, and later runners use other storages.
-    running.confirm().await?;
+    // The tables appear in the transaction that ends the job. So they have not, and later runners use other storages,
+    // because the checkpoint goes first. An abandoned storage is emptied once more after `gc.ttl`.
+    running.set_plan(RestorePlan { checkpoint: None, ..plan.clone() }.to_bytes()).await?;
     // A runner of release 0.3 also lists the large objects of existing databases here.
     let live: Vec<Space> = services.committed().await?.databases().map(|d| Space::of(d.id.0)).collect();
     for storage in plan.storages.iter().filter(|storage| !live.contains(&Space::of(**storage))) {
@@ -112,7 +119,7 @@ async fn abandon(services: &DdlServices, running: &Running, plan: &RestorePlan) 
 }
 
 /// What is restored from.
-enum Origin {
+pub(super) enum Origin {
     /// A backup with those that it rests on, and the catalog of the moment that is restored.
     Backup(Arc<dyn Folder>, Vec<Manifest>, Manifest),
     /// The cluster's own past.
@@ -126,48 +133,120 @@ impl Origin {
         }
         let location = open_for_job(&plan.place, &plan.key, KeyUse::Required).await?;
         let folder: Arc<dyn Folder> = location;
-        let last = manifest(&*folder, &plan.backup).await?;
-        let survey = Survey::list(&*folder, &last.chain).await.map_err(file_error)?;
-        let found = survey.read_all(&*folder).await.map_err(file_error)?;
-        let chain = chain_of(&*folder, &found, &last).map_err(file_error)?;
+        let chain = chain_up_to(&*folder, &plan.backup).await?;
         let then = described(&folder, &chain, Timestamp::from_nanos(plan.moment)).await?;
         Ok(Origin::Backup(folder, chain, then))
     }
 
-    fn manifest(&self) -> &Manifest {
+    pub(super) fn manifest(&self) -> &Manifest {
         match self {
             Origin::Backup(_, _, manifest) | Origin::Past(manifest) => manifest,
         }
     }
 
-    /// The rows that are filed under a storage, with the large values of the storages that are keys of `tables`.
-    fn pages(&self, services: &DdlServices, storage: u32, tables: &BTreeMap<u64, u64>) -> Result<Pages> {
+    /// The rows of a span that are filed under a storage, with the large values of the storages that are keys of `tables`.
+    pub(super) fn pages(
+        &self,
+        services: &DdlServices,
+        storage: u32,
+        tables: &BTreeMap<u64, u64>,
+        span: Span,
+    ) -> Result<Pages> {
         match self {
-            Origin::Backup(folder, chain, then) => {
-                Ok(Pages::Backup(Layers::new(folder, chain, storage, then.moment()).map_err(file_error)?))
-            }
+            Origin::Backup(folder, chain, then) => Ok(Pages::Backup(
+                Layers::new(folder, chain, storage, then.moment()).map_err(file_error)?.within(span),
+            )),
             Origin::Past(manifest) => {
                 let table = keys::TableId::new(u64::from(storage));
                 let mut spans = vec![keys::index_span(table, keys::IndexId::PRIMARY)];
                 spans.extend(tables.keys().map(|own| keys::pieces::span(keys::TableId::new(*own))));
+                let spans =
+                    spans.iter().map(|own| own.intersect(&span)).filter(|own| !own.is_empty()).collect();
                 Ok(Pages::Past(Rows::of_spans(&*services.kv, manifest.moment(), spans)))
             }
         }
     }
 }
 
-async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -> Result<Directive> {
-    let origin = Origin::open(services, &plan).await?;
+fn digest(landed: &Landed) -> u32 {
+    let roles = landed.roles.iter().map(|(old, new)| [old.0, new.0]);
+    Checkpoint::digest_of(landed.oids.iter().map(|(old, new)| [*old, *new]).chain(roles))
+}
+
+/// The new objects under the ids of the plan's checkpoint, if that still holds.
+fn land_again(
+    services: &DdlServices,
+    plan: &RestorePlan,
+    carried: &Carried,
+    now: &CatalogSnapshot,
+) -> Result<Option<Landed>> {
+    let Some(checkpoint) = &plan.checkpoint else { return Ok(None) };
+    let (landing, ids) = (Landing::new(carried, &wanted(plan), now)?, checkpoint.ids());
+    // A former standby has the job's record, and may lack its rows.
+    if landing.numbers() != ids.len() || checkpoint.site != site_of(services) {
+        return Ok(None);
+    }
+    Ok(Some(landing.land(now, &ids)).filter(|landed| digest(landed) == checkpoint.digest))
+}
+
+/// The value of [`Checkpoint::site`].
+fn site_of(services: &DdlServices) -> Vec<u8> {
+    let view = services.kv.site().history.last().map_or(0, |change| change.beginning.as_nanos());
+    [&services.lineage_stamp()[..], &view.to_be_bytes()].concat()
+}
+
+/// The new objects under new ids. Gives up the storages of earlier runners, and resets the plan's checkpoint.
+async fn land_anew(
+    services: &DdlServices,
+    running: &Running,
+    plan: &mut RestorePlan,
+    carried: &Carried,
+    now: &CatalogSnapshot,
+) -> Result<Landed> {
+    abandon(services, running, plan).await?;
+    let landing = Landing::new(carried, &wanted(plan), now)?;
+    let mut ids = Vec::with_capacity(landing.numbers());
+    for _ in 0..landing.numbers() {
+        ids.push(services.allocate().await?);
+    }
+    let landed = landing.land(now, &ids);
+    // A runner of release 0.4 would abandon the storages, and might leave the checkpoint.
+    plan.checkpoint =
+        now.has(Gate::Operations5).then(|| Checkpoint::new(&ids, digest(&landed), site_of(services)));
+    Ok(landed)
+}
+
+/// Prepares this node for the slices of another node's restore.
+pub(crate) async fn prepare(services: &DdlServices, job: &Job) -> Result<Arc<dyn Work>> {
+    let plan: RestorePlan = decode(job.plan.clone())?;
+    let origin = Arc::new(Origin::open(services, &plan).await?);
+    let (carried, now) = (carried(origin.manifest())?, services.committed().await?);
+    let landed = land_again(services, &plan, &carried, &now)?;
+    let landed =
+        landed.ok_or_else(|| SqlError::internal("the catalog has changed since the restore began"))?;
+    Ok(Loader::new(services, &plan, origin, &carried, &landed)?)
+}
+
+async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePlan) -> Result<Directive> {
+    if plan.place.is_empty() {
+        services.pin(Pin { job: running.id().get(), until: plan.moment, ..Pin::default() }).await?;
+    }
+    let origin = Arc::new(Origin::open(services, &plan).await?);
     let last = origin.manifest();
     let carried = carried(last)?;
     let now = services.committed().await?;
     let wanted = wanted(&plan);
-    let landing = Landing::new(&carried, &wanted, &now)?;
-    let mut numbers = Vec::with_capacity(landing.numbers());
-    for _ in 0..landing.numbers() {
-        numbers.push(services.allocate().await?);
+    let (mut landed, is_resumed) = match land_again(services, &plan, &carried, &now)? {
+        Some(landed) => (landed, true),
+        None => (land_anew(services, running, &mut plan, &carried, &now).await?, false),
+    };
+    if let Some(checkpoint) = plan.checkpoint.as_ref().filter(|_| is_resumed) {
+        tracing::info!(
+            job = running.id().get(),
+            rows = checkpoint.rows,
+            "a restore goes on from its checkpoint"
+        );
     }
-    let mut landed = landing.land(&now, &numbers);
     let is_copy = !plan.of_copy.is_empty();
     if is_copy {
         super::template::make_own(&mut landed.changes, &plan)?;
@@ -177,8 +256,11 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     for (old, new) in &landed.databases {
         let (from, into) = (Space::of(*old).storage(), Space::of(*new));
         if last.tables.iter().any(|table| table.storage == from && table.rows != Some(0)) {
+            if is_resumed {
+                large_objects::remove_own(services, running, into).await?;
+            }
             large_objects::check_empty(services, into).await?;
-            if now.has(meridian_types::Gate::Operations5) {
+            if now.has(Gate::Operations5) {
                 let ended = meridian_exec::large_object::end_vacancy(&*services.kv, DatabaseId(*new));
                 ended.await.map_err(meridian_exec::sql_error)?;
             }
@@ -189,40 +271,21 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
             spaces.push((from, into));
         }
     }
-    running.set_plan(RestorePlan { storages, shared_storages, ..plan.clone() }.to_bytes()).await?;
+    let plan = RestorePlan { storages, shared_storages, ..plan };
+    running.set_plan(plan.to_bytes()).await?;
 
-    let _reserved = services.catalog.reserve(&landed.snapshot, meridian_catalog::NewStorage::All);
-    // The new tables by the storages that the backup files their rows under.
-    let mut families: BTreeMap<u32, Vec<_>> = BTreeMap::new();
-    for (old, table) in &landed.tables {
-        let storage = storage_of(last, *old).ok_or_else(|| {
-            SqlError::new(
-                SqlState::UNDEFINED_TABLE,
-                format!("the backup has no rows of table \"{}\"", table.name),
-            )
-        })?;
-        families.entry(storage).or_default().push((*old, table.clone()));
-    }
+    let reserved = services.catalog.reserve(&landed.snapshot, meridian_catalog::NewStorage::All);
+    let loader = Loader::new(services, &plan, origin.clone(), &carried, &landed)?;
     let tables = last.tables.iter().filter(|t| carried.snapshot().table(TableId(t.id)).is_some()).count();
     let is_all = landed.tables.len() == tables && last.rows > 0;
     running.begin_phase(JobPhase::Restore, is_all.then_some(last.rows), Vec::new());
-    // A table that is restored alone may stand beside the objects that its rows name.
-    let oids = (!matches!(wanted, Wanted::Tables { .. })).then(|| Arc::new(Oids::of(&landed)));
-    for (storage, tables) in families {
-        let old_storage = |id: TableId| carried.snapshot().table(id).map(|t| u64::from(t.storage.0));
-        let storages =
-            tables.iter().filter_map(|(old, new)| Some((old_storage(*old)?, u64::from(new.storage.0))));
-        let storages: BTreeMap<u64, u64> = storages.collect();
-        let tables = tables.into_iter().map(|(_, new)| new).collect();
-        let pages = origin.pages(services, storage, &storages)?;
-        let loading = Loading::new(&landed.snapshot, tables, storages, oids.as_ref())?;
-        match loading.run(services, running, &landed.snapshot, pages).await? {
-            Directive::Go => {}
-            stopped => return Ok(stopped),
-        }
+    running.count(plan.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rows));
+    match loader.load(running, plan.clone(), reserved.is_some()).await? {
+        Directive::Go => {}
+        stopped => return Ok(stopped),
     }
     for (from, into) in spaces {
-        let pages = origin.pages(services, from, &BTreeMap::new())?;
+        let pages = origin.pages(services, from, &BTreeMap::new(), Span::ALL)?;
         match large_objects::load(running, (carried.snapshot(), &landed, &heir), pages, into).await? {
             Directive::Go => {}
             stopped => return Ok(stopped),

@@ -1,9 +1,8 @@
 //! Backups: the statements, and what their jobs do.
 //!
 //! A backup is a read of the past: all its rows are those of one moment, whatever is written meanwhile, and nothing is locked.
-//! The first one of a chain has all rows. The next one compares the rows of its own moment with those of the one before, as
-//! long as these can be read, and has what differs. It also has every version in between, so that any moment of a chain can
-//! be restored.
+//! The first one of a chain has all rows. The next one reads the versions since the one before, which a pin has kept. It has
+//! the rows that differ, and every version in between, so that any moment of a chain can be restored.
 //!
 //! A restore writes rows and index entries to storages that no table has yet, beneath any reader, as the backfill of an index
 //! does. Then one change of the catalog makes all tables, which have their rows from that moment on.
@@ -18,11 +17,15 @@
 //! | `keys.rs` | master keys, the keys of new chains, `ALTER BACKUP` |
 //! | `omissions.rs` | what is in no backup, so that a restore can say so |
 //! | `patience.rs` | how jobs wait for a store that is away |
-//! | `source.rs` | the rows of a moment, and how two moments differ |
+//! | `source.rs` | the rows of a moment |
+//! | `families.rs` | the tables and sequences of a backup |
+//! | `pins.rs` | the moments that garbage collection keeps for backups |
 //! | `write.rs` | the job that writes a backup |
+//! | `tasks.rs`, `writer.rs` | its division among the nodes, and one task |
 //! | `history.rs` | what a backup has of the time since the one before it |
 //! | `versions.rs` | the versions of that time in the order of their keys |
 //! | `load.rs` | the job that restores one |
+//! | `slices.rs` | its division among the nodes, and its checkpoint |
 //! | `rows.rs` | rows of a backup on their way into storages |
 //! | `oids.rs` | stored values that name objects |
 //! | `template.rs` | `CREATE DATABASE ... TEMPLATE` |
@@ -32,6 +35,7 @@
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
 mod dependents;
+mod families;
 mod history;
 mod inherited;
 mod keys;
@@ -45,19 +49,25 @@ mod omissions;
 mod ownership;
 mod patience;
 mod pick;
+mod pins;
 mod rows;
 mod schedule;
+mod slices;
 mod source;
+mod tasks;
 mod template;
 mod versions;
 mod write;
+mod writer;
 
 pub use keys::{BackupPlace, check_backup_key, parse_backup_key};
-pub(crate) use load::{cancelled, run as load};
+pub(crate) use load::{cancelled, prepare as prepare_restore, run as load};
 pub use lost_parts::LostParts;
 pub use names::Names;
 pub(crate) use patience::is_away;
+pub use pins::note_salvage;
 pub(crate) use write::{remove_failed, run as write};
+pub(crate) use writer::prepare as prepare_backup;
 
 use std::sync::Arc;
 
@@ -160,13 +170,7 @@ impl DdlServices {
             self.check_keys_are_known(&folder)?;
             let until = match at {
                 Some(at) => at,
-                None => {
-                    // A whole microsecond, so that clients can name it.
-                    let now = self.timestamp()?.as_nanos() / 1_000 + 1;
-                    let now = Timestamp::from_nanos(now * 1_000);
-                    self.wait_until(now).await?;
-                    now
-                }
+                None => self.present_moment().await?,
             };
             let catalog = self.catalog.at(until).await.map_err(catalog_error)?;
             let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
@@ -179,7 +183,15 @@ impl DdlServices {
             let found = survey.found();
             let next = next_step(found, &origin, &scope, until);
             let (next, provenance) = self.own_step(next, until).await?;
-            let next = self.keyed_step(&folder, next).await?;
+            let mut next = self.keyed_step(&folder, next).await?;
+            if let Step::After(last) = &next
+                && self.has_salvaged_since(last.moment()).await?
+            {
+                place.warn(
+                    "damaged rows were given up: the backup begins a new chain, with all rows".to_owned(),
+                );
+                next = Step::Base;
+            }
             let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
             let name = backup_name(until, queued.id.get());
             let mut plan = BackupPlan {
@@ -196,6 +208,8 @@ impl DdlServices {
                 scope: Some(scope),
                 databases,
                 tables,
+                attempts: vec![meridian_backup::Attempt::without_files()],
+                may_move: at.is_none(),
                 ..BackupPlan::default()
             };
             // A backup of an earlier primary may have rows that were lost with it, and no later change removes those.
@@ -228,15 +242,16 @@ impl DdlServices {
             let recorded =
                 ended.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()).unwrap_or(plan.clone());
             if recorded.previous.is_empty() && !plan.previous.is_empty() {
-                self.note(
-                    "the rows of the last backup's moment can't be read any more: all rows were written"
+                place.warn(
+                    "the rows of the last backup's moment can't be read any more: all rows were written, and moments \
+                     since then can't be restored"
                         .to_owned(),
                 );
                 place.warn_of_lacking_keys(&folder, &recorded.chain).await?;
             }
             let manifest = write::manifest(&*folder, &recorded.folder()).await?;
             if !manifest.previous.is_empty() && manifest.history.is_none() {
-                self.note(
+                place.warn(
                     "old versions can't be read any more: moments since the last backup can't be restored"
                         .to_owned(),
                 );
@@ -246,7 +261,7 @@ impl DdlServices {
             Ok(vec![
                 count(id.get()),
                 Datum::from(recorded.name.as_str()),
-                timestamptz(until),
+                timestamptz(manifest.moment()),
                 Datum::from(kind),
                 count(written),
                 count(manifest.bytes()),
@@ -407,6 +422,12 @@ impl DdlServices {
         let work = async move { runner.drive_job(&Running::new(&runner, job)).await };
         self.follow(id, self.pace.threads().spawn(work)).await?;
         Ok(id)
+    }
+
+    /// The moment for a backup of the present. It is a whole microsecond, so that clients can name it.
+    async fn present_moment(&self) -> Result<Timestamp> {
+        let now = Timestamp::from_nanos((self.timestamp()?.as_nanos() / 1_000 + 1) * 1_000);
+        self.wait_until(now).await.map(|()| now)
     }
 
     /// The random number of the cluster, which its first backup draws.

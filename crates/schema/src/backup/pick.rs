@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_backup::{BackupError, Folder, Found, Manifest, Scope, Survey, backup_name, chain_of};
+use meridian_backup::{BackupError, Folder, Found, Manifest, Record, Scope, Survey, backup_name, chain_of};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Timestamp;
 
@@ -31,7 +31,11 @@ fn micros(at: Timestamp) -> u64 {
 pub(super) fn source_database(found: &[Found], current: &str) -> Result<String> {
     let (mut chains, mut names) = (BTreeSet::new(), BTreeSet::new());
     for manifest in found.iter().filter_map(Found::whole).filter(|m| chains.insert(m.chain.as_str())) {
-        names.extend(load::carried(manifest)?.snapshot().databases().map(|d| d.name.clone()));
+        // A difference has all databases, too. Records of release 0.4 have the rank 0.
+        let descriptors =
+            manifest.descriptors.iter().filter(|one| one.rank <= Record::DATABASE).cloned().collect();
+        let databases = Manifest { name: manifest.name.clone(), descriptors, ..Manifest::default() };
+        names.extend(load::carried(&databases)?.snapshot().databases().map(|d| d.name.clone()));
         if names.len() > 1 {
             break;
         }
@@ -87,7 +91,7 @@ impl DdlServices {
                 break;
             }
             let chain = chain_of(&**folder, found, last).map_err(file_error);
-            let then = match moment == last.moment() {
+            let then = match moment == last.moment() && !last.is_difference() {
                 true => last.clone(),
                 false => described(folder, &chain.clone()?, moment).await?,
             };
@@ -109,7 +113,10 @@ impl DdlServices {
         // What a backup without a manifest is of, the others of its chain tell.
         let may_have = |chain: &str| {
             let other = found.iter().filter_map(Found::whole).rfind(|m| m.chain == chain);
-            other.is_none_or(|m| is_of(&m.covers()) && (m.covers().kind != Scope::TABLES || take(m).is_ok()))
+            other.is_none_or(|m| {
+                is_of(&m.covers())
+                    && (m.covers().kind != Scope::TABLES || m.is_difference() || take(m).is_ok())
+            })
         };
         let since = best.as_ref().map_or_else(String::new, |best| backup_name(best.then.moment(), 0));
         let too_late =
@@ -144,7 +151,11 @@ impl DdlServices {
                 let began = |m: &&Manifest| at.is_none_or(|at| m.base <= at.as_nanos());
                 found.iter().filter_map(Found::whole).rfind(began)
             });
-            let refusal = refusal.or_else(|| take(newest?).err());
+            let mut newest = newest.filter(|_| refusal.is_none()).cloned();
+            if let Some(difference) = newest.take_if(|manifest| manifest.is_difference()) {
+                newest = super::write::chain_up_to(&**folder, &difference.folder()).await?.pop();
+            }
+            let refusal = refusal.or_else(|| take(&newest?).err());
             let refusal = refusal.unwrap_or_else(|| nothing(&**folder, at));
             return Err(match refusal.hint {
                 Some(_) => refusal,

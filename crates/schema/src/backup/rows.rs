@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meridian_backup::Layers;
-use meridian_catalog::{CatalogSnapshot, IndexId, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexId, TableId, TableRef};
 use meridian_datum::large::has_references;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::inline_page;
@@ -19,11 +19,13 @@ use meridian_exec::table::corrupted;
 use meridian_keys::{self as keys, KeyBuilder};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Gate, Key, KeyValues, Timestamp};
+use parking_lot::Mutex;
 
 use super::file_error;
 use super::oids::{Oids, Renumbering};
 use super::source::Rows;
 use crate::backfill::{self, Encoder};
+use crate::jobs::crew::Watch;
 use crate::jobs::{Directive, Running};
 use crate::{DdlServices, rows};
 
@@ -66,6 +68,35 @@ pub(super) struct Loading {
     renumbering: Option<Renumbering>,
 }
 
+/// The result of a slice. Tags are frozen.
+#[derive(prost::Message)]
+pub(super) struct Loaded {
+    #[prost(uint64, tag = "1")]
+    pub(super) rows: u64,
+    /// It had rows or pieces of large values.
+    #[prost(bool, tag = "2")]
+    pub(super) has_entries: bool,
+    /// Some rows have no index entries yet, because those need large values.
+    #[prost(bool, tag = "3")]
+    pub(super) is_partial: bool,
+}
+
+/// What a node has written since it last had it put in place.
+#[derive(Default)]
+pub(super) struct Unsettled {
+    bytes: usize,
+    storages: BTreeSet<TableId>,
+}
+
+impl Unsettled {
+    /// Counts a write. Returns the storages that are due to be settled.
+    fn add(&mut self, tables: &[TableRef], bytes: usize) -> BTreeSet<TableId> {
+        self.bytes += bytes;
+        self.storages.extend(tables.iter().map(|table| table.storage));
+        if self.bytes >= SETTLED_BYTES { std::mem::take(self).storages } else { BTreeSet::new() }
+    }
+}
+
 struct Encoded {
     rows: u64,
     entries: Vec<KeyValues>,
@@ -95,14 +126,19 @@ impl Loading {
         Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages), homes, renumbering })
     }
 
-    /// Writes all rows. Stops early where operators want that.
+    /// `true` if one task must see all pages, because large values follow the new keys of their rows.
+    pub(super) fn needs_order(&self) -> bool {
+        self.renumbering.is_some()
+    }
+
+    /// Writes the rows of the pages with their entries. Returns `None` if the job was stopped.
     pub(super) async fn run(
         &self,
         services: &DdlServices,
-        running: &Running,
-        catalog: &CatalogSnapshot,
+        watch: &Watch,
         pages: Pages,
-    ) -> Result<Directive> {
+        unsettled: &Mutex<Unsettled>,
+    ) -> Result<Option<Loaded>> {
         let pages = stream::unfold(Some(pages), |pages| async {
             let mut pages = pages?;
             match pages.next().await {
@@ -112,21 +148,17 @@ impl Loading {
             }
         });
         let mut pages = pages.buffered(PAGES_AHEAD).boxed();
-        let (mut gathered, mut entries, mut bytes, mut rows, mut unsettled) = (Vec::new(), 0, 0, 0, 0);
-        let (mut has_rows, mut is_partial) = (false, false);
-        loop {
-            match running.directive() {
-                Directive::Go => {}
-                stopped => return Ok(stopped),
-            }
+        let (mut gathered, mut entries, mut bytes, mut rows) = (Vec::new(), 0, 0, 0);
+        let mut loaded = Loaded::default();
+        while !watch.is_stopped() {
             let page = pages.next().await.transpose()?;
             let is_over = page.is_none();
             if let Some(page) = page {
-                if page.has_large && !catalog.has(Gate::Catalog3) {
+                if page.has_large && !services.catalog.latest().has(Gate::Catalog3) {
                     let message = "a backup with large values needs version 3 of the cluster";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
                 }
-                is_partial |= page.is_partial;
+                loaded.is_partial |= page.is_partial;
                 rows += page.rows;
                 entries += page.entries.iter().map(KeyValues::len).sum::<usize>();
                 bytes += page.entries.iter().map(KeyValues::bytes).sum::<usize>();
@@ -135,21 +167,31 @@ impl Loading {
             if !gathered.is_empty() && (is_over || entries >= GATHERED_ENTRIES || bytes >= GATHERED_BYTES) {
                 let at = services.kv.now().map_err(sql_error)?.earliest();
                 let written = std::mem::take(&mut gathered);
-                services.kv.fill(at, running.lease_end(), written).await.map_err(sql_error)?;
-                has_rows = true;
-                running.count(rows);
-                unsettled += bytes;
-                (entries, bytes, rows) = (0, 0, 0);
-                if unsettled >= SETTLED_BYTES {
-                    self.settle(services, false).await?;
-                    unsettled = 0;
+                services.kv.fill(at, watch.orders().lease_end, written).await.map_err(sql_error)?;
+                (loaded.has_entries, loaded.rows) = (true, loaded.rows + rows);
+                watch.count(rows);
+                let due = unsettled.lock().add(&self.tables, bytes);
+                for storage in due {
+                    services.kv.settle_fills_so_far(rows::table_span(storage)).await.map_err(sql_error)?;
                 }
+                (entries, bytes, rows) = (0, 0, 0);
                 services.pace.rest().await;
             }
             if is_over {
-                break;
+                return Ok(Some(loaded));
             }
         }
+        Ok(None)
+    }
+
+    /// Completes the indexes, and makes readable what any node has written for any runner.
+    pub(super) async fn finish(
+        &self,
+        services: &DdlServices,
+        running: &Running,
+        catalog: &CatalogSnapshot,
+        is_partial: bool,
+    ) -> Result<Directive> {
         if is_partial {
             services.wait_until(self.settle(services, false).await?).await?;
             match self.index_large_values(services, running, catalog).await? {
@@ -157,15 +199,13 @@ impl Loading {
                 stopped => return Ok(stopped),
             }
         }
-        if has_rows {
-            services.wait_until(self.settle(services, true).await?).await?;
-            for table in &self.tables {
-                for index in table.all_indexes() {
-                    backfill::touch_shards(services, running, catalog, table, index).await?;
-                }
+        services.wait_until(self.settle(services, true).await?).await?;
+        for table in &self.tables {
+            for index in table.all_indexes() {
+                backfill::touch_shards(services, running, catalog, table, index).await?;
             }
         }
-        Ok(Directive::Go)
+        Ok(running.directive())
     }
 
     /// Writes the entries that need large values.

@@ -1,19 +1,15 @@
 //! All versions that were committed to a span between two moments, in the order of their keys.
 //!
-//! The store gives changes in the order of time, a page at once. A span whose changes fit into one page is sorted in memory.
-//! A larger one is cut into pieces that do: first where pages of its rows end, then at the middle one of a piece's changes.
+//! The store gives the changes of a span's first keys in the order of time, and they are sorted in memory. If they do not
+//! fit into one page, as with a hot key, these keys are cut into pieces at the middle one of their changes.
 
 use meridian_datum::Result;
 use meridian_exec::sql_error;
-use meridian_kv_api::{
-    Change, ChangePosition, ChangesRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
-};
+use meridian_kv_api::{Change, ChangePosition, ChangesRequest, Kv, KvError, covered};
 use meridian_types::{Key, Span, Timestamp};
 
-/// Bytes of changes that are sorted at once.
+/// Bytes of changes that are sorted at once. It is twice the size after which a shard takes no further key.
 pub(super) const PIECE_BYTES: usize = 8 << 20;
-/// Rows of a piece that is cut by rows.
-const PIECE_ROWS: usize = 4_096;
 
 /// See the module.
 pub(super) struct Versions<'a> {
@@ -23,30 +19,30 @@ pub(super) struct Versions<'a> {
     max_bytes: usize,
     /// The next piece is the last one. A piece of a single key may be read in part already.
     pieces: Vec<(Span, ChangePosition)>,
-    /// The keys behind all pieces.
-    rest: Option<Span>,
-    is_cut: bool,
 }
 
 impl<'a> Versions<'a> {
     pub(super) fn new(kv: &'a dyn Kv, span: Span, between: (Timestamp, Timestamp), max_bytes: usize) -> Self {
-        let pieces = vec![(span, ChangePosition::end_of(between.0))];
-        Versions { kv, between, max_bytes, pieces, rest: None, is_cut: false }
+        Versions { kv, between, max_bytes, pieces: vec![(span, ChangePosition::end_of(between.0))] }
+    }
+
+    /// The keys that come next. `None` at the end, and among the versions of one key.
+    pub(super) fn rest(&self) -> Option<&Span> {
+        self.pieces
+            .last()
+            .filter(|(_, after)| *after == ChangePosition::end_of(self.between.0))
+            .map(|(span, _)| span)
     }
 
     /// The next versions, by key and then by time; `None` at the end. A step may find none.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
         let (since, until) = self.between;
-        let (span, after) = match (self.pieces.pop(), self.rest.take()) {
-            (Some(piece), rest) => {
-                self.rest = rest;
-                piece
-            }
-            (None, Some(rest)) => (self.cut(rest).await?, ChangePosition::end_of(since)),
-            (None, None) => return Ok(None),
-        };
-        let request = ChangesRequest { span: span.clone(), after, until, max_bytes: self.max_bytes };
-        let mut page = self.kv.changes(request).await.map_err(sql_error)?;
+        let Some((span, after)) = self.pieces.pop() else { return Ok(None) };
+        let request =
+            ChangesRequest { span: span.clone(), after: after.clone(), until, max_bytes: self.max_bytes };
+        let (mut page, rest) = self.kv.changes_of_first_keys(request).await.map_err(sql_error)?;
+        let span = covered(&span, rest.as_ref(), false);
+        self.pieces.extend(rest.map(|rest| (rest, after)));
         // The sort is stable, so the versions of a key stay in the order of time.
         page.changes.sort_by(|a, b| a.key.cmp(&b.key));
         if page.seen == ChangePosition::end_of(until) {
@@ -56,36 +52,54 @@ impl<'a> Versions<'a> {
             self.pieces.push((span, page.seen));
             return Ok(Some(page.changes));
         }
-        if std::mem::replace(&mut self.is_cut, true) {
-            let middle = &page.changes[page.changes.len() / 2].key;
-            let parts = [
-                Span::new(middle.next(), span.end),
-                Span::point(middle),
-                Span::new(span.start, Some(middle.clone())),
-            ];
-            let parts = parts.into_iter().filter(|part| !part.is_empty());
-            self.pieces.extend(parts.map(|part| (part, ChangePosition::end_of(since))));
-        } else {
-            self.rest = Some(span);
-        }
+        let middle = &page.changes[page.changes.len() / 2].key;
+        let parts = [
+            Span::new(middle.next(), span.end),
+            Span::point(middle),
+            Span::new(span.start, Some(middle.clone())),
+        ];
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
+        self.pieces.extend(parts.map(|part| (part, ChangePosition::end_of(since))));
         Ok(Some(Vec::new()))
     }
+}
 
-    /// Takes a piece off the front. Both moments count, since many rows may have come or gone in between.
-    async fn cut(&mut self, rest: Span) -> Result<Span> {
-        let mut end: Option<Key> = None;
-        for at in [self.between.0, self.between.1] {
-            let txn = self
-                .kv
-                .begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
-            let span = Span::new(rest.start.clone(), end.clone().or(rest.end.clone()));
-            let request = ScanRequest { span, reverse: false, limit: PIECE_ROWS, locking: Locking::PLAIN };
-            let resume = txn.scan(request).await.map_err(sql_error)?.resume;
-            end = resume.map(|resume| resume.start).filter(|start| *start > rest.start).or(end);
+/// Finds the unchanged ones among many ascending spans, with one request for as many as the store covers.
+#[derive(Default)]
+pub(super) struct Lookout {
+    /// The keys of the last request.
+    seen: Option<Span>,
+    /// Those of them that have changed, ascending; `None` if that is unknown.
+    changed: Option<Vec<Key>>,
+}
+
+impl Lookout {
+    /// `true` only if the span has no change. It looks ahead up to `end`. All calls must name the same times.
+    pub(super) async fn is_unchanged(
+        &mut self,
+        kv: &dyn Kv,
+        span: &Span,
+        end: Option<Key>,
+        (since, until): (Timestamp, Timestamp),
+    ) -> Result<bool> {
+        if !self.seen.as_ref().is_some_and(|seen| seen.contains(span.start.as_bytes())) {
+            let (ahead, after) = (Span::new(span.start.clone(), end), ChangePosition::end_of(since));
+            let request = ChangesRequest { span: ahead.clone(), after, until, max_bytes: PIECE_BYTES };
+            (self.seen, self.changed) = match kv.changes_of_first_keys(request).await {
+                Ok((page, rest)) => {
+                    let mut keys: Vec<Key> = page.changes.into_iter().map(|change| change.key).collect();
+                    keys.sort();
+                    let is_all = page.seen == ChangePosition::end_of(until);
+                    (Some(covered(&ahead, rest.as_ref(), false)), is_all.then_some(keys))
+                }
+                Err(error @ KvError::Unavailable { .. }) => return Err(sql_error(error)),
+                // The error may be one of keys outside the backup, such as a bad block of an index.
+                Err(_) => (Some(ahead), None),
+            };
         }
-        let Some(end) = end else { return Ok(rest) };
-        self.rest = Some(Span::new(end.clone(), rest.end)).filter(|rest| !rest.is_empty());
-        Ok(Span::new(rest.start, Some(end)))
+        let (Some(seen), Some(changed)) = (&self.seen, &self.changed) else { return Ok(false) };
+        let next = changed.get(changed.partition_point(|key| *key < span.start));
+        Ok(seen.contains_span(span) && next.is_none_or(|key| !span.contains(key.as_bytes())))
     }
 }
 

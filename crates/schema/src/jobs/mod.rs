@@ -12,8 +12,8 @@
 //! partitioned   continues from its checkpoint, which each batch commits with its rows
 //! scaffold      is undone, because its transaction block is gone
 //! clean         continues with the items of its last checkpoint
-//! backup        continues after the last complete file
-//! restore       starts again, and deletes what the dead node had loaded
+//! backup        writes the parts that no complete file has
+//! restore       continues from the last checkpoint
 //! flag, sweep   start again; both leave all that is right as it is
 //! undrop        adds the parts of other tables that are still missing
 //! ```
@@ -32,6 +32,7 @@
 //! waiting, PAUSE, RESUME and CANCEL.
 
 mod control;
+pub(crate) mod crew;
 mod schedule;
 mod walk;
 mod writes;
@@ -399,7 +400,7 @@ impl DdlServices {
     }
 
     /// `true` if the job was filling a span under an earlier primary. A restore needs no such care: its next runner
-    /// starts again anyway.
+    /// starts again then.
     fn is_stranded(&self, job: &Job) -> bool {
         let fills = matches!(job.work, JobWork::AddIndexes { .. } | JobWork::Rewrite { .. })
             || job.transition.as_ref().is_some_and(|t| t.moves() || !t.new_indexes().is_empty());

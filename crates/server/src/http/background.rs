@@ -44,6 +44,13 @@ fn render(overview: Option<&Overview>, age: Option<Duration>) -> String {
         "Newest backups that one of their keys does not open.",
         lacking,
     );
+    let overdue = overview.map_or(f64::NAN, |all| all.backup_pins_overdue as f64);
+    write_gauge(
+        &mut out,
+        "backup_pins_overdue",
+        "Backups that keep old versions far beyond gc.ttl.",
+        overdue,
+    );
     let nothing = Overview::default();
     let overview = overview.unwrap_or(&nothing);
     let unlisted =

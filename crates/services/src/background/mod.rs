@@ -41,6 +41,8 @@ pub struct Overview {
     pub prepared: Backlog,
     /// The number of locations and scopes whose last backup lacks a master key that was out of reach.
     pub backups_lacking_keys: usize,
+    /// The number of backups and schedules that keep old versions for much longer than usual.
+    pub backup_pins_overdue: usize,
     /// The tables that should lie by row and lie in the primary region, by their full names.
     pub misplaced_tables: Vec<String>,
     /// The slots, subscriptions, schedules and backups that have met another history (docs/decisions/0108).
@@ -172,6 +174,7 @@ impl Background {
             [0; 4]
         };
         let kept = store.kept_at(now)?;
+        let (pins, limits) = shared.server.cluster.backup_pins(&**kv);
         let overview = Overview {
             schedules,
             jobs: last.progress.lock().statuses(&jobs, now.latest()),
@@ -180,9 +183,10 @@ impl Background {
             prepared: last.prepared.lock().as_ref().map(|(backlog, _)| *backlog).unwrap_or_default(),
             backups_lacking_keys: services.backups_lacking_keys(&jobs),
             misplaced_tables: self.misplaced_tables(),
+            backup_pins_overdue: pins.overdue(limits),
             forks,
         };
         *last.overview.lock() = Some((Arc::new(overview), began));
-        Ok(())
+        services.tidy_pins(&pins, limits).await
     }
 }

@@ -3,6 +3,7 @@
 //! Each setting is a row of the system keyspace, written in its own transaction. Every node reads all of them each
 //! second from the nearest replica, so statements never wait for a setting.
 
+mod pins;
 mod site;
 pub mod table;
 mod version;
@@ -18,7 +19,7 @@ use meridian_exec::admission::Tuning;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
-use meridian_schema::Pace;
+use meridian_schema::{Pace, Pins};
 use meridian_types::{ClusterVersion, Duration, Gate, Key, NodeId, ReadMostly, Timestamp, Version};
 use tokio::runtime::Handle;
 
@@ -47,6 +48,7 @@ struct Values {
     target: Option<Version>,
     /// The site's epoch in which the settings that both sites share were last read.
     shared_epoch: Option<u64>,
+    pins: Pins,
 }
 
 /// The settings as this node knows them.
@@ -349,6 +351,7 @@ impl ClusterSettings {
         }
         self.pace.set(self.duration(REST));
         self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
+        self.pace.cap_all_backup_tasks(self.values.read().known.contains_key(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {
             self.pace.set_small_table_rows(usize::try_from(rows).unwrap_or_default());
         }
@@ -409,6 +412,9 @@ impl ClusterSettings {
 
     /// Parses stored settings that were read after `before` local changes.
     fn adopt(&self, rows: Vec<(Key, Bytes)>, has_shared: bool, before: u64) {
+        if has_shared {
+            self.adopt_pins(&rows);
+        }
         let mut found = BTreeMap::new();
         let mut target = None;
         if !has_shared {

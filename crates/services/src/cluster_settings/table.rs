@@ -60,6 +60,7 @@ pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
 pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
 pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
 pub(super) const BACKUP_KEY: &str = "backups.key";
+pub(super) const BACKUP_PIN_MAX: &str = "backups.pin_max";
 pub(super) const DISK_EXIT_AFTER: &str = "disks.exit_after";
 pub(super) const SLOW_AFTER: &str = "log.slow_after";
 pub(super) const OVERLOAD_STATEMENTS: &str = "overload.statements";
@@ -125,13 +126,19 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: BACKUP_RATE,
         default: "32MB",
         range: Range::Sizes(1 << 10, 16 << 20),
-        description: "How much a backup reads in a second.",
+        description: "How much a backup reads in a second: by default on each node, and once it is set, on all together.",
     },
     Definition {
         name: BACKUP_KEY,
         default: "",
         range: Range::Keys,
         description: "The URL of the master key for backups that name none. While it is set, all new backups are encrypted.",
+    },
+    Definition {
+        name: BACKUP_PIN_MAX,
+        default: "7d",
+        range: Range::Durations(Duration::from_secs(10), Duration::from_secs(366 * 86_400)),
+        description: "The age up to which old versions are kept beyond gc.ttl, while a backup needs them.",
     },
     Definition {
         name: DISK_EXIT_AFTER,
