@@ -46,7 +46,7 @@ impl<K: Ord + Clone, V: PartialEq + Clone> Entries<K, V> {
     }
 
     /// Sets all entries, and removes the others.
-    pub fn set_all(&mut self, next: BTreeMap<K, V>) {
+    fn set_all(&mut self, next: BTreeMap<K, V>) {
         let gone: Vec<K> = self.keys().filter(|key| !next.contains_key(key)).cloned().collect();
         gone.into_iter().for_each(|key| self.set(key, None));
         next.into_iter().for_each(|(key, value)| self.set(key, Some(value)));

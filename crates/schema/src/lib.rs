@@ -79,8 +79,8 @@ mod truncate;
 mod upkeep;
 mod violations;
 
-pub use drops::trim_drops;
 pub use backup::{BackupPlace, LostParts, Names, check_backup_key, note_salvage, parse_backup_key};
+pub use drops::trim_drops;
 pub use history::trim_history;
 pub use jobs::crew::TaskRequest;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};

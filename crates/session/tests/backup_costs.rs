@@ -90,6 +90,42 @@ async fn a_backup_has_the_rows_in_which_its_two_moments_differ() {
 }
 
 #[tokio::test]
+async fn differences_give_the_catalog_that_a_full_backup_has() {
+    let (world, place) = (World::new().await, Place::new("costs-differences"));
+    let (mut session, mut moments) = (world.session().await, Vec::new());
+    let backup = format!("backup into {}", place.url());
+    run(&mut session, "create role gone; create schema a; create table a.t (k serial primary key)").await;
+    for change in [
+        &backup,
+        "create role new; drop role gone",
+        "alter role new rename to newer",
+        "alter schema a rename to b",
+        "create database d",
+        &backup,
+        "create view v as table b.t; alter table b.t owner to newer",
+        "alter database d rename to e",
+        "drop database e",
+        "drop schema b cascade",
+    ] {
+        run(&mut session, change).await;
+        moments.push((change, world.kv.now().unwrap().latest()));
+    }
+    run(&mut session, &backup).await;
+    for (change, at) in moments {
+        let (full, at) = (Place::new("costs-full"), format!("as of system time '{}'", at.as_nanos()));
+        run(&mut session, &format!("backup into {} {at}", full.url())).await;
+        let mut seen = Vec::new();
+        for url in [place.url(), full.url()] {
+            let mut objects = table(&mut session, &format!("show backup in {url} {at}")).await;
+            objects.iter_mut().for_each(|object| object.truncate(3));
+            objects.sort();
+            seen.push(objects);
+        }
+        assert_eq!(seen[0], seen[1], "after {change}");
+    }
+}
+
+#[tokio::test]
 async fn the_rows_of_an_interleaved_table_that_is_not_named_stay_out() {
     let (world, place) = (World::new().await, Place::new("costs-others"));
     let mut session = world.session().await;

@@ -3,7 +3,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `mod.rs` | the records of a backup, and the catalog that they were |
-//! | `records.rs` | single records, and which of them two catalogs share |
+//! | `records.rs` | the records of single descriptors |
 //! | `choose.rs` | which of them are wanted, and what they need besides |
 //! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
@@ -29,7 +29,7 @@ pub use land::{Landed, Landing};
 
 use crate::descriptor::TableDesc;
 use crate::ids::DatabaseId;
-use crate::role::{RoleDesc, RoleSetting, Roles};
+use crate::role::{RoleDesc, RoleId, RoleSetting, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::Descriptor;
 
@@ -46,9 +46,14 @@ pub struct Carried {
 }
 
 impl CatalogSnapshot {
-    /// The records of the roles that a new cluster lacks or has otherwise, by name. Without `secrets` they have only names,
-    /// numbers, attributes and their settings in the databases.
-    pub fn role_records(&self, databases: &BTreeSet<DatabaseId>, secrets: bool) -> Vec<(String, Bytes)> {
+    /// The records of those of the roles that a new cluster lacks or has otherwise, by name. Without `secrets` they have only
+    /// names, numbers, attributes and their settings in the databases.
+    pub fn role_records(
+        &self,
+        ids: &[RoleId],
+        databases: &BTreeSet<DatabaseId>,
+        secrets: bool,
+    ) -> Vec<(String, Bytes)> {
         let is_in = |setting: &&RoleSetting| setting.database.is_some_and(|id| databases.contains(&id));
         let carried = |role: &RoleDesc| match secrets {
             true => role.clone(),
@@ -58,7 +63,11 @@ impl CatalogSnapshot {
             },
         };
         let built_in = Roles::default();
-        let roles = self.roles().iter().filter(|role| !role.id.since().is_18()).map(|role| carried(role));
+        let roles = ids
+            .iter()
+            .filter_map(|id| self.roles().get(*id))
+            .filter(|role| !role.id.since().is_18())
+            .map(|role| carried(role));
         let changed = roles.filter(|role| built_in.get(role.id).is_none_or(|own| carried(own) != *role));
         changed.map(|role| (role.name.clone(), role.encode(0))).collect()
     }

@@ -1,7 +1,6 @@
 //! The descriptors of a backup one by one, so that it can store what a version of the catalog has changed.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -51,31 +50,5 @@ impl CatalogSnapshot {
             (4, Descriptor::Object(object.clone()))
         };
         Some((rank, descriptor.encode(0)))
-    }
-
-    /// The ids of the descriptors that two snapshots do not share in memory. It compares only addresses, so it also names
-    /// equal descriptors that were read twice.
-    pub fn unshared_ids(&self, other: &CatalogSnapshot) -> BTreeSet<u32> {
-        let [ours, theirs] = [self, other].map(CatalogSnapshot::addresses);
-        let lacking = |some: &[(u32, usize)], all: &[(u32, usize)]| {
-            let mut all = all.iter().peekable();
-            let is_lacking = |entry: &&(u32, usize)| {
-                while all.next_if(|other| other < entry).is_some() {}
-                all.peek() != Some(entry)
-            };
-            some.iter().filter(is_lacking).map(|(id, _)| *id).collect::<Vec<u32>>()
-        };
-        lacking(&ours, &theirs).into_iter().chain(lacking(&theirs, &ours)).collect()
-    }
-
-    /// Ascending.
-    fn addresses(&self) -> Vec<(u32, usize)> {
-        let mut all: Vec<_> = self.databases().map(|d| (d.id.0, Arc::as_ptr(d).addr())).collect();
-        all.extend(self.schemas().map(|s| (s.id.0, Arc::as_ptr(s).addr())));
-        all.extend(self.tables().map(|t| (t.id.0, Arc::as_ptr(t).addr())));
-        all.extend(self.objects().map(|o| (o.head().id.0, std::ptr::from_ref(o.head()).addr())));
-        // The stable sort merges the four ascending runs.
-        all.sort();
-        all
     }
 }

@@ -11,7 +11,7 @@ fn carried(of: &CatalogSnapshot) -> Carried {
     let databases = BTreeSet::from([DEFAULT_DATABASE]);
     let records: Vec<_> =
         of.descriptor_ids().filter_map(|id| Some(of.record_of(id, &databases)?.1)).collect();
-    let roles = of.role_records(&databases, true);
+    let roles = of.role_records(&of.roles().iter().map(|role| role.id).collect::<Vec<_>>(), &databases, true);
     Carried::read(&records, roles.iter().map(|(name, row)| (name.as_str(), row))).unwrap()
 }
 

@@ -133,7 +133,7 @@ impl<'a> Historian<'a> {
     /// The descriptors whose entries may differ between two catalogs.
     fn touched(&self, last: Option<&Moment>, now: &Moment) -> BTreeSet<u32> {
         if let Some(last) = last {
-            let mut ids = now.catalog.unshared_ids(&last.catalog);
+            let mut ids = BTreeSet::from_iter(now.catalog.changed_since(&last.catalog));
             let name = |catalog: &CatalogSnapshot, id| {
                 let database = catalog.database_by_id(DatabaseId(id)).map(|database| database.name.clone());
                 database.or_else(|| catalog.schema_by_id(SchemaId(id)).map(|schema| schema.name.clone()))
@@ -155,15 +155,7 @@ impl<'a> Historian<'a> {
         for id in &touched {
             self.contents.descriptors.set(*id, descriptor(catalog, selection, *id));
         }
-        let has_same_roles = |last: &Moment| {
-            std::ptr::eq(last.catalog.roles(), catalog.roles())
-                && last.selection.databases == selection.databases
-        };
-        if !last.is_some_and(has_same_roles) {
-            let roles =
-                roles(catalog, selection, self.plan).into_iter().map(|role| (role.name.clone(), role));
-            self.contents.roles.set_all(roles.collect());
-        }
+        self.follow_roles(last, now);
         self.follow_tables(last, now, &touched, from)?;
         // A table may have begun to use a sequence that has not changed itself.
         let mut sequences = match selection.tables.is_empty() {
@@ -175,6 +167,26 @@ impl<'a> Historian<'a> {
             self.contents.counters.set(id, counter);
         }
         Ok(())
+    }
+
+    fn follow_roles(&mut self, last: Option<&Moment>, Moment { catalog, selection }: &Moment) {
+        // A role's record has its settings in the backup's databases.
+        let (ids, names): (_, Vec<String>) = match last
+            .filter(|last| last.selection.databases == selection.databases)
+        {
+            Some(last) => {
+                let ids: Vec<_> = catalog.roles().differing(last.catalog.roles()).collect();
+                let names =
+                    ids.iter().filter_map(|id| Some(last.catalog.roles().get(*id)?.name.clone())).collect();
+                (Some(ids), names)
+            }
+            None => (None, self.contents.roles.keys().cloned().collect()),
+        };
+        let mut records: BTreeMap<_, _> = names.into_iter().map(|name| (name, None)).collect();
+        records.extend(
+            roles(catalog, selection, self.plan, ids).into_iter().map(|role| (role.name.clone(), Some(role))),
+        );
+        records.into_iter().for_each(|(name, record)| self.contents.roles.set(name, record));
     }
 
     fn follow_tables(

@@ -14,7 +14,9 @@ use meridian_backup::{
     BackupError, BackupPlan, Counter, Folder, History, KeyUse, Manifest, Pin, Receipt, Record, Scope, Step,
     Survey, backup_name, chain_of, check_written, open, receipts, remove_unfinished,
 };
-use meridian_catalog::{CatalogSnapshot, JobPhase, JobState, ObjectId, SequenceDesc, StoredCounter, TableId};
+use meridian_catalog::{
+    CatalogSnapshot, JobPhase, JobState, ObjectId, RoleId, SequenceDesc, StoredCounter, TableId,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::{DescriptorId, JobId, SystemKey};
@@ -330,9 +332,16 @@ pub(super) fn descriptor(catalog: &CatalogSnapshot, selection: &Selection, id: u
     Some(Record { name: String::new(), bytes, id, rank })
 }
 
-pub(super) fn roles(catalog: &CatalogSnapshot, selection: &Selection, plan: &BackupPlan) -> Vec<Record> {
+/// The records of some roles, or of all.
+pub(super) fn roles(
+    catalog: &CatalogSnapshot,
+    selection: &Selection,
+    plan: &BackupPlan,
+    ids: Option<Vec<RoleId>>,
+) -> Vec<Record> {
+    let ids = ids.unwrap_or_else(|| catalog.roles().iter().map(|role| role.id).collect());
     let is_cluster = plan.scope.as_ref().is_some_and(|scope| scope.kind == Scope::CLUSTER);
-    let roles = catalog.role_records(&selection.databases, is_cluster).into_iter();
+    let roles = catalog.role_records(&ids, &selection.databases, is_cluster).into_iter();
     roles.map(|(name, bytes)| Record { name, bytes, ..Record::default() }).collect()
 }
 
@@ -344,7 +353,7 @@ async fn describe(services: &DdlServices, catalog: &CatalogSnapshot, plan: &Back
     let omissions = Some(omissions::find(services, plan).await?);
     Ok(Manifest {
         descriptors: catalog.descriptor_ids().filter_map(|id| descriptor(catalog, &selection, id)).collect(),
-        roles: roles(catalog, &selection, plan),
+        roles: roles(catalog, &selection, plan, None),
         counters: counters.into_values().flatten().collect(),
         omissions,
         ..head(plan)
