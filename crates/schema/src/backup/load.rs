@@ -274,13 +274,13 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
     let plan = RestorePlan { storages, shared_storages, ..plan };
     running.set_plan(plan.to_bytes()).await?;
 
-    let reserved = services.catalog.reserve(&landed.snapshot, meridian_catalog::NewStorage::All);
+    // The loader lives until the tables are committed, because it has reserved their places.
     let loader = Loader::new(services, &plan, origin.clone(), &carried, &landed)?;
     let tables = last.tables.iter().filter(|t| carried.snapshot().table(TableId(t.id)).is_some()).count();
     let is_all = landed.tables.len() == tables && last.rows > 0;
     running.begin_phase(JobPhase::Restore, is_all.then_some(last.rows), Vec::new());
     running.count(plan.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rows));
-    match loader.load(running, plan.clone(), reserved.is_some()).await? {
+    match Arc::clone(&loader).load(running, plan.clone()).await? {
         Directive::Go => {}
         stopped => return Ok(stopped),
     }

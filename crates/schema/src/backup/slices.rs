@@ -9,10 +9,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_backup::{Checkpoint, RestorePlan, weights};
-use meridian_catalog::{Carried, CatalogSnapshot, Landed, TableId, TableRef};
+use meridian_catalog::{Carried, CatalogSnapshot, Landed, NewStorage, Reservation, TableId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::{self as keys, KeyBuilder};
+use meridian_kv_api::FAR_ROUND_TRIP;
 use meridian_types::{Key, NodeId, Span};
 use parking_lot::Mutex;
 use prost::Message;
@@ -60,6 +61,8 @@ pub(super) struct Loader {
     targets: BTreeMap<u32, Target>,
     oids: Option<Arc<Oids>>,
     unsettled: Mutex<Unsettled>,
+    /// Each node that writes the new storages must know their places (W-1).
+    _reserved: Option<Reservation>,
 }
 
 impl Loader {
@@ -85,7 +88,15 @@ impl Loader {
         let is_alone = matches!(super::load::wanted(plan), meridian_catalog::Wanted::Tables { .. });
         let oids = (!is_alone).then(|| Arc::new(Oids::of(landed)));
         let (services, catalog) = (services.detached(), landed.snapshot.clone());
-        Ok(Arc::new(Loader { services, origin, catalog, targets, oids, unsettled: Mutex::default() }))
+        Ok(Arc::new(Loader {
+            _reserved: services.catalog.reserve(&catalog, NewStorage::All),
+            services,
+            origin,
+            catalog,
+            targets,
+            oids,
+            unsettled: Mutex::default(),
+        }))
     }
 
     fn loading(&self, storage: u32) -> Result<Loading> {
@@ -93,22 +104,32 @@ impl Loader {
         Loading::new(&self.catalog, tables.clone(), storages.clone(), self.oids.as_ref())
     }
 
-    /// `true` for rows with a home. Only the runner has reserved their place (W-1), and no record may quote their keys.
-    fn is_regional(&self, storage: u32) -> bool {
-        self.targets[&storage].tables.iter().any(|table| self.catalog.regions_of(table).is_some())
+    /// The tables whose rows must stay in a super region. No record may quote their keys (docs/decisions/0139).
+    fn confined(&self, storage: u32) -> impl Iterator<Item = &TableRef> {
+        self.targets[&storage].tables.iter().filter(|table| self.catalog.is_confined(table))
+    }
+
+    /// `true` if the rows of a storage may pass through a node. Those of a confined table by row have no single home.
+    fn may_load(&self, storage: u32, node: NodeId) -> bool {
+        let region = self.services.kv.geography().region_of(node);
+        self.confined(storage).all(|table| {
+            let home = self.catalog.super_region_of(table);
+            home.zip(region.as_deref()).is_some_and(|((_, regions), region)| regions.contains(region))
+        })
+    }
+
+    /// `false` for a node in a distant region, which would fetch the files from afar only to send their rows back.
+    fn is_near(&self, node: NodeId) -> bool {
+        let geography = self.services.kv.geography();
+        !geography.is_abroad(node) || geography.round_trip(node).is_some_and(|trip| trip < FAR_ROUND_TRIP)
     }
 
     /// Loads all rows behind the plan's checkpoint, and makes those of all runners readable.
-    pub(super) async fn load(
-        self: Arc<Self>,
-        running: &Running,
-        mut plan: RestorePlan,
-        is_placed: bool,
-    ) -> Result<Directive> {
+    pub(super) async fn load(self: Arc<Self>, running: &Running, mut plan: RestorePlan) -> Result<Directive> {
         let mut checkpoint = plan.checkpoint.clone().unwrap_or_default();
         let mut filled: BTreeSet<u32> =
             self.targets.range(..=checkpoint.storage).map(|(id, _)| *id).collect();
-        let tasks = self.slices(&checkpoint, plan.checkpoint.is_some() && !is_placed).await?;
+        let tasks = self.slices(&checkpoint, plan.checkpoint.is_some()).await?;
         // The rows of each slice behind the checkpoint, once it is loaded.
         let mut open: BTreeMap<(u32, Bytes), Option<u64>> =
             tasks.iter().map(|one| ((one.task.storage, one.task.start.clone()), None)).collect();
@@ -125,7 +146,7 @@ impl Loader {
             }
             (checkpoint.storage, checkpoint.key) =
                 open.keys().next().cloned().unwrap_or((u32::MAX, Bytes::new()));
-            let is_secret = !checkpoint.key.is_empty() && self.is_regional(checkpoint.storage);
+            let is_secret = !checkpoint.key.is_empty() && self.confined(checkpoint.storage).next().is_some();
             if plan.checkpoint.is_some() && loaded.has_entries && !is_secret {
                 plan.checkpoint = Some(checkpoint.clone());
                 running.note_plan(plan.to_bytes());
@@ -144,15 +165,13 @@ impl Loader {
 
     /// The slices from a checkpoint on, ascending.
     async fn slices(&self, from: &Checkpoint, may_spread: bool) -> Result<Vec<Assignment<Slice>>> {
-        let DdlServices { cluster, kv, .. } = &self.services;
+        let cluster = &self.services.cluster;
         let storages: BTreeSet<u32> = self.targets.range(from.storage..).map(|(id, _)| *id).collect();
         let mut weights = self.weights(&storages).await?;
         let total: u64 = weights.values().flatten().map(|(_, bytes)| bytes).sum();
         let mut nodes: Vec<NodeId> = vec![cluster.local_node()];
         if may_spread && total > 2 * SLICE_BYTES.0 {
-            nodes.extend(
-                cluster.live_peers().await.into_iter().filter(|node| !kv.geography().is_abroad(*node)),
-            );
+            nodes.extend(cluster.live_peers().await.into_iter().filter(|node| self.is_near(*node)));
         }
         let size = (total / SLICES_PER_NODE / nodes.len() as u64).clamp(SLICE_BYTES.0, SLICE_BYTES.1);
         let mut slices = Vec::new();
@@ -165,14 +184,14 @@ impl Loader {
             if !ends.is_empty() && self.loading(storage)?.needs_order() {
                 ends.clear();
             }
-            let is_spread = may_spread && !self.is_regional(storage);
-            if is_spread && from.storage == 0 {
+            let nodes: Vec<NodeId> =
+                nodes.iter().copied().filter(|node| self.may_load(storage, *node)).collect();
+            if may_spread && from.storage == 0 {
                 self.split_ahead(storage, borders(&samples, SHARD_BYTES)).await;
             }
             for end in ends.into_iter().map(|end| Some(end.into_bytes())).chain([None]) {
                 let start = std::mem::replace(&mut start, end.clone().unwrap_or_default());
-                let nodes = if is_spread { nodes.clone() } else { Vec::new() };
-                slices.push(Assignment { task: Slice { storage, start, end }, nodes });
+                slices.push(Assignment { task: Slice { storage, start, end }, nodes: nodes.clone() });
             }
         }
         Ok(slices)
@@ -199,6 +218,10 @@ impl Loader {
         let ([table], Origin::Backup(..)) = (&self.targets[&storage].tables[..], &*self.origin) else {
             return;
         };
+        // A border would quote a row in all regions.
+        if self.catalog.regions_of(table).is_some() {
+            return;
+        }
         let [old, new] = [storage, table.storage.0].map(|id| keys::TableId::new(id.into()));
         for border in borders {
             let mut key = KeyBuilder::with_capacity(border.as_bytes().len());
