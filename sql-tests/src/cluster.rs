@@ -431,9 +431,14 @@ impl Cluster {
         self.children.kill(i);
     }
 
+    /// The id of process `i`, which runs.
+    pub fn pid(&self, i: usize) -> u32 {
+        self.children.lock()[i].as_ref().unwrap().id()
+    }
+
     /// The highest resident memory of process `i` since the last call, in megabytes.
     pub fn take_peak_memory(&self, i: usize) -> usize {
-        let pid = self.children.lock()[i].as_ref().unwrap().id();
+        let pid = self.pid(i);
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
         std::fs::write(format!("/proc/{pid}/clear_refs"), "5").unwrap();
         let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
@@ -442,7 +447,7 @@ impl Cluster {
 
     /// A signal, by its name without SIG, to process `i`, which runs.
     pub fn signal(&self, i: usize, name: &str) {
-        let pid = self.children.lock()[i].as_ref().unwrap().id().to_string();
+        let pid = self.pid(i).to_string();
         assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
     }
 

@@ -37,8 +37,20 @@ fn workers(cluster: &Cluster, work: &str) -> usize {
     (0..3).filter(|node| cluster.log(*node).lines().any(has_joined)).count()
 }
 
+/// Has a fourth node lead all shards. It has their versions only from snapshots.
+async fn lead_at_new_node(cluster: &mut Cluster, client: &Client) {
+    for setting in ["placement.automatic", "leaders.follow_clients"] {
+        rows(client, &format!("SET CLUSTER SETTING {setting} = off")).await;
+    }
+    let new = cluster.add_node();
+    cluster.wait_ready(new).await;
+    let steps = "SELECT meridian.move_replica(shard, 3, 4) FROM meridian.replicas WHERE node_id = 3;
+                 SELECT meridian.transfer_leader(shard, 4) FROM meridian.shards";
+    eventually("the new node leads", PATIENCE, || async { client.batch_execute(steps).await.is_ok() }).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn incremental_backups_agree_with_both_moments_through_loads_splits_merges_and_restarts() {
+async fn incremental_backups_agree_with_both_moments_through_loads_splits_merges_and_repairs() {
     let (mut cluster, mut client, url) = start("backup-oracle").await;
     let backup = format!("BACKUP TABLE t INTO {url}");
     let mut since = rows(&client, &backup).await[0][2].clone();
@@ -67,6 +79,7 @@ async fn incremental_backups_agree_with_both_moments_through_loads_splits_merges
                 cluster.wait_ready(node).await;
             }
             client = connect(&cluster.url(0)).await.unwrap();
+            lead_at_new_node(&mut cluster, &client).await;
         }
         let made = rows(&client, &backup).await.remove(0);
         let at = |moment: &str| format!("(SELECT k, n FROM t AS OF SYSTEM TIME '{moment}')");
@@ -83,6 +96,20 @@ async fn incremental_backups_agree_with_both_moments_through_loads_splits_merges
     assert_eq!(workers(&cluster, "restore"), 2);
     assert_eq!(digest(&client, "copy").await, digest(&client, "t").await);
     rows(&client, "SELECT meridian.check_table('copy')").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_node_that_reaches_a_location_does_all_the_work() {
+    let (cluster, client, url) = start("backup-one-mount").await;
+    // This path exists only for the first node's process.
+    let url = url.replace("file://", &format!("file:///proc/self/task/{}/root", cluster.pid(0)));
+    for kind in ["full", "incremental"] {
+        rows(&client, "UPDATE t SET n = n + 1 WHERE k % 100 = 0").await;
+        assert_eq!(rows(&client, &format!("BACKUP TABLE t INTO {url}")).await[0][3], kind);
+    }
+    rows(&client, &format!("RESTORE TABLE t FROM {url} INTO copy")).await;
+    assert_eq!(digest(&client, "copy").await, digest(&client, "t").await);
+    assert_eq!([workers(&cluster, "backup"), workers(&cluster, "restore")], [0, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
