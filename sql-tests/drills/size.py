@@ -1,17 +1,23 @@
-"""A cluster's upkeep under load, on many shards and on rows that do not compress."""
+"""A cluster's upkeep under load, on many shards and on rows that do not compress.
+
+The first cluster is gone before a second one restores its backups, so the disk holds the rows four times at most.
+"""
 
 import argparse
 import contextlib
 import random
 import shutil
+import tempfile
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 import psycopg
 from pairs.pair import run, until
+from sections.contest import start
 from sections.upkeep import split
 from servers.group import sql
 from servers.meridian import PEERS, SQL, Meridian
@@ -19,8 +25,17 @@ from servers.meridian import PEERS, SQL, Meridian
 ROWS_A_MEGABYTE = 1000
 ROWS_AT_ONCE = 20_000
 PATIENCE_SECONDS = 3600
+VARIABLES = {"MERIDIAN_MEMORY_MB": "1024", "MERIDIAN_LOG": "warn,meridian_schema=info"}
 CONTENTS = "SELECT ARRAY[count(*), sum(hashtext(k || md5(body)))] FROM t"
 COUNTERS = "SELECT coalesce(array_agg(ARRAY[k, n] ORDER BY k), '{}') FROM t WHERE n + 0 > 0"
+
+
+class Expected(NamedTuple):
+    """The answer to CONTENTS, and the bounds of each row's counter."""
+
+    contents: list[int]
+    least: Counter[int]
+    most: Counter[int]
 
 
 class Load:
@@ -40,6 +55,16 @@ class Load:
                 self.sent[key] += 1
                 db.execute(f"UPDATE t SET n = n + 1 WHERE k = {key}")
                 self.answered[key] += 1
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
+            writer = pool.submit(self.run)
+            stack.callback(self.stop.set)
+            yield
+        writer.result()
+        print(f"{self.answered.total()} of {self.sent.total()} updates were answered", flush=True)
+        check(self.answered.total() > 0, "updates went on")
 
 
 @contextlib.contextmanager
@@ -61,12 +86,19 @@ def start_node(cluster: Meridian, node: int) -> str:
     return url
 
 
-def fill(url: str, rows: int, shards: int) -> None:
+def fill(url: str, rows: int, shards: int) -> list[int]:
     sql(url, "CREATE EXTENSION pgcrypto", "CREATE TABLE t (k int PRIMARY KEY, n int, body bytea)")
     split(url, "t", range(0, rows, rows // shards))
     for first in range(0, rows, ROWS_AT_ONCE):
         keys = f"generate_series({first}, {min(rows, first + ROWS_AT_ONCE) - 1}) k"
         sql(url, f"INSERT INTO t SELECT k, 0, gen_random_bytes(1000) FROM {keys}")
+    return list(sql(url, CONTENTS))
+
+
+def back_up(url: str, place: str, kind: str) -> None:
+    with step(f"{kind} backup"), psycopg.connect(url, autocommit=True) as db:
+        made = db.execute(f"BACKUP DATABASE defaultdb INTO '{place}'").fetchall()[0]
+        check(kind in made, f"the backup is {kind}: {made}")
 
 
 def restart_each(cluster: Meridian) -> None:
@@ -78,79 +110,100 @@ def restart_each(cluster: Meridian) -> None:
 
 
 def replace_third(cluster: Meridian) -> None:
-    cluster.urls[2] = start_node(cluster, 3)
     cluster.end("node2")
     shutil.rmtree(cluster.folder / "node2")
+    cluster.urls[2] = start_node(cluster, 3)
     run(cluster.binary, "node", "decommission", "--host", cluster.at(PEERS, 0), "--node", "3", "--yes")
 
 
 def restore_with_kill(cluster: Meridian, place: str, rows: int) -> None:
-    url, job = cluster.urls[0], "FROM meridian.jobs WHERE description LIKE 'RESTORE%'"
+    url, job = cluster.urls[0], "FROM meridian.jobs WHERE kind = 'restore'"
+    # Without a rest, a small restore would end before the kill.
+    sql(cluster.urls[1], "SET CLUSTER SETTING schema_changes.rest = '3s'", "SELECT pg_sleep(2)")
     with ThreadPoolExecutor() as pool:
         client = pool.submit(sql, cluster.urls[1], f"RESTORE DATABASE defaultdb FROM '{place}' INTO copy")
-        is_under_way = f"SELECT rows_done >= {rows // 4} {job}"
+        is_under_way = f"SELECT rows_done >= {rows // 3} {job}"
         until("a part is restored", lambda: client.done() or sql(url, is_under_way), PATIENCE_SECONDS)
         cluster.end("node1")
         check(isinstance(client.exception(), psycopg.OperationalError), f"the kill came first: {client.exception()}")
-    start_node(cluster, 1)
+    sql(start_node(cluster, 1), "SET CLUSTER SETTING schema_changes.rest = DEFAULT")
     until("the restore ends", lambda: sql(url, f"SELECT state IN ('succeeded', 'failed') {job}"), PATIENCE_SECONDS)
+    check(sql(url, f"SELECT state = 'succeeded' {job}"), f"the restore succeeds: {sql(url, f'SELECT error {job}')}")
+    logs = (log.read_text() for log in cluster.folder.glob("node*.log"))
+    check(any("a restore goes on from its checkpoint" in log for log in logs), "the restore has kept its rows")
 
 
-def compare(url: str, contents: list[int], least: Counter[int], most: Counter[int]) -> None:
-    check(sql(url, CONTENTS) == contents, "all rows are as they were loaded")
-    check(least <= Counter(dict(sql(url, COUNTERS))) <= most, "each answered update is there once")
+def compare(url: str, expected: Expected) -> None:
+    check(sql(url, CONTENTS) == expected.contents, "all rows are as they were loaded")
+    check(expected.least <= Counter(dict(sql(url, COUNTERS))) <= expected.most, "each answered update is there once")
     sql(url, "SELECT meridian.check_table('t')")
 
 
-def drill(cluster: Meridian, rows: int, shards: int) -> None:
-    url, place, load = cluster.urls[0], f"file://{cluster.folder}/backups", Load(cluster, rows)
-    (cluster.folder / "backups").mkdir()
+def compare_twice(url: str, expected: Expected) -> None:
+    with step("comparison"):
+        compare(url, expected)
+    # The period is raised again, because the comparison's own scans take longer.
+    sql(url, "SET CLUSTER SETTING gc.ttl = '10s'", "SELECT pg_sleep(30)", "SET CLUSTER SETTING gc.ttl = DEFAULT")
+    with step("comparison after gc.ttl"):
+        compare(url, expected)
+
+
+@contextlib.contextmanager
+def small_nodes(port: int) -> Iterator[Meridian]:
+    with Meridian(port) as cluster:
+        cluster.variables = dict.fromkeys(range(4), VARIABLES)
+        try:
+            # This turns off the cache of results, which would answer the second comparison.
+            start(cluster, 3)
+            yield cluster
+        except Exception:
+            cluster.print_logs()
+            raise
+
+
+def keep_up(cluster: Meridian, place: str, rows: int, shards: int) -> Expected:
+    """Returns the rows of the last backup."""
+    url, load = cluster.urls[0], Load(cluster, rows)
     with step("load"):
-        fill(url, rows, shards)
-        contents = sql(url, CONTENTS)
-    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
-        writer = pool.submit(load.run)
-        stack.callback(load.stop.set)
-        with step("full backup"):
-            sql(url, f"BACKUP DATABASE defaultdb INTO '{place}'")
+        contents = fill(url, rows, shards)
+    with load.running():
+        back_up(url, place, "full")
         with step("index"):
             sql(url, "CREATE INDEX ON t (n, k)")
-        with step("incremental backup"):
-            least = load.answered.copy()
-            sql(url, f"BACKUP DATABASE defaultdb INTO '{place}'")
-            most = load.sent.copy()
         with step("restarts"):
             restart_each(cluster)
         with step("replacement"):
             replace_third(cluster)
-        with step("restore"):
-            restore_with_kill(cluster, place, rows)
-    writer.result()
-    check(least.total() > 0, "updates went on beside the backup")
-    for name in "comparison", "comparison after gc.ttl":
-        with step(name):
-            compare(url, contents, load.answered, load.sent)
-            compare(url.replace("defaultdb", "copy"), contents, least, most)
-        if name == "comparison":
-            # The comparison's own scans take longer than the short period.
-            sql(url, "SET CLUSTER SETTING gc.ttl = '10s'", "SELECT pg_sleep(45)", "SET CLUSTER SETTING gc.ttl = '25h'")
-    print(f"size: passed with {load.answered.total()} of {load.sent.total()} updates answered")
+        least = load.answered.copy()
+        back_up(url, place, "incremental")
+        most = load.sent.copy()
+    compare_twice(url, Expected(contents, load.answered, load.sent))
+    return Expected(contents, least, most)
+
+
+def restore(cluster: Meridian, place: str, rows: int, expected: Expected) -> None:
+    url, load = cluster.urls[0], Load(cluster, ROWS_A_MEGABYTE)
+    contents, copy = fill(url, load.rows, 1), url.replace("defaultdb", "copy")
+    with load.running(), step("restore"):
+        restore_with_kill(cluster, place, rows)
+    compare(url, Expected(contents, load.answered, load.sent))
+    until("the restored database is in force", lambda: sql(copy, "SELECT true"))
+    compare_twice(copy, expected)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--megabytes", type=int, default=4000)
+    parser.add_argument("--megabytes", type=int, default=4000, help="20 or more")
     parser.add_argument("--shards", type=int, default=2000)
     parser.add_argument("--port", type=int, default=16700, help="the first of 40 ports")
     options = parser.parse_args()
-    with Meridian(options.port) as cluster:
-        cluster.variables = {node: {"MERIDIAN_MEMORY_MB": "1024"} for node in range(4)}
-        cluster.start(3)
-        try:
-            drill(cluster, options.megabytes * ROWS_A_MEGABYTE, options.shards)
-        except Exception:
-            cluster.print_logs()
-            raise
+    rows = options.megabytes * ROWS_A_MEGABYTE
+    with tempfile.TemporaryDirectory(prefix="meridian-backups-") as folder:
+        with small_nodes(options.port) as cluster:
+            expected = keep_up(cluster, f"file://{folder}", rows, options.shards)
+        with small_nodes(options.port) as cluster:
+            restore(cluster, f"file://{folder}", rows, expected)
+    print("size: passed")
 
 
 if __name__ == "__main__":

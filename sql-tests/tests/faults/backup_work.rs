@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
+use meridian_sql_tests::{Cluster, connect, eventually};
 use tokio_postgres::Client;
 
 use super::backup::rows;
@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Three nodes with a table `t` of about 12 MB in four shards, and a location for backups.
 async fn start(name: &str) -> (Cluster, Client, String) {
-    let cluster = Cluster::start(ClusterKind::Processes, name).await.without_limit();
+    let cluster = Cluster::start_with(name, &["--log", "warn,meridian_schema=info"]).await.without_limit();
     let place = cluster.data().join("backups");
     std::fs::create_dir_all(&place).unwrap();
     let client = connect(&cluster.url(0)).await.unwrap();
