@@ -325,14 +325,17 @@ pub(crate) fn shifted(
     }
 }
 
-/// Reads every record of every group.
+/// Reads every record of every group but the archived entries, which may be gigabytes and back no promise.
 pub(crate) fn verify(engine: &dyn Engine) -> Result<(), StorageError> {
     let mut cursor = engine.cursor(Family::Log, &Span::ALL);
     let mut more = cursor.first()?;
     while more {
         let key = cursor.key();
         Body::open(key, Bytes::copy_from_slice(cursor.value())).ok_or_else(|| corrupt(key))?;
-        more = cursor.next()?;
+        more = match local::group_of(key).ok().filter(|group| key == local::log_archive(*group)) {
+            Some(group) => cursor.seek(&local::log_entry(group, truncated(engine, group)?.next()))?,
+            None => cursor.next()?,
+        };
     }
     Ok(())
 }
@@ -438,6 +441,20 @@ mod tests {
         put(&mut batch, local::log_truncated(GROUP), |b| b.put_u64_le(4));
         engine.write(batch, Durability::Synced).unwrap();
         assert_eq!((load(&engine, GROUP).unwrap().archive, from(2)), (None, vec![]));
+    }
+
+    #[test]
+    fn a_start_verifies_only_the_entries_behind_the_archive() {
+        for (damaged, is_sound) in [(3, true), (4, false)] {
+            let engine = MemoryEngine::new();
+            let entries = (1..=5).map(|s| entry(s, Command::Noop)).collect();
+            let kept = Archive { after: Slot::new(1), through: Slot::new(3), bytes: 96 };
+            write(&engine, vec![Persist::Entries(entries), Persist::Archive(kept)]);
+            let mut batch = WriteBatch::new();
+            batch.put(Family::Log, local::log_entry(GROUP, Slot::new(damaged)), &b"damaged"[..]);
+            engine.write(batch, Durability::Synced).unwrap();
+            assert_eq!(verify(&engine).is_ok(), is_sound);
+        }
     }
 
     #[test]
