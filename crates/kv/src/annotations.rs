@@ -78,11 +78,21 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn remove(gateway: &Gateway, kind: Annotation, group: GroupId) -> Result<(), KvError> {
-    let key = kind.key(group);
+    remove_keys(gateway, vec![kind.key(group)]).await
+}
+
+/// Removes the notes of a group that a merge has ended.
+pub(crate) async fn forget(gateway: &Gateway, group: GroupId) -> Result<(), KvError> {
+    let kinds = [Annotation::Automatic, Annotation::Leader, Annotation::Scrub];
+    remove_keys(gateway, kinds.map(|kind| kind.key(group)).to_vec()).await
+}
+
+async fn remove_keys(gateway: &Gateway, keys: Vec<Key>) -> Result<(), KvError> {
     let change = |stored: Vec<Option<Bytes>>| {
-        Ok(stored.iter().flatten().map(|_| KvWrite { key: key.clone(), value: None }).collect())
+        let present = keys.iter().zip(stored).filter(|(_, value)| value.is_some());
+        Ok(present.map(|(key, _)| KvWrite { key: key.clone(), value: None }).collect())
     };
-    gateway.update(vec![key.clone()], change).await
+    gateway.update(keys.clone(), change).await
 }
 
 /// All annotations of one kind.

@@ -78,7 +78,7 @@ impl ClusterAdmin {
             loop {
                 let right = self.gateway.mapped_shard(key, &mut tries).await?;
                 if let Some(group) = sealed.filter(|group| *group != right.group()) {
-                    return annotations::remove(&self.gateway, Annotation::Automatic, group).await;
+                    return annotations::forget(&self.gateway, group).await;
                 }
                 if right.descriptor.span.start != *key {
                     return Ok(());

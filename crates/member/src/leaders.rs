@@ -86,7 +86,7 @@ impl Leading {
         if policies.is_empty() {
             return Ok(true);
         }
-        let shard = self.node.descriptors().into_iter().find(|d| d.group == group);
+        let shard = self.node.replica_status(group).map(|status| status.descriptor);
         let Some(Found::One(policy)) = shard.map(|d| policies.look(&d.span)) else { return Ok(false) };
         let Some(home) = &policy.home else { return Ok(true) };
         Ok(self.nodes.places().await?.iter().any(|info| info.node == to && info.region == *home))

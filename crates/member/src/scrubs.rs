@@ -18,6 +18,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// So new shards are not all read at once, and a shard with a replica that is away is not read again and again.
 const REST: Duration = Duration::from_secs(3_600);
 
+/// A pass reads the notes of all shards, so each led shard lengthens the pause between two passes by this much.
+const PAUSE_PER_SHARD: Duration = Duration::from_millis(10);
+
 /// True when a shard has no proof that is younger than `every`, or a difference was found after it.
 fn is_due(info: Option<&ScrubInfo>, every: Duration, now: Timestamp) -> bool {
     let proved =
@@ -28,10 +31,15 @@ fn is_due(info: Option<&ScrubInfo>, every: Duration, now: Timestamp) -> bool {
 /// Scrubs for as long as the node runs.
 pub(crate) async fn run(node: Arc<Node>, cluster: Arc<ClusterAdmin>, settings: Arc<ClusterSettings>) {
     let mut rests_since: BTreeMap<GroupId, Instant> = BTreeMap::new();
+    let mut passed = Instant::now();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         cluster.set_scrub_rate(settings.scrub_rate());
         let (every, now) = (Duration::from(settings.scrub_every()), Instant::now());
+        if now - passed < (PAUSE_PER_SHARD * rests_since.len() as u32).min(every) {
+            continue;
+        }
+        passed = now;
         let since = |group: GroupId| (group, rests_since.get(&group).copied().unwrap_or(now));
         rests_since = node.led_groups().into_iter().map(since).collect();
         let rested = rests_since.iter().filter(|(_, since)| now - **since >= REST.min(every));
