@@ -14,6 +14,7 @@
 mod autonomy;
 mod bootstrap;
 mod copies;
+mod countdown;
 mod give_up;
 mod global;
 mod goals;
@@ -38,6 +39,7 @@ mod versions;
 
 pub use bootstrap::{SYSTEM_GROUP, USER_GROUP, number, requests};
 pub use copies::{Copies, describe_logs};
+pub use countdown::Countdown;
 pub use member::{Member, MemberConfig};
 pub use meridian_kv::nodes::Decommissioned;
 pub use policy::REGIONS_TO_SURVIVE;

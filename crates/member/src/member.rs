@@ -103,6 +103,9 @@ pub struct Member {
     pub copies: Arc<Copies>,
     pub(crate) shard_map: Arc<ShardMap>,
     pub(crate) goals: Arc<crate::goals::Goals>,
+    /// The lost replicas that this node replaces as the placer, and as a node's successor.
+    pub(crate) mending: Arc<crate::Countdown>,
+    pub(crate) inheriting: Arc<crate::Countdown>,
     pub(crate) autonomy: Arc<crate::autonomy::Autonomy>,
     settings: Arc<ClusterSettings>,
     /// The outcome of reaching the cluster, once there is one.
@@ -240,6 +243,8 @@ impl Member {
             copies,
             shard_map: Arc::default(),
             goals: Arc::default(),
+            mending: Arc::default(),
+            inheriting: Arc::default(),
             settings,
             joined: tokio::sync::watch::Sender::new(None),
             long_statements: config.long_statements,
@@ -424,6 +429,7 @@ impl Member {
         let scrubbing = scrubs::run(self.node.clone(), cluster.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(scrubbing));
         let placing = Placing {
+            mending: self.mending.clone(),
             storage,
             copies: self.copies.clone(),
             node: self.node.clone(),
@@ -434,8 +440,13 @@ impl Member {
             settings: settings.clone(),
         };
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(placing.run()));
-        let succession =
-            succession::run(gateway.clone(), cluster.clone(), self.nodes.clone(), self.me.clone());
+        let succession = succession::run(
+            gateway.clone(),
+            cluster.clone(),
+            self.nodes.clone(),
+            self.me.clone(),
+            self.inheriting.clone(),
+        );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(succession));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(copies::watch(self.copies.clone())));
         tokio::spawn(

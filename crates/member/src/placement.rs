@@ -96,6 +96,7 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
 
 /// What a placer works with.
 pub(crate) struct Placing {
+    pub(crate) mending: Arc<crate::Countdown>,
     pub(crate) storage: Arc<crate::storage::Storage>,
     pub(crate) copies: Arc<crate::Copies>,
     pub(crate) node: Arc<Node>,
@@ -204,6 +205,7 @@ impl Placing {
             if !this.settings.places_replicas() || !this.node.leads(ROOT_GROUP) {
                 // What goes on stops, and is finished by the next one.
                 (placer, looked) = (None, Instant::now());
+                this.mending.note(0);
                 continue;
             }
             let now = Timestamp::from_nanos(begun.elapsed().as_nanos() as u64);
@@ -278,6 +280,8 @@ impl Placing {
             let votes_min = placer.known.votes(step.group).saturating_sub(1);
             self.start(placer, step, info, votes_min);
         }
+        let is_mending = placer.stops.values().any(|(step, _)| step.why == Why::Lost);
+        self.mending.note(if is_mending { placer.known.broken() as u64 } else { 0 });
         placer.is_sharing = !splits.is_empty() || !hand_overs.is_empty();
         placer.is_calm = !placer.is_sharing
             && placer.stops.is_empty()

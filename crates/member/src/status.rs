@@ -6,6 +6,7 @@ use meridian_storage::Space;
 use meridian_types::Span;
 
 use crate::Member;
+use crate::countdown::{REPLICAS_LEFT, SECONDS_LEFT};
 
 impl Member {
     /// Fills in the state of the store and the gateway, with the replicas that have keys in `within`.
@@ -39,6 +40,8 @@ impl Member {
         };
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
         status.links = node.links_status();
+        let (replicas, seconds) = self.mending.left().max(self.inheriting.left());
+        status.gauges.extend([(REPLICAS_LEFT.to_owned(), replicas), (SECONDS_LEFT.to_owned(), seconds)]);
         status.counters = node.counters().list();
         status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
         if let Some(site) = &self.site {

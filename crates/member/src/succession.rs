@@ -22,6 +22,8 @@ use meridian_types::NodeId;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::Countdown;
+
 /// How long a failed attempt is not repeated.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -57,11 +59,13 @@ pub(crate) async fn run(
     cluster: Arc<ClusterAdmin>,
     nodes: Arc<dyn NodeAdmin>,
     me: NodeAddress,
+    countdown: Arc<Countdown>,
 ) {
     let begun = Instant::now();
     let mut is_told = false;
     loop {
-        let pause = match succeed(&gateway, &cluster, &*nodes, &me, begun.elapsed() >= AWAY).await {
+        let pause = match succeed(&gateway, &cluster, &*nodes, &me, &countdown, begun.elapsed() >= AWAY).await
+        {
             Ok(displaced) if displaced.is_empty() => return,
             Ok(displaced) => {
                 for node in displaced.iter().filter(|_| !is_told) {
@@ -91,6 +95,7 @@ async fn succeed(
     cluster: &ClusterAdmin,
     nodes: &dyn NodeAdmin,
     me: &NodeAddress,
+    countdown: &Countdown,
     is_long: bool,
 ) -> Result<Vec<NodeId>, KvError> {
     let records = nodes::records(gateway).await?;
@@ -111,8 +116,10 @@ async fn succeed(
             address = me.address,
             "an earlier node was here, with another folder: its replicas are moved to this one"
         );
-        replace(gateway, cluster, earlier, me.node).await?;
+        replace(gateway, cluster, earlier, me.node, countdown).await?;
     }
+    // Another node may have finished what an earlier attempt left.
+    countdown.note(0);
     Ok(displaced)
 }
 
@@ -121,11 +128,13 @@ async fn replace(
     cluster: &ClusterAdmin,
     earlier: NodeId,
     me: NodeId,
+    countdown: &Countdown,
 ) -> Result<(), KvError> {
     loop {
         let shards = cluster.whole_map().await?;
         let has_it = |shard: &ShardDescriptor| shard.replicas.iter().any(|(node, _)| *node == earlier);
         let mut left: Vec<ShardDescriptor> = shards.into_iter().filter(has_it).collect();
+        countdown.note(left.len() as u64);
         if left.is_empty() {
             break;
         }
@@ -137,6 +146,7 @@ async fn replace(
         let groups: Vec<u64> = left.iter().map(|shard| shard.group.get()).collect();
         let take = |group| async move {
             cluster.move_replica(group, earlier, me).await?;
+            countdown.note(countdown.left().0.saturating_sub(1));
             tracing::info!(group, earlier = earlier.get(), "replica moved here");
             Ok::<(), KvError>(())
         };

@@ -272,6 +272,11 @@ impl Cluster {
         self.moving.len()
     }
 
+    /// The number of shards that have a quorum, and a replica on a lost node.
+    pub fn broken(&self) -> usize {
+        self.broken.len()
+    }
+
     /// Whether a node is there.
     pub fn state(&self, node: NodeId) -> NodeState {
         // A node that no report names may just have come.

@@ -333,10 +333,19 @@ impl AdminHandler for Admin {
             gauges: crate::expiries::gauges(self.peers.security(), &self.folder),
             ..NodeStatus::default()
         };
-        if let Some(running) = self.running.get() {
+        let Some(running) = self.running.get().cloned() else { return Ok(status) };
+        let is_long = within == Span::ALL;
+        let describe = move || {
             running.status(&mut status, &within);
+            status
+        };
+        if !is_long {
+            return Ok(describe());
         }
-        Ok(status)
+        // This thread also answers beats, which must not wait for the sizes of thousands of replicas.
+        tokio::task::spawn_blocking(describe)
+            .await
+            .map_err(|error| AdminError::Failed { detail: error.to_string() })
     }
 
     async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {

@@ -10,9 +10,10 @@ use hyper::Request;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use meridian_loops::listener::Listener;
+use meridian_member::Countdown;
 use meridian_member::health::Seen;
 use meridian_rpc::AdminClient;
-use meridian_rpc::admin::AdminError;
+use meridian_rpc::admin::{AdminError, NO_REPLICAS};
 use meridian_types::{NodeId, Span};
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 
 use crate::clocks::run_master;
 use crate::http::cluster_json;
+use crate::peers::{LONG_STATUS_TIMEOUT, await_status};
 use crate::{MasterOptions, ServerError, certificates, shutdown};
 
 /// The time in which a changed cluster setting reaches all nodes.
@@ -216,7 +218,7 @@ pub fn node_decommission(
 ) -> BoxFuture<'_, Result<(), ServerError>> {
     Box::pin(async move {
         let client = target.client(DEPARTURE_TIMEOUT)?;
-        let (mut told, mut has_warned, mut first) = (None, false, None);
+        let (mut told, mut has_warned, countdown) = (None, false, Countdown::default());
         loop {
             // The node may die while its replicas are moved.
             let losses =
@@ -236,23 +238,12 @@ pub fn node_decommission(
             }
             if told != Some(departure.replicas_left) {
                 let left = departure.replicas_left;
-                let (since, before) = *first.get_or_insert((std::time::Instant::now(), left));
-                let estimate =
-                    time_left(before.saturating_sub(left), since.elapsed(), left).unwrap_or_default();
+                countdown.note(left);
+                let estimate = Countdown::phrase(countdown.left().1);
                 println!("node {}: {left} replicas are to be moved still{estimate}", departure.node);
                 told = Some(departure.replicas_left);
             }
         }
-    })
-}
-
-/// The end of a line of progress, by the rate so far.
-fn time_left(moved: u64, took: Duration, left: u64) -> Option<String> {
-    let seconds = (took.as_secs() * left).checked_div(moved).filter(|seconds| *seconds > 0)?;
-    Some(if seconds < 120 {
-        format!(", in about {seconds} s")
-    } else {
-        format!(", in about {} min", seconds / 60)
     })
 }
 
@@ -322,7 +313,7 @@ pub(crate) async fn get_json(host: &str, path: &str) -> Option<Value> {
 pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let security = certificates::of_operator(target.certs.as_deref())?;
     let first = AdminClient::new(&target.host, &security, STATUS_TIMEOUT)?;
-    let status = first.node_status(Span::ALL).await?;
+    let status = first.node_status(NO_REPLICAS).await?;
     if status.cluster.is_none() {
         return Err(AdminError::NotInitialised.into());
     }
@@ -330,8 +321,11 @@ pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let nodes = first.join(request).await?.nodes;
     let security = &security;
     let ask = nodes.into_iter().map(|address| async move {
-        let status = match AdminClient::new(&address.address, security, STATUS_TIMEOUT) {
-            Ok(client) => client.node_status(Span::ALL).await.ok().filter(|s| s.node.node == address.node),
+        let status = match AdminClient::new(&address.address, security, LONG_STATUS_TIMEOUT) {
+            Ok(client) => {
+                let (asked, probe) = (client.node_status(Span::ALL), client.node_status(NO_REPLICAS));
+                await_status(address.node, STATUS_TIMEOUT, asked, probe).await
+            }
             Err(_) => None,
         };
         Seen { address, status }

@@ -17,7 +17,7 @@ use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::Mutex;
 
 use crate::peer::Peer;
-use crate::peers::{Peers, STATUS_TIMEOUT};
+use crate::peers::{Peers, STATUS_TIMEOUT, await_status};
 use crate::reports::Reported;
 
 /// [`NodeAdmin`] over the address book.
@@ -37,7 +37,7 @@ impl PeerNodes {
     async fn load(&self, node: NodeId) -> Option<NodeLoad> {
         let (peer, mut known) =
             (self.peer(node).ok()?, self.reported.lock().remove(&node).unwrap_or_default());
-        let mut status = answer_of(node, peer.node_report(known.number)).await?;
+        let mut status = answer_of(node, &peer, peer.node_report(known.number)).await?;
         if status.report.number != 0 {
             known.complete(&mut status);
             self.reported.lock().insert(node, known);
@@ -65,9 +65,10 @@ fn is_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
 /// A status that comes in time, and not from another node at the same address.
 async fn answer_of(
     node: NodeId,
+    peer: &Peer,
     asked: impl Future<Output = Result<NodeStatus, AdminError>>,
 ) -> Option<NodeStatus> {
-    tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?.ok().filter(|status| status.node.node == node)
+    await_status(node, STATUS_TIMEOUT, asked, peer.node_status(NO_REPLICAS)).await
 }
 
 fn unavailable(error: AdminError) -> KvError {
@@ -104,7 +105,7 @@ impl NodeAdmin for PeerNodes {
 
     async fn answers(&self, node: NodeId) -> Result<bool, KvError> {
         let Ok(peer) = self.peer(node) else { return Ok(false) };
-        Ok(answer_of(node, peer.node_status(NO_REPLICAS)).await.is_some())
+        Ok(answer_of(node, &peer, peer.node_status(NO_REPLICAS)).await.is_some())
     }
 
     async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
@@ -197,7 +198,7 @@ impl NodeAdmin for PeerNodes {
 
     async fn survey_round(&self, node: NodeId) -> Option<u64> {
         let peer = self.peer(node).ok()?;
-        answer_of(node, peer.node_status(NO_REPLICAS)).await?.survey_round
+        answer_of(node, &peer, peer.node_status(NO_REPLICAS)).await?.survey_round
     }
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {

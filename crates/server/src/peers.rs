@@ -5,15 +5,19 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use meridian_member::health::Seen;
-use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus};
+use meridian_rpc::admin::{AdminError, AdminHandler, NO_REPLICAS, NodeAddress, NodeStatus};
 use meridian_rpc::{AdminClient, LatencyTable, PeerEndpoint, Security};
 use meridian_types::{NodeId, Span};
 use parking_lot::RwLock;
+use tokio::time::{sleep, timeout};
 
 use crate::peer::{Distance, Peer};
 
 /// A status page waits this long for a node that does not answer.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The list of many thousand replicas may take this long, if their node answers shorter questions meanwhile.
+pub(crate) const LONG_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longer than a schema lease: publishing waits for transactions on older versions to end.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
@@ -161,10 +165,53 @@ impl Peers {
         let with_peer = |address: NodeAddress| self.peer(address.node).map(|peer| (address, peer));
         let nodes: Vec<(NodeAddress, Peer)> = self.addresses().into_iter().filter_map(with_peer).collect();
         nodes.into_iter().zip(std::iter::repeat(within)).map(|((address, peer), within)| async move {
-            let status = tokio::time::timeout(STATUS_TIMEOUT, peer.node_status(within)).await;
-            // Another node may answer at the address.
-            let is_it = |status: &NodeStatus| status.node.node == address.node;
-            Seen { status: status.ok().and_then(Result::ok).filter(is_it), address }
+            let (asked, probe) = (peer.node_status(within), peer.node_status(NO_REPLICAS));
+            Seen { status: await_status(address.node, STATUS_TIMEOUT, asked, probe).await, address }
         })
+    }
+}
+
+/// Waits for a status. A node counts as silent after `patience`, unless it answers the `probe`, which is sent when the
+/// status is late. Otherwise the placer would take a node with very many replicas for lost.
+pub(crate) async fn await_status(
+    node: NodeId,
+    patience: Duration,
+    asked: impl Future<Output = Result<NodeStatus, AdminError>>,
+    probe: impl Future<Output = Result<NodeStatus, AdminError>>,
+) -> Option<NodeStatus> {
+    let give_up = async {
+        sleep(patience / 2).await;
+        let (answer, ()) = tokio::join!(timeout(patience / 2, probe), sleep(patience / 2));
+        if matches!(answer, Ok(Ok(_))) {
+            sleep(LONG_STATUS_TIMEOUT.saturating_sub(patience)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        // Another node may answer at the address.
+        status = asked => status.ok().filter(|status| status.node.node == node),
+        () = give_up => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_status_is_awaited_while_its_node_answers() {
+        let node = NodeStatus::default().node.node;
+        let after = |millis| async move {
+            sleep(Duration::from_millis(millis)).await;
+            Ok(NodeStatus::default())
+        };
+        for (asked, probe, is_seen) in
+            [(900, 900, true), (3_000, 10, true), (3_000, 900, false), (9_000, 10, false)]
+        {
+            assert_eq!(
+                await_status(node, STATUS_TIMEOUT, after(asked), after(probe)).await.is_some(),
+                is_seen
+            );
+        }
     }
 }
