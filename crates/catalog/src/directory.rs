@@ -2,7 +2,7 @@
 //!
 //! Names are kept as hashes, so an answer may include descriptors that do not hold the name. It never lacks one.
 
-use rpds::RedBlackTreeSetSync;
+use rpds::{HashTrieMapSync, RedBlackTreeSetSync};
 
 use crate::derived_oids::{default_oid, interleave_name, interleave_oid, primary_key_oid, rule_oid};
 use crate::descriptor::{TableDesc, TableRef};
@@ -10,26 +10,55 @@ use crate::ids::{ColumnId, ObjectId, TableId};
 use crate::object::Object;
 use crate::objects::{derived_oid, identity_sequences};
 use crate::row_type;
-use crate::snapshot::CatalogSnapshot;
+use crate::snapshot::{CatalogSnapshot, count_visit};
 
-/// Pairs of an oid or a hashed name, and the id of its descriptor.
+/// An entry is an oid or a hashed name. Invariant: both fields have the same pairs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Directory(RedBlackTreeSetSync<(u32, u32)>);
+pub(crate) struct Directory {
+    /// Each entry with the id of its descriptor.
+    pairs: RedBlackTreeSetSync<(u32, u32)>,
+    /// The entries of each descriptor, ascending.
+    entries: HashTrieMapSync<u32, Box<[u32]>>,
+}
+
+/// The entries of `one` that the ascending `other` lacks.
+fn lacking(one: &[u32], other: &[u32]) -> impl Iterator<Item = u32> {
+    one.iter().copied().filter(|entry| other.binary_search(entry).is_err())
+}
 
 impl Directory {
-    pub(crate) fn insert(&mut self, id: u32, entries: Vec<u32>) {
-        entries.into_iter().for_each(|entry| self.0.insert_mut((entry, id)));
+    /// Replaces a descriptor's entries. Most stay in a change, and each write copies a path of the tree.
+    pub(crate) fn set(&mut self, id: u32, mut entries: Vec<u32>) {
+        entries.sort_unstable();
+        entries.dedup();
+        let known = self.of(id).to_vec();
+        for entry in lacking(&known, &entries) {
+            count_visit();
+            self.pairs.remove_mut(&(entry, id));
+        }
+        for entry in lacking(&entries, &known) {
+            count_visit();
+            self.pairs.insert_mut((entry, id));
+        }
+        if entries.is_empty() {
+            self.entries.remove_mut(&id);
+        } else if entries != known {
+            self.entries.insert_mut(id, entries.into());
+        }
     }
 
-    pub(crate) fn remove(&mut self, id: u32, entries: Vec<u32>) {
-        for entry in entries {
-            self.0.remove_mut(&(entry, id));
-        }
+    fn of(&self, id: u32) -> &[u32] {
+        self.entries.get(&id).map_or(&[], |entries| &entries[..])
+    }
+
+    /// The entries that a descriptor has here, and not in `other`.
+    pub(crate) fn beyond(&self, other: &Directory, id: u32) -> impl Iterator<Item = u32> {
+        lacking(self.of(id), other.of(id))
     }
 
     /// The ids of the descriptors that hold an entry, ascending.
     pub(crate) fn holders(&self, entry: u32) -> impl Iterator<Item = u32> {
-        self.0.range((entry, 0)..=(entry, u32::MAX)).map(|(_, id)| *id)
+        self.pairs.range((entry, 0)..=(entry, u32::MAX)).map(|(_, id)| *id)
     }
 }
 

@@ -16,6 +16,9 @@ use crate::statistics::TableStatistics;
 use crate::store::Descriptor;
 use crate::types::names_user_type;
 
+/// An id with its next descriptor and statistics.
+type Replacement = (u32, Option<Descriptor>, Option<Arc<TableStatistics>>);
+
 impl CatalogSnapshot {
     /// A snapshot of descriptors.
     pub(crate) fn of(
@@ -40,13 +43,28 @@ impl CatalogSnapshot {
         snapshot
     }
 
-    /// The snapshot of another version, in which these descriptors are others, or gone, with their statistics.
-    pub(crate) fn changed(
-        &self,
-        version: u64,
-        read_at: Timestamp,
-        next: Vec<(u32, Option<Descriptor>, Option<Arc<TableStatistics>>)>,
-    ) -> Self {
+    /// A snapshot in which these descriptors are others, or gone. No plan's reads hold in it, which suits drafts.
+    pub(crate) fn changed(&self, version: u64, read_at: Timestamp, next: Vec<Replacement>) -> Self {
+        CatalogSnapshot { origin: Stamp::next(), ..self.replaced(version, read_at, next).0 }
+    }
+
+    /// The same for a committed version. Plans stay valid unless they have read what differs.
+    pub(crate) fn committed(&self, version: u64, read_at: Timestamp, next: Vec<Replacement>) -> Self {
+        let (mut snapshot, outdated) = self.replaced(version, read_at, next);
+        let (stamp, mut slots) = (Stamp::next(), BTreeSet::new());
+        for id in outdated {
+            for (one, other) in [(self, &snapshot), (&snapshot, self)] {
+                // An entry that stays still leads to the same id, and reading that descriptor is a topic of its own.
+                let entries = one.directory.beyond(&other.directory, id).map(Topic::Entry);
+                slots.extend(one.topics_of(id).into_iter().chain(entries).map(Topic::slot));
+            }
+        }
+        slots.into_iter().for_each(|slot| snapshot.topics.set(slot, stamp));
+        snapshot
+    }
+
+    /// Returns the snapshot with its old topics, and the ids whose changes concern plans.
+    fn replaced(&self, version: u64, read_at: Timestamp, next: Vec<Replacement>) -> (Self, BTreeSet<u32>) {
         let mut snapshot =
             CatalogSnapshot { version, read_at, users: OnceLock::new(), recent: None, ..self.clone() };
         let (stamp, mut ids, mut harmless) = (Stamp::next(), Vec::new(), BTreeSet::new());
@@ -65,8 +83,9 @@ impl CatalogSnapshot {
             }
         }
         for (id, descriptor, statistics) in next {
-            if let Some(descriptor) = descriptor {
-                snapshot.put(descriptor, stamp);
+            match descriptor {
+                Some(descriptor) => snapshot.put(descriptor, stamp),
+                None => snapshot.directory.set(id, Vec::new()),
             }
             if let Some(statistics) = statistics {
                 snapshot.statistics.insert_mut(TableId(id), statistics);
@@ -79,21 +98,16 @@ impl CatalogSnapshot {
         snapshot.resolve_types(&ids, stamp);
         snapshot.users = self.all_users().changed(self, &snapshot, &ids).into();
 
-        let mut slots = BTreeSet::new();
         for id in ids {
             if outdated.contains(&id) {
                 snapshot.plans_version = version;
-                for catalog in [self, &snapshot] {
-                    slots.extend(catalog.topics_of(id).into_iter().map(Topic::slot));
-                }
             } else if let Some(known) = self.planning_statistics(TableId(id))
                 && snapshot.table(TableId(id)).is_some()
             {
                 snapshot.planned_with.insert_mut(TableId(id), known.clone());
             }
         }
-        slots.into_iter().for_each(|slot| snapshot.topics.set(slot, stamp));
-        snapshot
+        (snapshot, outdated)
     }
 
     /// The oldest statistics that a current plan may have used.
@@ -121,11 +135,11 @@ impl CatalogSnapshot {
 
     /// The questions whose answers may include a descriptor.
     fn topics_of(&self, id: u32) -> Vec<Topic<'_>> {
-        let mut topics = vec![Topic::Everything, Topic::Entry(id)];
+        let [own, array] = self.type_oids(id).map(Topic::Entry);
+        let mut topics = vec![Topic::Everything, own, array];
         topics.extend(self.groups_of(id).into_iter().map(Topic::Members));
         if let Some(table) = self.tables.get(&TableId(id)) {
             topics.extend(names_of(table).map(|(name, _)| Topic::Name(table.schema.0, name)));
-            topics.extend(directory::of_table(table).into_iter().map(Topic::Entry));
             topics.extend(table.references().iter().map(|reference| Topic::Users(reference.to.0.0)));
             topics.extend(table.scaffold.as_ref().map(|_| Topic::Scaffolds));
             // The plan of a partitioned table may reach a partition that planning has not looked at.
@@ -134,7 +148,6 @@ impl CatalogSnapshot {
             topics.extend(above.map(|table| Topic::Entry(table.id.0)));
         } else if let Some(object) = self.object(ObjectId(id)) {
             topics.push(Topic::Name(object.head().schema.0, &object.head().name));
-            topics.extend(directory::of_object(object).into_iter().map(Topic::Entry));
             topics.extend(object.references().iter().map(|reference| Topic::Users(reference.to.0.0)));
             topics.extend(match object.space() {
                 Space::Publications => Some(Topic::Publications),
@@ -214,8 +227,9 @@ impl CatalogSnapshot {
             }
             Descriptor::Table(t) => {
                 t.assert_invariants();
+                self.directory
+                    .set(id, if t.dropped_at.is_none() { directory::of_table(&t) } else { Vec::new() });
                 if t.dropped_at.is_none() {
-                    self.directory.insert(t.id.0, directory::of_table(&t));
                     let names = &mut self.names_in(t.schema.0).relations;
                     names_of(&t).for_each(|(name, named)| names.insert_mut(name.to_owned(), named));
                 }
@@ -257,7 +271,7 @@ impl CatalogSnapshot {
                     | Space::TextSearch(_)
                     | Space::Collations => {}
                 }
-                self.directory.insert(o.id().0, directory::of_object(&o));
+                self.directory.set(id, directory::of_object(&o));
                 self.objects.insert_mut(o.id(), o);
             }
         }
@@ -265,6 +279,7 @@ impl CatalogSnapshot {
         self.revisions.set(id, stamp);
     }
 
+    /// Leaves the entries of the directory, which the caller replaces.
     fn remove(&mut self, id: u32) {
         self.revisions.remove(id);
         for group in self.groups_of(id) {
@@ -291,7 +306,6 @@ impl CatalogSnapshot {
                 self.interleaved.remove_mut(&(interleave.parent, table.id));
             }
             if table.dropped_at.is_none() {
-                self.directory.remove(id, directory::of_table(&table));
                 let names = &mut self.names_in(table.schema.0).relations;
                 for (name, _) in names_of(&table) {
                     names.remove_mut(name);
@@ -301,7 +315,6 @@ impl CatalogSnapshot {
         }
         if let Some(object) = self.object(ObjectId(id)).cloned() {
             self.objects.remove_mut(&object.id());
-            self.directory.remove(id, directory::of_object(&object));
             let names = self.names_in(object.head().schema.0);
             match object.space() {
                 Space::Relations => {

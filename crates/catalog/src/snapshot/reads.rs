@@ -95,7 +95,7 @@ impl CatalogReads {
             && self.derived.iter().all(|reads| reads.hold_in(catalog))
     }
 
-    /// Counts the descriptors and roles that this thread has looked up, listed or loaded. Tests bound costs by it.
+    /// Counts the descriptors, roles and directory entries that this thread has visited. Tests bound costs by it.
     pub fn visits() -> u64 {
         VISITS.get()
     }

@@ -194,7 +194,7 @@ async fn derive(
             *statistics = Some(Arc::new(whole));
         }
     }
-    let mut snapshot = known.changed(version, txn.read_timestamp().unwrap_or(Timestamp::ZERO), next);
+    let mut snapshot = known.committed(version, txn.read_timestamp().unwrap_or(Timestamp::ZERO), next);
     snapshot.recent = Some(Arc::new(recent));
     if changes_roles {
         snapshot = snapshot.with_roles(read_roles(txn, known.roles(), changed.roles).await?);

@@ -179,7 +179,7 @@ impl CatalogStore {
             let is_table = matches!(descriptor, Some(Descriptor::Table(_)));
             next.push((id, descriptor, known.shared_statistics(TableId(id)).filter(|_| is_table)));
         }
-        let mut snapshot = known.changed(stored.version, read_at, next);
+        let mut snapshot = known.committed(stored.version, read_at, next);
         snapshot.recent = Some(Arc::new(changes));
         Some((stored, snapshot))
     }
