@@ -108,9 +108,9 @@ struct VersionRecord {
     valid_from: u64,
     #[prost(fixed64, tag = "3")]
     before: u64,
-    /// What the last versions have changed, the oldest first.
-    #[prost(message, repeated, tag = "4")]
-    changes: Vec<ChangesRecord>,
+    /// What the last versions have changed, the oldest first. Each is an encoded [`ChangesRecord`].
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    changes: Vec<Bytes>,
     #[prost(bool, tag = "5")]
     logs_changes: bool,
     /// Absent before cluster version 4.
@@ -301,23 +301,35 @@ pub(crate) fn encode_version(v: CatalogVersion, changes: &Changes) -> Bytes {
         version: v.version,
         valid_from: v.valid_from.as_nanos(),
         before: v.before.as_nanos(),
-        changes: changes.collect(),
+        changes: changes.map(|record| record.encode_to_vec().into()).collect(),
         logs_changes: v.logs_changes,
         cluster: (v.cluster != Version::FIRST).then_some(v.cluster.get()),
     };
     record.encode_to_vec().into()
 }
 
+impl VersionRecord {
+    fn head(&self) -> CatalogVersion {
+        CatalogVersion {
+            version: self.version,
+            valid_from: Timestamp::from_nanos(self.valid_from),
+            before: Timestamp::from_nanos(self.before),
+            logs_changes: self.logs_changes,
+            cluster: self.cluster.map_or(Version::FIRST, Version::new),
+        }
+    }
+}
+
+/// Leaves the changes encoded, because each statement of a migration reads the version.
+pub(crate) fn decode_version_alone(bytes: Bytes) -> Result<CatalogVersion, CodecError> {
+    Ok(VersionRecord::decode(bytes)?.head())
+}
+
 pub(crate) fn decode_version(bytes: &[u8]) -> Result<(CatalogVersion, Changes), CodecError> {
-    let record = VersionRecord::decode(bytes)?;
-    let version = CatalogVersion {
-        version: record.version,
-        valid_from: Timestamp::from_nanos(record.valid_from),
-        before: Timestamp::from_nanos(record.before),
-        logs_changes: record.logs_changes,
-        cluster: record.cluster.map_or(Version::FIRST, Version::new),
-    };
-    Ok((version, Changes(record.changes.into_iter().map(|c| (c.version, c.ids)).collect())))
+    let record = VersionRecord::decode(Bytes::copy_from_slice(bytes))?;
+    let changes =
+        record.changes.iter().map(|bytes| ChangesRecord::decode(&bytes[..]).map(|c| (c.version, c.ids)));
+    Ok((record.head(), Changes(changes.collect::<Result<_, _>>()?)))
 }
 
 /// A stored descriptor whose timestamps are clamped to `now`.

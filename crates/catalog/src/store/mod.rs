@@ -168,7 +168,11 @@ impl CatalogStore {
     /// The version at the transaction's snapshot; 0 before bootstrap.
     #[boxed]
     pub async fn version(txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
-        Ok(Self::read_version(txn, Locking::SHARED).await?.0)
+        let key = SystemKey::CatalogVersion.encode();
+        let Some(bytes) = txn.get(key.clone(), Locking::SHARED).await? else {
+            return Ok(CatalogVersion::default());
+        };
+        codec::decode_version_alone(bytes).map_err(|e| corrupt(&key, &e))
     }
 
     /// Locks the version record, so that no other change commits before `txn` ends.
@@ -229,7 +233,7 @@ impl CatalogStore {
             let page = kv.changes(request).await?;
             for change in page.changes {
                 let Some(value) = change.value else { continue };
-                let (stored, _) = codec::decode_version(&value).map_err(|e| corrupt(&key, &e))?;
+                let stored = codec::decode_version_alone(value).map_err(|e| corrupt(&key, &e))?;
                 moments.push(change.at.max(stored.valid_from.prev()));
             }
             place = page.seen;

@@ -52,9 +52,8 @@ pub fn masked(sql: &str) -> Option<String> {
 /// The text decides, not the parsed statement, because passwords also stand in statements that do not parse, in bodies
 /// of DO blocks and in connection strings.
 pub fn without_passwords(sql: &str) -> Cow<'_, str> {
-    let contains =
-        |word: &&str| sql.as_bytes().windows(word.len()).any(|w| w.eq_ignore_ascii_case(word.as_bytes()));
-    let has_word = NEAR_PASSWORDS.iter().any(contains);
+    let lower = sql.to_ascii_lowercase();
+    let has_word = NEAR_PASSWORDS.iter().any(|word| lower.contains(word));
     // A URL has credentials before an `@`, or among its parameters.
     let has_credentials = |after_scheme: &str| {
         after_scheme.chars().take_while(|c| !c.is_whitespace()).any(|c| matches!(c, '@' | '?'))
