@@ -64,7 +64,10 @@ impl CatalogSnapshot {
     pub fn unflagged_tables(&self) -> Vec<&TableRef> {
         let is_settled =
             |t: &&TableRef| t.row_region.is_some() && t.scaffold.is_none() && t.successor.is_none();
-        self.tables().filter(is_settled).filter(|table| !self.unflagged_keys(table).is_empty()).collect()
+        self.placed_tables()
+            .filter(is_settled)
+            .filter(|table| !self.unflagged_keys(table).is_empty())
+            .collect()
     }
 }
 

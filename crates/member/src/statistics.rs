@@ -37,8 +37,11 @@ pub(crate) async fn fetch(gateway: Gateway, catalog: Arc<CatalogCache>, node: Ar
             continue;
         }
         let snapshot = catalog.latest();
-        let tables: Vec<_> =
-            snapshot.tables().filter(|t| snapshot.regions_of(t).is_some()).cloned().collect();
+        let tables: Vec<_> = snapshot
+            .regional_databases()
+            .flat_map(|database| snapshot.database_tables(database.id))
+            .cloned()
+            .collect();
         let mut is_whole = true;
         for table in &tables {
             is_whole &= matches!(

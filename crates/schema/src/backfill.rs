@@ -71,18 +71,8 @@ async fn spans_of(
 }
 
 async fn by_shard(services: &DdlServices, all: Span) -> Result<Vec<Span>> {
-    let shards = services.cluster.shards().await.map_err(sql_error)?;
-    let mut spans: Vec<Span> = shards
-        .into_iter()
-        .map(|s| Span::new(s.start, s.end).intersect(&all))
-        .filter(|s| !s.is_empty())
-        .collect();
-    spans.sort_unstable_by(|a, b| a.start.cmp(&b.start));
-    // During a split or a merge the shard list may have gaps or overlaps. Fall back to a single span then.
-    let is_whole = spans.first().is_some_and(|s| s.start == all.start)
-        && spans.last().is_some_and(|s| s.end == all.end)
-        && spans.windows(2).all(|w| w[0].end.as_ref() == Some(&w[1].start));
-    Ok(if is_whole { spans } else { vec![all] })
+    let shards = services.cluster.holders(all, true).await.map_err(sql_error)?;
+    Ok(shards.into_iter().map(|shard| shard.span).collect())
 }
 
 /// The table's row count, for progress reports. Unknown for a large table without statistics.

@@ -164,7 +164,10 @@ impl Made<'_> {
                         == (new.head().schema, &new.head().name, new.space())
                         && o.unique_name() == new.unique_name()
                 };
-                self.after.objects().find(is_it).map(Object::id)
+                self.after
+                    .objects_with(meridian_catalog::directory::of_name(&new.head().name))
+                    .find(is_it)
+                    .map(Object::id)
             }
             Ddl::RenameSchema { schema, .. } => Some(schema.id.into()),
             Ddl::Extensions { database, .. } => Some((*database).into()),

@@ -395,6 +395,7 @@ impl DdlServices {
             // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs
             // before cluster version 5.
             let mut kept: BTreeMap<(&str, bool), usize> = BTreeMap::new();
+            let mut expired = Vec::new();
             for job in over {
                 let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
                 let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
@@ -406,8 +407,11 @@ impl DdlServices {
                     {
                         continue;
                     }
-                    self.forget_job(job.id).await?;
+                    expired.push(job.id);
                 }
+            }
+            for some in expired.chunks(KEEP_MAX) {
+                self.forget_jobs(some).await?;
             }
             for job in &jobs {
                 if job.state == JobState::Paused && self.is_stranded(job) {
@@ -454,9 +458,11 @@ impl DdlServices {
         })
     }
 
-    async fn forget_job(&self, id: JobId) -> Result<()> {
+    async fn forget_jobs(&self, ids: &[JobId]) -> Result<()> {
         transact(&*self.kv, Attempts::ONCE, |txn| async move {
-            Job::delete(&*txn, id).await?;
+            for id in ids {
+                Job::delete(&*txn, *id).await?;
+            }
             txn.commit().await?;
             Ok(())
         })

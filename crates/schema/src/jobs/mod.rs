@@ -174,7 +174,8 @@ impl Running {
         match self.table().and_then(|id| catalog.table(id)) {
             Some(table) => catalog.is_confined(table),
             None => {
-                let mut regions = catalog.databases().filter_map(|database| database.notes.regions.as_ref());
+                let mut regions =
+                    catalog.regional_databases().filter_map(|database| database.notes.regions.as_ref());
                 regions.any(|regions| !regions.supers.is_empty())
                     && self.job().work == meridian_catalog::JobWork::Restore
             }

@@ -503,7 +503,8 @@ fn check_committed(site: &Site<'_>, host: &TableDesc) -> Result<(), Obstacle> {
     let is_key = |part: Part| host.foreign_keys.iter().any(|key| part == Part::Constraint(key.oid));
     // A function's body may call other functions, and read any table.
     let routines_agree = || {
-        let mut routines = own.objects().filter(|object| matches!(object, Object::Routine(_)));
+        let changed = own.changed_since(committed).into_iter().filter_map(|id| own.object(ObjectId(id)));
+        let mut routines = changed.filter(|object| matches!(object, Object::Routine(_)));
         !site.has_written(&meridian_keys::user_span())
             && routines
                 .all(|routine| routine.id().is_temporary() || committed.object(routine.id()) == Some(routine))

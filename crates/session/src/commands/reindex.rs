@@ -44,7 +44,10 @@ pub(super) async fn rebuild(
 fn covered_parents(catalog: &CatalogSnapshot, rebuilt: &[(TableId, IndexId)]) -> Vec<(TableId, IndexId)> {
     let rebuilt: BTreeSet<_> = rebuilt.iter().collect();
     let mut covered = Vec::new();
-    for parent in catalog.tables().filter(|table| table.partitioning.is_some()) {
+    let parent_of = |id: &TableId| Some(catalog.table(*id)?.partition.as_ref()?.parent);
+    let above: BTreeSet<_> =
+        rebuilt.iter().flat_map(|(id, _)| std::iter::successors(parent_of(id), parent_of)).collect();
+    for parent in above.into_iter().filter_map(|id| catalog.table(id)) {
         for index in parent.indexes.iter().filter(|i| !i.expressions.is_empty() || i.predicate.is_some()) {
             let leaves = catalog.partition_tree(parent.id).into_iter().filter(|t| t.partitioning.is_none());
             let parts: Vec<_> = leaves

@@ -185,7 +185,9 @@ impl DdlBinder<'_> {
             });
             Sql { text: sql.text.clone(), refs: refs.collect(), ..Sql::default() }
         };
-        for object in self.ctx.snapshot.objects() {
+        let users: std::collections::BTreeSet<_> =
+            self.ctx.snapshot.users(table.id.into()).iter().map(|user| user.from.0).collect();
+        for object in users.into_iter().filter_map(|id| self.ctx.snapshot.object(id)) {
             let Object::Statistics(source) = object else { continue };
             if source.table != table.id {
                 continue;
