@@ -30,6 +30,9 @@ const STATEMENTS: &[&str] = &[
     "alter type s1.e add value 'b'",
     "alter schema s2 rename to renamed",
     "analyze s1.t",
+    "create table new.copy (like new.t including all)",
+    "reindex table s1.t",
+    "begin; alter table s1.t add check (k > new.f()); commit",
     "truncate new.t",
     "create temp table x (e s1.e); drop table x",
     "create user newcomer in role staff",
@@ -89,6 +92,20 @@ async fn statements_visit_no_other_tenant() {
     let growing: Vec<_> =
         STATEMENTS.iter().zip(counts).filter(|(_, (few, many))| *many > few + MORE as u64 * 3 / 4).collect();
     assert!(growing.is_empty(), "{growing:?}");
+}
+
+#[tokio::test]
+async fn a_change_leaves_the_other_entries_of_its_table_alone() {
+    let world = World::new().await;
+    let (mut session, mut counts) = (world.session().await, Vec::new());
+    for width in [1, 200] {
+        let columns: Vec<_> = (0..width).map(|n| format!("c{n} int not null")).collect();
+        run(&mut session, &format!("create table t{width} ({})", columns.join(", "))).await;
+        let before = CatalogReads::visits();
+        run(&mut session, &format!("comment on table t{width} is 'wide'")).await;
+        counts.push(CatalogReads::visits() - before);
+    }
+    assert!(counts[1] < counts[0] + 200, "{counts:?}");
 }
 
 #[tokio::test]

@@ -17,9 +17,13 @@ async fn a_drop_is_one_job_and_one_version_once_the_gate_is_open() {
         run(&mut session, "insert into s1.t values (7)").await;
         run(&mut session, "drop table s0.t, s1.t, s2.t").await;
         let catalog = &world.factory.services().catalog;
-        let version = catalog.version();
+        catalog.refresh().await.unwrap();
+        let version = catalog.acquire().await.unwrap().snapshot().version();
         assert_eq!(settle(&world).await.len() as u64, jobs);
-        assert_eq!((catalog.version() - version, catalog.latest().dropped_tables().count()), (jobs, 0));
+        assert_eq!(
+            (catalog.latest().version() - version, catalog.latest().dropped_tables().count()),
+            (jobs, 0)
+        );
         run(&mut session, "undrop table s1.t").await;
         assert_eq!(value(&mut session, "select k from s1.t").await, "7");
     }

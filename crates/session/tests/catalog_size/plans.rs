@@ -13,6 +13,13 @@ const SCHEMA: &str = "create role app; create schema first; grant all on schema 
     create table keyless (k int); create view v as select k from t;
     create table p (k int, n int) partition by list (k); create table p1 partition of p for values in (1);
     insert into p values (1, 1); create table other (k int primary key, e e);
+    create function outer_f() returns int immutable language plpgsql as 'begin return f(1); end';
+    create function inlined() returns setof t stable language sql as 'select * from t';
+    create type pair as (a int); create sequence counter maxvalue 2 cycle; grant all on counter to app;
+    create table guarded as select 1 as k; alter table guarded enable row level security;
+    create policy own on guarded using (k = f(k)); create view over_guarded as table guarded;
+    create table above (k int primary key); create table below (k int primary key references above on delete cascade);
+    insert into above values (1); insert into below values (1);
     grant all on all tables in schema public to app";
 
 /// Statements, each with a change that gives it another answer.
@@ -43,6 +50,30 @@ const CONCERNED: &[(&str, &str)] = &[
     ("select * from p", "create table p2 partition of p default; insert into p values (2, 2)"),
     ("insert into p values (1, 1)", "create unique index on p1 (n)"),
     ("update p set n = 2", "alter table p1 add check (n < 2)"),
+    (
+        "insert into p1 values (1, 1)",
+        "create trigger g before insert on p for each row execute function refuse()",
+    ),
+    ("update p1 set k = 2", "alter table p detach partition p1"),
+    ("delete from p", "create publication part for table p1"),
+    ("delete from above", "create table lowest (k int references below); insert into lowest values (1)"),
+    ("select outer_f()", "create or replace function f(bigint) returns int immutable return 2"),
+    ("select outer_f()", "create function first.f(int) returns int immutable return 2"),
+    ("select f(1)", "revoke execute on function f from public"),
+    ("select * from inlined()", "alter table t enable row level security"),
+    ("select * from guarded", "alter policy own on guarded using (false)"),
+    ("select * from guarded", "create or replace function f(bigint) returns int immutable return 2"),
+    ("select * from over_guarded", "create role stranger; alter view over_guarded owner to stranger"),
+    ("select nextval('counter') > 0", "revoke all on counter from app"),
+    ("select '{a}'::e[]", "alter type e rename value 'a' to 'b'"),
+    ("select to_json('{(1)}'::pair[])", "alter type pair rename attribute a to b"),
+    ("select to_json('{(1)}'::keyless[])", "alter table keyless rename k to n"),
+    ("select 't_pkey'::regclass::text", "alter index t_pkey rename to renamed"),
+    (
+        "select e::text from t",
+        "create function g(e) returns text return 'x'; create cast (e as text) with function g(e)",
+    ),
+    ("select * from public.t", "alter schema public rename to former"),
 ];
 
 async fn application(world: &World) -> Session {
@@ -68,7 +99,7 @@ async fn warm(session: &mut Session, statement: &str) -> String {
 async fn plannings(root: &mut Session) -> String {
     value(
         root,
-        "select sum(plans) from pg_stat_statements where userid = 'app'::regrole having sum(plans) > 0",
+        "select sum(plans) from pg_stat_statements where query ~ '^(select|insert|update|delete)' and query !~ 'plans'",
     )
     .await
 }
