@@ -321,6 +321,11 @@ impl Session {
         let parsed = &self.past.with_moments(parsed);
         let begun = Instant::now();
         let snapshot = self.snapshot();
+        // A declared type may be older than the catalog. Looking it up also makes the plan depend on it.
+        let current = |ty: &DataType| {
+            ty.user_type().and_then(|_| snapshot.user_type(ty.oid())).unwrap_or_else(|| ty.clone())
+        };
+        let types: Vec<DataType> = types.iter().map(current).collect();
         let context = self.client.context(&self.txn);
         let settings = self.client.settings.lock().for_estimates();
         let (planned, defer, read, has_read_clock) =
@@ -328,7 +333,7 @@ impl Session {
                 let steering =
                     meridian_plan::Steering { values, are_values_final, settings: &settings, ..ctx.steering };
                 let planned = meridian_exec::plan_statement(
-                    &PlanContext { param_types: types, steering, ..ctx },
+                    &PlanContext { param_types: &types, steering, ..ctx },
                     parsed,
                 );
                 let mut planned = planned.map_err(|e| self.past.annotate(e))?;
@@ -341,7 +346,7 @@ impl Session {
                 ))
             })?;
         let point = CompiledPoint::new(&planned.plan, &snapshot)?;
-        let source = Some((parsed.clone(), types.to_vec()));
+        let source = Some((parsed.clone(), types));
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
         plan.profile = Some(context.profile.clone());
         (plan.read, plan.has_read_clock) = (read, has_read_clock);

@@ -133,6 +133,23 @@ async fn plans_follow_what_they_have_read_and_nothing_else() {
 }
 
 #[tokio::test]
+async fn plans_follow_the_declared_types_of_their_parameters() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, SCHEMA).await;
+    for (ty, change, input) in [
+        ("e", "alter type e add value 'b'", "b"),
+        ("e[]", "alter type e add value 'c'", "{c}"),
+        ("pair", "alter type pair add attribute b int", "(1,2)"),
+        ("keyless", "alter table keyless add n int", "(1,2)"),
+    ] {
+        run(&mut session, &format!("deallocate all; prepare q ({ty}) as select $1::text")).await;
+        run(&mut session, change).await;
+        assert_eq!(value(&mut session, &format!("execute q ('{input}')")).await, input);
+    }
+}
+
+#[tokio::test]
 async fn small_steps_of_statistics_add_up() {
     let world = World::new().await;
     let (mut root, mut versions) = (world.session().await, Vec::new());
