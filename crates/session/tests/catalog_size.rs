@@ -65,7 +65,10 @@ async fn add_tenants(session: &mut Session, count: usize) {
 async fn visits(tenants: usize) -> Vec<u64> {
     let world = World::new().await;
     let mut session = world.session().await;
+    let empty = world.kv.now().unwrap().latest();
     add_tenants(&mut session, tenants).await;
+    // The node keeps this snapshot. It is few versions away from the past below, but lacks all tenants.
+    world.factory.services().catalog.at(empty).await.unwrap();
     run(&mut session, "create publication p for table s0.t").await;
     run(&mut session, "select pg_create_logical_replication_slot('s', 'pgoutput')").await;
     let past = world.kv.now().unwrap().latest().as_nanos().to_string();

@@ -471,21 +471,18 @@ impl CatalogCache {
         let site = self.site();
         let (txn, CatalogVersion { version, .. }) = self.in_force_at(timestamp).await?;
         // A change of sites may have given a known version's number to other contents.
-        let nearest = self.unless_changed(&site, |state| {
+        let neighbours = self.unless_changed(&site, |state| {
             let history = self.history.lock();
             let known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);
-            known.min_by_key(|known| known.version().abs_diff(version)).cloned()
+            let earlier = known.clone().filter(|s| s.version() < version).max_by_key(|s| s.version());
+            let later = known.filter(|s| s.version() >= version).min_by_key(|s| s.version());
+            earlier.into_iter().chain(later).cloned().collect::<Vec<_>>()
         });
-        let snapshot = Arc::new(match nearest.flatten() {
-            Some(known) if known.version() == version => return Ok(known),
-            Some(known) if known.version() < version => CatalogStore::load_after(&*txn, &known).await?,
-            Some(known) => {
-                let options =
-                    ReadOnlyOptions { bound: ReadBound::At(known.read_at()), single_operation: false };
-                CatalogStore::load_before(&*txn, &known, &*self.kv.begin_read_only(options)).await?
-            }
-            None => CatalogStore::load(&*txn).await?,
-        });
+        let neighbours = neighbours.unwrap_or_default();
+        if let Some(known) = neighbours.iter().find(|known| known.version() == version) {
+            return Ok(Arc::clone(known));
+        }
+        let snapshot = Arc::new(CatalogStore::load_near(&*self.kv, &*txn, neighbours).await?);
         self.unless_changed(&site, |_| {
             let mut history = self.history.lock();
             history.retain(|s| s.version() != version);

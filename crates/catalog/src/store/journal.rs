@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::{SystemKey, TableId as KeyTableId};
-use meridian_kv_api::{KvTxn, KvWrite, Locking};
+use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Gate, Key, Span, Timestamp};
 use prost::Message;
 
@@ -80,6 +80,20 @@ impl Difference {
         Ok(txn.write(writes).await?)
     }
 
+    fn size(&self) -> u64 {
+        (self.ids.len() + self.roles.len()) as u64
+    }
+
+    /// The records to read on the way from `known` to an older version. `None` if the journal does not tell in time.
+    async fn back_to(kv: &dyn Kv, known: &CatalogSnapshot, older: u64) -> Option<Difference> {
+        let options = ReadOnlyOptions { bound: ReadBound::At(known.read_at()), single_operation: false };
+        let later = kv.begin_read_only(options);
+        let changed = Difference::between(&*later, known.recent.as_deref(), older, known.version());
+        let Difference { ids, roles } = tokio::time::timeout(PATIENCE, changed).await.ok()?.ok()??;
+        // The values in a descriptor can follow their type forwards only, so these are read again.
+        Some(Difference { ids: known.with_dependents(ids), roles })
+    }
+
     /// The changes after `older` up to `newer`, which `txn` sees. `None` if a version is not on record.
     async fn between(
         txn: &dyn KvTxn,
@@ -136,24 +150,39 @@ impl CatalogStore {
         Self::load(txn).await
     }
 
-    /// The same for a later snapshot `known`, whose version `later` sees.
+    /// The same from whichever of some earlier or later snapshots differs least.
     #[boxed]
-    pub(crate) async fn load_before(
+    pub(crate) async fn load_near(
+        kv: &dyn Kv,
         txn: &dyn KvTxn,
-        known: &CatalogSnapshot,
-        later: &dyn KvTxn,
+        neighbours: Vec<Arc<CatalogSnapshot>>,
     ) -> Result<CatalogSnapshot, CatalogError> {
         let (found, recent) = Self::read_version(txn, Locking::SHARED).await?;
-        assert!(found.version < known.version(), "the known snapshot is the later one");
-        let changed = Difference::between(later, known.recent.as_deref(), found.version, known.version());
-        if found.is_comparable(known)
-            && let Ok(Ok(Some(mut changed))) = tokio::time::timeout(PATIENCE, changed).await
-        {
-            // The values in a descriptor can follow their type forwards only, so these are read again.
-            changed.ids = known.with_dependents(changed.ids);
-            return derive(txn, known, changed, found.version, recent).await;
+        let mut neighbours: Vec<_> =
+            neighbours.into_iter().filter(|known| found.is_comparable(known)).collect();
+        neighbours.sort_by_key(|known| known.version().abs_diff(found.version));
+        let (mut best, mut least) = (None, u64::MAX);
+        for known in neighbours {
+            // Reading the journal that far would cost more than it can save.
+            if least <= known.version().abs_diff(found.version) {
+                break;
+            }
+            let changed = if known.version() <= found.version {
+                Difference::between(txn, Some(&recent), known.version(), found.version).await?
+            } else {
+                Difference::back_to(kv, &known, found.version).await
+            };
+            if let Some(changed) = changed
+                && changed.size() < least
+            {
+                least = changed.size();
+                best = Some((known, changed));
+            }
         }
-        Self::load(txn).await
+        match best {
+            Some((known, changed)) => derive(txn, &known, changed, found.version, recent).await,
+            None => Self::load(txn).await,
+        }
     }
 }
 
