@@ -73,6 +73,7 @@ where
             exchange.sink.fatal(&cancel.termination()).await;
             return Ending::Whole;
         }
+        input.set_copying(matches!(exchange.mode, Mode::CopySimple | Mode::CopyExtended));
         if exchange.mode == Mode::Streaming {
             match stream(input, exchange, &mut shutdown).await {
                 StreamEnd::Stream | StreamEnd::Session => continue,

@@ -20,6 +20,9 @@ const DATA_BYTES_MAX: usize = 2 * meridian_datum::large::LARGE_BYTES_MAX + MESSA
 /// A greater length is no length, as in PostgreSQL.
 const LENGTH_MAX: usize = (1 << 30) - 1;
 
+/// Messages of a COPY are joined up to this size.
+const JOINED_BYTES_MAX: usize = 64 << 10;
+
 /// Why there is no next message.
 pub(crate) enum FrameError {
     /// The inside of a message is wrong. Its frame was taken, so the stream is still in step.
@@ -38,11 +41,13 @@ pub(crate) struct Frames {
     refused: usize,
     /// The client's encoding.
     pub(crate) page: Option<&'static meridian_datum::CodePage>,
+    /// CopyData carries the rows of a COPY. In a replication stream each is a message of its own.
+    pub(crate) is_copying: bool,
 }
 
 impl Frames {
     pub(crate) fn new() -> Self {
-        Frames { refused: 0, page: None }
+        Frames { refused: 0, page: None, is_copying: false }
     }
 
     /// The next message of `buffer`, or `None` until more bytes arrive. Its bytes move to `frame`.
@@ -78,6 +83,9 @@ impl Frames {
         let tag = buffer[0];
         let bad_body = |error| FrameError::BadBody { tag, error };
         *frame = buffer.split_to(1 + length);
+        if tag == b'd' && self.is_copying {
+            join_copy_data(buffer, frame);
+        }
         if let Some(page) = self.page {
             *frame = crate::recode::incoming(page, std::mem::take(frame)).map_err(bad_body)?;
         }
@@ -98,9 +106,35 @@ impl Frames {
     }
 }
 
+/// Appends the CopyData that has arrived behind a frame. Many clients send a message for each row, and a session's work
+/// for a message costs more than that for its row.
+fn join_copy_data(buffer: &mut BytesMut, frame: &mut BytesMut) {
+    while let Some((&[b'd', length @ ..], rest)) = buffer.split_first_chunk::<5>()
+        && let Some(bytes) = (u32::from_be_bytes(length) as usize).checked_sub(4)
+        && let Some(data) = rest.get(..bytes).filter(|_| frame.len() + bytes <= JOINED_BYTES_MAX)
+    {
+        frame.extend_from_slice(data);
+        buffer.advance(5 + bytes);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_gets_the_whole_data_messages_that_have_arrived_as_one() {
+        for behind in [&b"c\0\0\0\x04"[..], b"d\0\0\0\x06c", b"d\0\0\0\x03", b"d\0", b""] {
+            for (is_copying, wanted) in [(true, &b"ab"[..]), (false, b"a")] {
+                let mut buffer = BytesMut::from(&b"d\0\0\0\x05ad\0\0\0\x04d\0\0\0\x05b"[..]);
+                buffer.extend_from_slice(behind);
+                let (mut frames, mut frame) = (Frames { is_copying, ..Frames::new() }, BytesMut::new());
+                let next = frames.next(&mut buffer, &mut frame);
+                assert!(matches!(next, Ok(Some(Message::CopyData(data))) if data == wanted));
+                assert_eq!(buffer == behind, is_copying);
+            }
+        }
+    }
 
     #[test]
     fn a_message_that_is_too_large_is_refused_and_skipped() {

@@ -15,6 +15,9 @@ const READ_AHEAD: usize = 64 << 10;
 /// The same for a subscriber that reports its status and does not read. It lasts for days at one report a second.
 const STREAM_READ_AHEAD: usize = 16 << 20;
 
+/// Room for one read of a COPY's data.
+const COPY_READ: usize = 32 << 10;
+
 /// A client that is told of the connection's end has this long to close its side.
 const FAREWELL: Duration = Duration::from_secs(2);
 
@@ -36,6 +39,11 @@ impl<R: AsyncRead + Unpin> Input<R> {
         self.frames.page = page;
     }
 
+    /// Says whether a COPY FROM STDIN is under way.
+    pub(crate) fn set_copying(&mut self, is_copying: bool) {
+        self.frames.is_copying = is_copying;
+    }
+
     /// The next message, or `None` until [`Input::more`] has arrived. Its bytes move to `frame`.
     pub(crate) fn next<'f>(&mut self, frame: &'f mut BytesMut) -> Result<Option<Message<'f>>, FrameError> {
         self.frames.next(&mut self.buffer, frame)
@@ -48,6 +56,9 @@ impl<R: AsyncRead + Unpin> Input<R> {
 
     /// Waits for bytes. False: the client has left.
     pub(crate) async fn more(&mut self) -> bool {
+        if self.frames.is_copying {
+            self.buffer.reserve(COPY_READ);
+        }
         matches!(self.reader.read_buf(&mut self.buffer).await, Ok(n) if n > 0)
     }
 
