@@ -54,6 +54,12 @@ struct Reserve {
 }
 
 impl Pool {
+    /// The next number, if the table's present storage is known to have narrow ids.
+    fn next(&self, probed: (TableId, u64)) -> Option<u64> {
+        let reserve = self.reserve.lock();
+        Some(reserve.as_ref().filter(|reserve| reserve.probed == probed)?.numbers.as_ref()?.start)
+    }
+
     /// The first of `count` numbers, or `Some(None)` for a table with wide ids. `None` if the reserve must be renewed.
     fn take(&self, probed: (TableId, u64), count: u64) -> Option<Option<u64>> {
         let mut reserve = self.reserve.lock();
@@ -130,7 +136,7 @@ impl NodeRowIds {
         probed: (TableId, u64),
         count: u64,
     ) -> Result<()> {
-        let highest = self.highest(catalog, table).await?;
+        let highest = self.highest(catalog, table, pool.next(probed)).await?;
         let old = pool.reserve.lock().take().filter(|old| old.probed.1 == probed.1);
         let (rest, size) = old.map_or((None, RANGE_MIN), |old| (old.numbers, old.size));
         let rest = rest.filter(|rest| highest.is_some_and(|highest| highest < rest.start));
@@ -164,7 +170,7 @@ impl NodeRowIds {
             return Ok(());
         }
         let _renewal = pool.renewal.lock().await;
-        let numbers = match self.highest(catalog, table).await? {
+        let numbers = match self.highest(catalog, table, pool.next(probed)).await? {
             Some(highest) => self.reserve(catalog, table, highest, RANGE_MAX).await?,
             None => None,
         };
@@ -195,7 +201,16 @@ impl NodeRowIds {
 
     /// The highest number among the stored rows of this node's lane, or 0; `None` if the table has wide ids. The
     /// counter alone does not tell, because a restored or copied table comes without one.
-    async fn highest(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<u64>> {
+    ///
+    /// Numbers below `next` count as taken, and their rows are not read. Otherwise a load would pass over all its own
+    /// uncommitted rows for each range.
+    async fn highest(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        next: Option<u64>,
+    ) -> Result<Option<u64>> {
+        let first = next.unwrap_or(row_id::NUMBERS.start);
         let prefix = Prefix::of(catalog, table, &table.primary)?;
         let reader = IndexReader::new(catalog, table, &table.primary, &table.key_ordinals())?;
         let key = |number: u64| {
@@ -203,7 +218,7 @@ impl NodeRowIds {
             push_datum(&mut key, &Datum::Int(id), table.primary.columns[0].direction);
             key.finish()
         };
-        let bounds = [prefix.start().finish(), key(row_id::NUMBERS.start), key(row_id::NUMBERS.end)];
+        let bounds = [prefix.start().finish(), key(first), key(row_id::NUMBERS.end)];
         let mut places = Vec::new();
         for region in catalog.regions_of(table).filter(|_| prefix.is_regional()).iter().flat_map(|r| &r.all) {
             let [start, from, to] = bounds.each_ref().map(|bare| in_region(bare, region));
@@ -216,19 +231,18 @@ impl NodeRowIds {
             self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
         let mut probes = Vec::with_capacity(places.len());
         for [start, from, to] in places {
-            let (lane, all) = (Span::new(from, Some(to)), Span::prefix(&start));
+            let (lane, all) = (Some(Span::new(from, Some(to))), next.is_none().then(|| Span::prefix(&start)));
             probes.push(try_join(last_id(&*txn, &reader, lane), last_id(&*txn, &reader, all)));
         }
         let last = try_join_all(probes).await?;
         let is_narrow = last.iter().all(|(_, of_all)| of_all.is_none_or(|id| row_id::number(id).is_some()));
         let highest = last.iter().filter_map(|(of_lane, _)| of_lane.and_then(row_id::number)).max();
-        Ok(is_narrow.then(|| highest.unwrap_or(0)))
+        Ok(is_narrow.then(|| highest.unwrap_or(first - 1)))
     }
 }
 
 /// The id of the last row of a span.
-async fn last_id(txn: &dyn KvTxn, reader: &IndexReader, span: Span) -> Result<Option<i64>> {
-    let mut rest = Some(span);
+async fn last_id(txn: &dyn KvTxn, reader: &IndexReader, mut rest: Option<Span>) -> Result<Option<i64>> {
     while let Some(span) = rest {
         let request = ScanRequest { span, reverse: true, limit: 1, locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
