@@ -9,32 +9,55 @@
 use meridian_types::{NodeId, Slot};
 
 use crate::core::Core;
+use crate::log::entry_bytes;
 use crate::replica::Replica;
 use crate::{Archive, Outputs, Persist, Recall};
 
+/// A full archive has about so many pieces.
+const PIECES: u64 = 16;
+
 impl Core {
-    /// Drops the entries up to `slot` from memory. They join the archive if it has room; otherwise it goes with them.
+    /// Moves the entries up to `slot` from memory to the archive. A full archive drops its oldest pieces: they may be
+    /// from before the absence, since a follower does not know how far the absent member has come.
     pub(crate) fn cut_log(&mut self, slot: Slot, out: &mut Outputs) {
-        let (before, held) = (self.log.truncated(), self.log.bytes());
+        let (before, most) = (self.log.truncated(), self.archive_bytes_max);
         if slot <= before && !self.is_archive_too_large() {
             return;
         }
+        for entry in self.log.from(before.next()).take_while(|entry| most > 0 && entry.slot <= slot) {
+            let (through, bytes) = (entry.slot, entry_bytes(entry) as u64);
+            match self.archive.back_mut().filter(|piece| piece.bytes + bytes <= most / PIECES) {
+                Some(piece) => *piece = Archive { through, bytes: piece.bytes + bytes, ..*piece },
+                None => self.archive.push_back(Archive { after: through.prev(), through, bytes }),
+            }
+        }
         self.log.truncate(slot);
-        let old = self.archive.unwrap_or(Archive { after: before, through: before, bytes: 0 });
-        assert_eq!(old.through, before, "the archive does not reach the log");
-        let (through, bytes) = (self.log.truncated(), old.bytes + (held - self.log.bytes()) as u64);
-        self.archive = (bytes <= self.archive_bytes_max).then_some(Archive { through, bytes, ..old });
-        out.persist.push(self.archive.map_or(Persist::Truncate(through), Persist::Archive));
+        let mut bytes: u64 = self.archive.iter().map(|piece| piece.bytes).sum();
+        while bytes > most
+            && let Some(oldest) = self.archive.pop_front()
+        {
+            bytes -= oldest.bytes;
+        }
+        let (archive, through) = (self.whole_archive(), self.log.truncated());
+        assert!(archive.is_none_or(|kept| kept.through == through), "the archive does not reach the log");
+        out.persist.push(archive.map_or(Persist::Truncate(through), Persist::Archive));
+    }
+
+    fn whole_archive(&self) -> Option<Archive> {
+        self.archive.iter().copied().reduce(|older, newer| {
+            assert_eq!(older.through, newer.after, "the archive has a gap");
+            Archive { after: older.after, through: newer.through, bytes: older.bytes + newer.bytes }
+        })
     }
 
     fn is_archive_too_large(&self) -> bool {
-        self.archive.is_some_and(|archive| archive.bytes > self.archive_bytes_max)
+        self.whole_archive().is_some_and(|archive| archive.bytes > self.archive_bytes_max)
     }
 
     /// Only members get archived entries, since a former one may have no right to the data (W-1).
     pub(crate) fn recall(&self, to: NodeId, from_slot: Slot) -> Option<Recall> {
         self.membership.kind(to)?;
-        let archive = self.archive.filter(|archive| archive.after < from_slot)?;
+        let archive = self.whole_archive().filter(|archive| archive.after < from_slot)?;
         Some(Recall { to, from_slot, through: archive.through, chosen: self.log.chosen() })
     }
 }
@@ -42,13 +65,14 @@ impl Core {
 impl Replica {
     /// Adopts the last [`Persist::Archive`] after a restart, unless a snapshot has overtaken it.
     pub fn recover_archive(&mut self, archive: Option<Archive>) {
-        self.core.archive = archive.filter(|archive| archive.through == self.core.log.truncated());
+        self.core.archive =
+            archive.into_iter().filter(|archive| archive.through == self.core.log.truncated()).collect();
         self.core.archive_bytes_max = self.archive_bytes();
     }
 
     /// The size of the archive.
     pub fn archive_bytes(&self) -> u64 {
-        self.core.archive.map_or(0, |archive| archive.bytes)
+        self.core.whole_archive().map_or(0, |archive| archive.bytes)
     }
 
     /// Bounds the archive; zero keeps none. It takes effect with the next [`Input::Truncate`](crate::Input::Truncate).
@@ -56,7 +80,7 @@ impl Replica {
         self.core.archive_bytes_max = bytes;
     }
 
-    /// True if any truncation would drop the archive.
+    /// True if any truncation would shorten the archive.
     pub fn is_archive_too_large(&self) -> bool {
         self.core.is_archive_too_large()
     }
@@ -110,10 +134,19 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_ends_at_its_limit_and_at_a_snapshot() {
+    fn a_full_archive_keeps_its_newest_entries() {
+        let mut replica = archiving();
+        replica.limit_archive(replica.archive_bytes());
+        step(&mut replica, Input::Truncate(Slot::new(7)));
+        assert_eq!([2, 3].map(|slot| recalls(&mut replica, 2, slot)), [false, true]);
+    }
+
+    #[test]
+    fn an_archive_ends_without_room_and_at_a_snapshot() {
         let snapshot = Input::SnapshotInstalled { applied: Slot::new(20), membership: members() };
-        for (input, slot) in [(Input::Truncate(Slot::new(7)), 7), (snapshot, 20)] {
+        for (input, slot, limit) in [(Input::Truncate(Slot::new(7)), 7, 0), (snapshot, 20, 300)] {
             let mut replica = archiving();
+            replica.limit_archive(limit);
             assert!(step(&mut replica, input).persist.contains(&Persist::Truncate(Slot::new(slot))));
             assert!(!recalls(&mut replica, 2, 1));
         }

@@ -40,8 +40,8 @@ pub(crate) struct Core {
     /// A follower considers an election at this time (monotonic).
     pub(crate) election_at: Timestamp,
     pub(crate) admission: Option<(Admission, Timestamp)>,
-    /// The truncated entries that are still on disk, and the size that they may reach.
-    pub(crate) archive: Option<Archive>,
+    /// The truncated entries that are still on disk, in adjacent pieces, and the size that they may reach.
+    pub(crate) archive: VecDeque<Archive>,
     pub(crate) archive_bytes_max: u64,
     /// A node whose connection has just broken, and until when that counts.
     pub(crate) suspected: Option<(NodeId, Timestamp)>,
@@ -98,7 +98,7 @@ impl Core {
             leader_hint: None,
             election_at: now.mono,
             admission: None,
-            archive: None,
+            archive: VecDeque::new(),
             archive_bytes_max: 0,
             suspected: None,
             known_commit: (Ballot::ZERO, Slot::ZERO),

@@ -161,7 +161,7 @@ impl Core {
             return;
         }
         self.log.restart_after(applied);
-        self.archive = None;
+        self.archive.clear();
         self.membership = membership;
         self.membership_since = applied;
         self.emitted = applied;

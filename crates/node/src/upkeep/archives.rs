@@ -63,7 +63,7 @@ impl Upkeep {
         self.absences.lock().dead_after = Some(time);
     }
 
-    /// Sets the limit of each archive, and drops those that exceed it.
+    /// Sets the limit of each archive, and shortens those that exceed it.
     pub(super) fn limit_archives(&self, host: &dyn Host, cells: &[Arc<Cell>]) {
         let (now, space, mut seen) = (self.clock.mono(), self.disk.rooms().space(), BTreeMap::new());
         let may_keep =
