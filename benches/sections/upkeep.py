@@ -124,8 +124,8 @@ def is_true_later(url: str, query: str) -> bool:
 def show_lost_node(size: Size, rows: Rows) -> Text:
     led, pause, seconds = rows["failover"]
     return Text([paragraph(
-        f"Of three nodes, the leader of {led:,.0f} of {size.shards:,} shards is killed. A client that updates random "
-        f"rows waits {pause:.1f} s at most, and all shards have a leader after {seconds:.0f} s."
+        f"Of three nodes, the one that leads most shards ({led:,.0f}) is killed. A client that updates random "
+        f"rows waits {pause:.1f} s at most, and all {size.shards:,} shards have a leader after {seconds:.0f} s."
     )])
 
 
