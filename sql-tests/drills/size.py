@@ -87,11 +87,13 @@ def start_node(cluster: Meridian, node: int) -> str:
 
 
 def fill(url: str, rows: int, shards: int) -> list[int]:
-    sql(url, "CREATE EXTENSION pgcrypto", "CREATE TABLE t (k int PRIMARY KEY, n int, body bytea)")
+    sql(url, "CREATE TABLE t (k int PRIMARY KEY, n int, body bytea)")
     split(url, "t", range(0, rows, rows // shards))
     for first in range(0, rows, ROWS_AT_ONCE):
-        keys = f"generate_series({first}, {min(rows, first + ROWS_AT_ONCE) - 1}) k"
-        sql(url, f"INSERT INTO t SELECT k, 0, gen_random_bytes(1000) FROM {keys}")
+        with psycopg.connect(url, autocommit=True) as db, db.cursor().copy("COPY t FROM STDIN (FORMAT binary)") as copy:
+            copy.set_types(["int4", "int4", "bytea"])
+            for key in range(first, min(rows, first + ROWS_AT_ONCE)):
+                copy.write_row((key, 0, random.randbytes(1000)))
     return list(sql(url, CONTENTS))
 
 
