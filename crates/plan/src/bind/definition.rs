@@ -1,8 +1,8 @@
 //! A table definition, stored or under construction, as the scope of its defaults, checks and index expressions.
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, ColumnId, Hint, IndexDesc, Lineage, NamedPart, RelationNames, SchemaId,
-    StatisticsDesc, TableDesc,
+    CatalogReads, CatalogSnapshot, ColumnDesc, ColumnId, Hint, IndexDesc, Lineage, NamedPart, RelationNames,
+    SchemaId, StatisticsDesc, TableDesc,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_types::Gate;
@@ -217,7 +217,8 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
         table: table.name.clone(),
         oid: table.id.oid(),
         columns,
-        taken: Taken::of(snapshot, table.schema),
+        // Only schema changes ask for free names, and their plans serve one version. Other plans do not depend on them.
+        taken: CatalogReads::record(|| Taken::of(snapshot, table.schema)).0,
         constraints,
         keys,
         has_primary,
