@@ -168,7 +168,7 @@ async fn a_schedule_pins_its_last_backup_until_it_is_dropped() {
         Background::of(shared).look().await.unwrap();
         shared.server.cluster.load(&world.kv).await.unwrap();
         let (pins, mut limits) = shared.server.cluster.backup_pins(&world.kv);
-        limits.now = limits.now + Duration::from_secs(days * 86_400);
+        limits.now += Duration::from_secs(days * 86_400);
         (pins.oldest(limits).is_some(), pins.overdue(limits))
     };
     assert_eq!(

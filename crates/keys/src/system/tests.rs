@@ -105,7 +105,7 @@ fn the_first_meta_entry_from_a_key_is_its_shard() {
 
 #[test]
 fn a_standby_copies_schema_changes_and_counts_its_own_statements() {
-    let cases: [(SystemKey, &[u8], scope::Scope); 2] = [
+    let cases: [(SystemKey, &[u8], scope::Scope); 3] = [
         (SystemKey::CatalogJournal(5), b"\x08\x48\x05", scope::Scope::Shared),
         (SystemKey::SchemaChange { version: 5, id: 9 }, b"\x08\x40\x05\x09", scope::Scope::Shared),
         (SystemKey::Statement { node: NodeId::new(3), id: 9 }, b"\x08\x41\x03\x09", scope::Scope::Site),
