@@ -99,8 +99,6 @@ def measure_lost_node(size: Size, port: int) -> Rows:
         with psycopg.connect(url, autocommit=True) as db, ThreadPoolExecutor() as pool:
             cluster.end(f"node{node - 1}")
             killed = time.monotonic()
-            # A locking read needs the leader of each shard.
-            everything = f"SELECT count(*) = {size.shards} FROM (SELECT FROM t FOR KEY SHARE) rows"
             are_led = f"SELECT bool_and(coalesce(leader, {node}) <> {node}) FROM meridian.shards"
             watch = pool.submit(until, "all shards are led", lambda: is_true_later(url, are_led))
             while not watch.done():
@@ -110,7 +108,9 @@ def measure_lost_node(size: Size, port: int) -> Rows:
                 time.sleep(0.05)
             seconds = time.monotonic() - killed
             watch.result()
-        if not sql(url, everything) or sql(url, "SELECT sum(n) FROM t") != len(pauses):
+        # A locking read needs its shard's leader. One transaction for all would keep every group awake.
+        sql(url, *(f"SELECT n FROM t WHERE k = {key} FOR KEY SHARE" for key in range(size.shards)))
+        if sql(url, "SELECT ARRAY[count(*), sum(n)] FROM t") != [size.shards, len(pauses)]:
             raise RuntimeError("rows or updates are missing after the failover")
         return {"failover": [led, max(pauses), seconds]}
 
