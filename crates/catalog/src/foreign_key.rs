@@ -214,8 +214,8 @@ impl CatalogSnapshot {
     /// The foreign keys that refer to a table, each with the table that has it, in order of oid.
     pub fn keys_to(&self, parent: TableId) -> Vec<(&TableRef, &ForeignKeyDesc)> {
         let of = |(table, part): (ObjectId, Part)| {
-            let table = self.table(TableId(table.0))?;
             let Part::Constraint(oid) = part else { return None };
+            let table = self.table(TableId(table.0))?;
             let key = table.foreign_keys.iter().find(|k| k.oid == oid && k.parent == parent)?;
             Some((table, key))
         };

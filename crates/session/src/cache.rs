@@ -436,8 +436,10 @@ impl PlanCache {
         self.templates.get(template) == Some(&true) && self.passed.insert(hash)
     }
 
-    pub(crate) fn mark_unfit(&mut self, template: &Arc<str>) {
-        self.templates.insert(template.clone(), true);
+    pub(crate) fn mark_unfit(&mut self, template: &str) {
+        if let Some(is_unfit) = self.templates.get_mut(template) {
+            *is_unfit = true;
+        }
     }
 
     /// Forgets everything (`DISCARD PLANS`).

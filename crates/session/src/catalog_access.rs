@@ -12,6 +12,7 @@
 //! statements use the new version. Otherwise the block is [carried](crate::carry), or its commit is a conflict. A
 //! read-only block keeps the version of its snapshot, because a newer index may be incomplete at that timestamp.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogGuard, CatalogSnapshot, Draft, ObjectId, Outdated};
@@ -179,6 +180,11 @@ impl Lease {
 
     /// Records the objects that a statement's plan depends on.
     pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
+        // A set allocates, so it pays only for long lists such as a table's partitions.
+        if uses.len() > 32 {
+            let mut known: BTreeSet<ObjectId> = self.used.iter().copied().collect();
+            return self.used.extend(uses.iter().copied().filter(|id| known.insert(*id)));
+        }
         for id in uses {
             if !self.used.contains(id) {
                 self.used.push(*id);

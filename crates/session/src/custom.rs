@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, TableId};
 use meridian_datum::{Datum, SqlError};
 use meridian_plan::{CustomSetting, StatementPlan};
 use meridian_services::settings::profile::Choice;
@@ -48,6 +48,13 @@ pub(crate) fn magnitudes(
     settings: &[CustomSetting],
 ) -> Vec<Option<u8>> {
     plan.planned.probes.iter().map(|probe| probe.magnitude(snapshot, values, settings)).collect()
+}
+
+/// `true` if a plan uses a table with so many partitions that pruning them pays. It counts the table's dependents, which
+/// reads no descriptor.
+pub(crate) fn has_many_partitions(plan: &CachedPlan, snapshot: &CatalogSnapshot) -> bool {
+    let mut tables = plan.planned.uses.iter().filter_map(|id| snapshot.table(TableId(id.0)));
+    tables.any(|table| table.partitioning.is_some() && snapshot.users(table.id.into()).len() > PRUNED_MIN)
 }
 
 impl Session {

@@ -106,6 +106,34 @@ fn a_statement_allocates_nothing_for_other_partitions() {
     }
 }
 
+#[tokio::test]
+async fn no_query_string_visits_the_descriptors_of_other_partitions() {
+    let mut session = World::new().await.session().await;
+    let mut visits = Vec::new();
+    for (table, partitions) in [("few", 40), ("many", 160)] {
+        run(
+            &mut session,
+            &format!("begin; create table {table} (k int primary key, v int) partition by list (k)"),
+        )
+        .await;
+        for k in 0..partitions {
+            run(&mut session, &format!("create table {table}{k} partition of {table} for values in ({k})"))
+                .await;
+        }
+        run(&mut session, "commit").await;
+        // The first statement on a version of the catalog sorts the bounds.
+        run(&mut session, &format!("delete from {table} where k = 0")).await;
+        let before = meridian_catalog::CatalogReads::visits();
+        for k in 0..4 {
+            run(&mut session, &format!("insert into {table} values ({k}, 0)")).await;
+            run(&mut session, &format!("select v from {table} where k = {k}")).await;
+            run(&mut session, &format!("update {table} set v = 1 where k = {k}")).await;
+        }
+        visits.push(meridian_catalog::CatalogReads::visits() - before);
+    }
+    assert!(visits[1] < visits[0] + 100, "{visits:?}");
+}
+
 #[test]
 fn query_strings_that_begin_at_a_unique_key_are_planned_once() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -73,7 +73,13 @@ impl Session {
             return Ok(Query::One(found));
         }
         let plan = self.plan(&parsed, &[]).map_err(|e| self.txn.unless_failed(e))?;
-        let is_passing = template.is_some_and(|template| self.plans.is_passing(&template.text, sql));
+        let is_passing = template.as_ref().is_some_and(|template| self.plans.is_passing(&template.text, sql));
+        // A template's plan would bind every partition, and the literals rule out most.
+        if let Some(template) =
+            template.filter(|_| crate::custom::has_many_partitions(&plan, &self.snapshot()))
+        {
+            self.plans.mark_unfit(&template.text);
+        }
         let plan = if is_passing { Arc::new(plan) } else { self.cache_plan(&text, &[], &parsed, plan) };
         Ok(Query::One(Call::described(plan, Vec::new())))
     }

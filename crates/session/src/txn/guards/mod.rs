@@ -11,6 +11,7 @@
 
 mod store;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, ObjectId, TableDesc, TableId, TableRef};
@@ -119,12 +120,13 @@ impl Txn {
             return None;
         }
         // A guard names a storage, so the transaction must not outlive a change of the table.
-        tables.iter().for_each(|table| lease.note_used(&[table.id.into()]));
+        lease.note_used(&tables.iter().map(|table| table.id.into()).collect::<Vec<_>>());
         let guarded = self.guards.current.clone().or_else(|| self.wrap_kv((&services.kv, notices)))?;
         self.guards.has_table_locks = true;
         let mut state = guarded.state.lock();
+        let mut known: BTreeSet<TableId> = state.guards.iter().map(|guard| guard.table.id).collect();
         for table in tables {
-            if state.guards.iter().all(|guard| guard.table.id != table.id) {
+            if known.insert(table.id) {
                 let unlocked = table.partitioning.is_none().then(|| row_span(&catalog, table));
                 let drawn = table
                     .references()
