@@ -24,7 +24,7 @@ const SCHEMA: &str = "
 const SPLITS: &str = "
     SELECT meridian.split_at(name, 0) FROM unnest('{buyer,article,purchase,item}'::text[]) name;
     SELECT meridian.split_at(indexname) FROM pg_indexes WHERE schemaname = 'public' AND indexname !~ 'pkey'";
-const ORDERS: u64 = 8;
+const ORDERS: u64 = 32;
 
 /// The counts of one order. Each is the least of several orders, which leaves out the nodes' own upkeep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
