@@ -96,7 +96,7 @@ pub struct Table {
     pub sharing: Option<Sharing>,
 }
 
-/// What the next backup must know of a table that shares its storage, to continue from changes alone.
+/// The facts about a table in a shared storage that let the next backup continue from changes alone.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Sharing {
     /// The table's own storage, which a rewrite replaces.

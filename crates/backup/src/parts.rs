@@ -13,7 +13,7 @@ use prost::{Enumeration, Message};
 use crate::chain::{READS, read_index_of_size};
 use crate::{BackupError, File, Folder, Result};
 
-/// What is read of a part's keys.
+/// The way in which a part's keys are read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
 pub enum Pass {
     /// All rows at `until`.

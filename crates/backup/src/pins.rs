@@ -25,7 +25,7 @@ pub struct Pin {
     /// The schedule that will continue the backup; 0 for none.
     #[prost(uint64, tag = "6")]
     pub schedule: u64,
-    /// That schedule's period, in nanoseconds.
+    /// The schedule's period, in nanoseconds.
     #[prost(uint64, tag = "7")]
     pub every: u64,
 }

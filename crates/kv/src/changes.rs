@@ -22,7 +22,7 @@ const SHARDS_AT_ONCE: usize = 16;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
     AllKeys,
-    /// Those of one answer of the first shard.
+    /// The keys that one answer of the first shard covers.
     FirstKeys,
 }
 

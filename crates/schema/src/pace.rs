@@ -57,7 +57,7 @@ struct Shared {
     rest: AtomicU64,
     /// Bytes that a backup reads in a second.
     backup_rate: AtomicU64,
-    /// That rate is for all nodes together, and not for each.
+    /// `backup_rate` is for all nodes together, and not for each.
     caps_all_backup_tasks: AtomicBool,
     worker: Worker,
     /// Nanoseconds that the slowest of the last activations needed from its announcement to its commit. Fades, so that

@@ -108,7 +108,7 @@ struct VersionRecord {
     valid_from: u64,
     #[prost(fixed64, tag = "3")]
     before: u64,
-    /// What the last versions have changed, the oldest first. Each is an encoded [`ChangesRecord`].
+    /// The changes of the last versions, the oldest first. Each is an encoded [`ChangesRecord`].
     #[prost(bytes = "bytes", repeated, tag = "4")]
     changes: Vec<Bytes>,
     #[prost(bool, tag = "5")]

@@ -29,7 +29,7 @@ pub(super) struct Piece {
     pub(super) is_certain: bool,
 }
 
-/// What to read of a table, in the order of its keys.
+/// The pieces of a table that ANALYZE reads, in the order of their keys.
 pub(super) struct Pieces {
     pub(super) all: Vec<Piece>,
     /// The number of pieces that each stands for. It is 1 if the whole table is read.

@@ -13,7 +13,7 @@ use meridian_types::Span;
 
 use super::names::full_name;
 
-/// What a backup is of, by ids.
+/// A backup's objects, by their ids.
 pub(super) struct Selection {
     pub(super) databases: BTreeSet<DatabaseId>,
     /// Empty for all tables of the databases.
@@ -151,7 +151,7 @@ pub(super) struct Family {
     /// `None` for the large objects of a database, which are in no table.
     root: Option<TableRef>,
     pub(super) tables: Vec<TableRef>,
-    /// What a manifest says of them, without their rows. There is at least one.
+    /// The tables' entries in a manifest, without their rows. There is at least one.
     pub(super) entries: Vec<Table>,
     /// Rows of tables that are not in the backup lie there, too.
     has_others: bool,

@@ -120,7 +120,7 @@ impl<'a> Historian<'a> {
         Ok(())
     }
 
-    /// What the backup is of at an earlier moment. That includes databases and tables that were dropped since.
+    /// The backup's objects at an earlier moment. They include databases and tables that were dropped since.
     fn selection_in(&self, catalog: &CatalogSnapshot) -> Selection {
         let (mut selection, scope) = (Selection::of(self.plan), self.previous.covers());
         if scope.kind == Scope::TABLES {

@@ -81,7 +81,7 @@ pub(super) struct Loaded {
     pub(super) is_partial: bool,
 }
 
-/// What a node has written since it last had it put in place.
+/// A node's writes since it last had its fills settled.
 #[derive(Default)]
 pub(super) struct Unsettled {
     bytes: usize,

@@ -69,7 +69,7 @@ impl<'a> Versions<'a> {
 pub(super) struct Lookout {
     /// The keys of the last request.
     seen: Option<Span>,
-    /// Those of them that have changed, ascending; `None` if that is unknown.
+    /// The changed keys within `seen`, ascending; `None` if that is unknown.
     changed: Option<Vec<Key>>,
 }
 

@@ -38,7 +38,7 @@ const EXCLUDED_FOR: Duration = Duration::from_secs(300);
 /// The waiting tasks among which an idle node looks for one of its own.
 const LOOKED_AT_MAX: usize = 4_096;
 
-/// What a node needs to run the tasks of one job.
+/// Runs the tasks of one job on one node.
 #[async_trait]
 pub(crate) trait Work: Send + Sync {
     /// Runs a task, whose number the crew gives only once. Returns `None` if it has stopped without a result.
@@ -81,7 +81,7 @@ impl Watch {
 
 /// How a kind of job uses its crew.
 pub(crate) struct Terms {
-    /// What a worker needs beside the job's record.
+    /// The input that a worker needs beside the job's record.
     pub(crate) setup: Bytes,
     pub(crate) tasks_per_node: u32,
     pub(crate) writes_rows: bool,
