@@ -88,6 +88,10 @@ pub enum Gate {
     Replication5,
     /// Families of tables: their keys, spans of one member, and the log entry that removes one. GLOBAL tables on every node.
     Families,
+    /// The additions of version 6 to the language and the catalog.
+    Sql6,
+    /// The additions of version 6 to the shards' records, and to the messages between nodes.
+    Replication6,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -95,7 +99,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 23] = [
+    pub const ALL: [Gate; 25] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -118,6 +122,8 @@ impl Gate {
         Gate::Operations5,
         Gate::Replication5,
         Gate::Families,
+        Gate::Sql6,
+        Gate::Replication6,
         Gate::Rehearsal,
     ];
 
@@ -142,6 +148,7 @@ impl Gate {
             | Gate::Sql4
             | Gate::Operations4 => 4,
             Gate::Sql5 | Gate::Migrations5 | Gate::Operations5 | Gate::Replication5 | Gate::Families => 5,
+            Gate::Sql6 | Gate::Replication6 => 6,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -163,9 +170,9 @@ pub struct Spoken {
 }
 
 impl Spoken {
-    /// The versions of this build. Version 2 stays, because the folders of every release must open. Versions up to 4
-    /// are released, so a new gate gets version 5.
-    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Version(5) };
+    /// The versions of this build. Version 2 stays, because the folders of every release must open. Versions up to 5
+    /// are released, so a new gate gets version 6.
+    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Version(6) };
 
     /// What simulated nodes of a build after this one speak.
     pub const REHEARSAL: Spoken = Spoken { newest: Gate::Rehearsal.version(), ..Spoken::BUILD };
@@ -268,7 +275,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 5, 5, 5, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
