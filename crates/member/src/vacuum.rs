@@ -15,10 +15,10 @@ pub(crate) async fn run(gateway: Gateway, node: Arc<Node>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         if node.wants_vacuum() {
-            match fill_bound(&gateway).await {
-                Ok(fills) => node.vacuum(fills),
-                Err(error) => tracing::debug!(%error, "the vacuum could not read the jobs"),
-            }
+            node.vacuum(fill_bound(&gateway).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "the vacuum could not read the jobs");
+                FillBound::UNKNOWN
+            }));
         }
     }
 }

@@ -28,7 +28,6 @@
 
 mod changes;
 mod dead_rows;
-mod garbage;
 mod history;
 mod interval;
 mod kept;
@@ -42,7 +41,6 @@ mod shift;
 mod vacuum;
 
 pub use changes::has_changed;
-pub use garbage::Garbage;
 pub use history::{HistoryOptions, history};
 pub use interval::{Interval, Stored, stored_during, versions_during};
 pub use kept::{KeptRows, Warmed};
@@ -54,7 +52,7 @@ pub use rows::Rows;
 pub use scan::{Page, ScanOptions, Scanner, scan};
 pub use sections::{Directories, Erasure, directories_in};
 pub use shift::shifted_version;
-pub use vacuum::{Expired, TOMBSTONES_PER_SAMPLE, expired_in};
+pub use vacuum::{Expired, Expiry, Pending, TOMBSTONES_PER_SAMPLE, expired_in};
 
 use bytes::Bytes;
 use meridian_keys::version;

@@ -300,17 +300,11 @@ proptest! {
     #[test]
     fn garbage_is_never_seen(model in some_model(), horizon in 0u64..64, at in 0u64..64) {
         let engine = load(&model);
-        let mut garbage = Garbage::new(ts(horizon));
+        let expiry = Expiry { horizon: ts(horizon), floor: ts(horizon) };
         let mut batch = WriteBatch::new();
-        let mut cursor = engine.cursor(Family::Data, &Span::ALL);
-        let mut more = cursor.first().unwrap();
-        while more {
-            if garbage.is_garbage(cursor.key()) {
-                batch.delete(Family::Data, cursor.key().to_vec());
-            }
-            more = cursor.next().unwrap();
+        for key in expired_in(&engine, &Span::ALL, None, expiry, usize::MAX).unwrap().versions {
+            batch.delete(Family::Data, key);
         }
-        drop(cursor);
         engine.write(batch, Durability::Buffered).unwrap();
         let at = at.max(horizon);
         let page = scan(&engine, &all(at)).unwrap();

@@ -1,20 +1,63 @@
-//! Finds the tombstones that no read needs any more, with the versions beneath them.
+//! Finds the versions that no read needs any more (docs/decisions/0194).
 //!
-//! Compactions cannot drop these (see [`crate::Garbage`]), because they do not see all versions of a row.
+//! A row's *base* is its newest version at or below the horizon. Reads below the horizon are refused, so the older
+//! versions are *shadowed*. A row whose base is a tombstone, and that has nothing above it, is *dead*.
+//!
+//! ```text
+//!              horizon 50
+//!   row a    90: "z"  |  40: "y"   30: -   10: "x"        30 and 10 go
+//!   row b             |  20: -     10: "x"                10 goes, and then 20
+//! ```
+//! **I-11. Only code that sees what readers see collects a version.** The search reads through a [`Reader`], so a
+//! version that was erased shadows nothing. An engine's compaction sees erased versions too, and must not judge.
 
 use bytes::Bytes;
 use meridian_keys::version;
-use meridian_storage::{Family, Reader, StorageError};
+use meridian_storage::{Cursor, Family, Reader, StorageError};
 use meridian_types::{Key, Span, Timestamp};
 
-use crate::{corrupt, leave_row, split, split_stored};
-
-/// A row with more expired versions than this keeps its tombstone until a later search.
-const VERSIONS_MAX: usize = 1 << 18;
+use crate::{STEPS_BEFORE_SEEK, split, split_stored};
 
 /// One of so many tombstones leads a survey to its run. It is prime, so that every index gets its share when rows are
 /// deleted one by one.
 pub const TOMBSTONES_PER_SAMPLE: usize = 127;
+
+/// What a search may take for granted.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry {
+    /// Nothing is read below it. No version at or below it is hidden, or will be erased apart from its whole row.
+    pub horizon: Timestamp,
+    /// No version is still to be written beneath a tombstone at or below it.
+    pub floor: Timestamp,
+}
+
+/// The earliest bounds with which another search would find more. [`Timestamp::MAX`] stands for never.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pending {
+    /// No version is shadowed before the horizon reaches this.
+    pub overwrite: Timestamp,
+    /// The oldest tombstone that stays as the newest version of its row.
+    pub tombstone: Timestamp,
+}
+
+impl Pending {
+    /// Nothing will expire.
+    pub const NOTHING: Pending = Pending { overwrite: Timestamp::MAX, tombstone: Timestamp::MAX };
+
+    /// What is pending in either of two spans.
+    #[must_use]
+    pub fn union(self, other: Pending) -> Pending {
+        Pending {
+            overwrite: self.overwrite.min(other.overwrite),
+            tombstone: self.tombstone.min(other.tombstone),
+        }
+    }
+
+    /// True if a search with these bounds may find something.
+    pub fn is_due(self, expiry: Expiry) -> bool {
+        self.overwrite <= expiry.horizon || self.tombstone <= expiry.horizon.min(expiry.floor)
+    }
+}
 
 /// The result of one step through a span.
 #[derive(Debug)]
@@ -23,68 +66,213 @@ pub struct Expired {
     pub versions: Vec<Bytes>,
     /// Their size, with the values.
     pub bytes: usize,
-    /// The oldest tombstone that has to stay; [`Timestamp::MAX`] if there is none.
-    pub oldest_left: Timestamp,
+    /// The part of `bytes` that dead rows have.
+    pub dead_bytes: usize,
+    /// The size of the newest versions of the other rows.
+    pub kept_bytes: usize,
+    /// The rows that were looked at.
+    pub rows: usize,
+    /// What stays for a later search.
+    pub pending: Pending,
     /// The prefixes of a sample of the rows whose tombstones have to stay.
     pub sample: Vec<Key>,
-    /// The part of the span that was not searched.
-    pub rest: Option<Span>,
+    /// The key of the version at which the next step goes on.
+    pub resume: Option<Key>,
 }
 
-/// Searches about `limit` versions for rows that a read at `horizon` sees as deleted.
-///
-/// The caller ensures that nothing is read below `horizon`, and that no version at or below it is hidden or still to be
-/// written.
+/// Searches about `limit` rows and versions of a span, from its start or from an earlier step's [`Expired::resume`].
 pub fn expired_in<R: Reader + ?Sized>(
     reader: &R,
     span: &Span,
-    horizon: Timestamp,
+    resume: Option<&Key>,
+    expiry: Expiry,
     limit: usize,
 ) -> Result<Expired, StorageError> {
     assert!(span.member().is_none(), "a vacuum takes all members of a family together");
-    let mut expired = Expired {
+    assert!(limit > 0, "a step must get ahead");
+    let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
+    let resume = resume.map(Key::as_bytes);
+    // A step begins at the head of its row, so that it finds the base by itself.
+    let is_on_key = match resume.and_then(version::row_prefix) {
+        Some(row) => cursor.seek(row)?,
+        None => cursor.first()?,
+    };
+    let found = Expired {
         versions: Vec::new(),
         bytes: 0,
-        oldest_left: Timestamp::MAX,
+        dead_bytes: 0,
+        kept_bytes: 0,
+        rows: 0,
+        pending: Pending::NOTHING,
         sample: Vec::new(),
-        rest: None,
+        resume: None,
     };
-    let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
-    let (mut row, mut rows, mut left) = (Vec::new(), 0, 0_usize);
-    let mut more = cursor.first()?;
-    while more {
-        let (prefix, commit) = split(&*cursor)?;
-        if rows + expired.versions.len() >= limit {
-            let next = version::user_key(prefix).map_err(|e| corrupt(prefix, &e.to_string()))?;
-            expired.rest = Some(Span::new(next, span.end.clone()));
-            break;
-        }
-        prefix.clone_into(&mut row);
-        rows += 1;
-        // Only the newest version matters. Compactions drop an older tombstone once a newer version has expired.
-        let is_dead = split_stored(cursor.value(), cursor.key())?.1.is_none();
-        if is_dead && commit <= horizon {
-            let tombstone = Bytes::copy_from_slice(cursor.key());
-            expired.bytes += tombstone.len();
-            more = cursor.next()?;
-            while more && cursor.key().starts_with(&row) && expired.versions.len() < VERSIONS_MAX {
-                expired.bytes += cursor.key().len() + cursor.value().len();
-                expired.versions.push(Bytes::copy_from_slice(cursor.key()));
-                more = cursor.next()?;
-            }
-            if !more || !cursor.key().starts_with(&row) {
-                expired.versions.push(tombstone);
-                continue;
-            }
-        }
-        if is_dead {
-            expired.oldest_left = expired.oldest_left.min(commit);
-            left += 1;
-            if left.is_multiple_of(TOMBSTONES_PER_SAMPLE) {
-                expired.sample.push(Key::copy_from(&row));
-            }
-        }
-        more = leave_row(&mut *cursor, &mut row)?;
+    let cursor = &mut *cursor;
+    let mut search = Search { cursor, is_on_key, row: Vec::new(), expiry, limit, tombstones: 0, found };
+    // A row that reaches the limit by itself ends the step within it.
+    while search.is_on_key && search.found.rows + search.found.versions.len() < limit {
+        search.visit_row(resume)?;
     }
-    Ok(expired)
+    let resume = search.is_on_key.then(|| Key::copy_from(search.cursor.key()));
+    Ok(Expired { resume, ..search.found })
+}
+
+struct Search<'a> {
+    cursor: &'a mut dyn Cursor,
+    is_on_key: bool,
+    /// The prefix of the row that is being visited.
+    row: Vec<u8>,
+    expiry: Expiry,
+    limit: usize,
+    /// How many tombstones had to stay.
+    tombstones: usize,
+    found: Expired,
+}
+
+impl Search<'_> {
+    fn is_in_row(&self) -> bool {
+        self.is_on_key && self.cursor.key().starts_with(&self.row)
+    }
+
+    /// Goes from the newest version of a row to that of the next, unless the row has too many.
+    fn visit_row(&mut self, resume: Option<&[u8]>) -> Result<(), StorageError> {
+        let (prefix, newest) = split(self.cursor)?;
+        prefix.clone_into(&mut self.row);
+        let is_deleted = split_stored(self.cursor.value(), self.cursor.key())?.1.is_none();
+        let newest_bytes = self.cursor.key().len() + self.cursor.value().len();
+        let has_expired = is_deleted && newest <= self.expiry.horizon.min(self.expiry.floor);
+        let tombstone = has_expired.then(|| Bytes::copy_from_slice(self.cursor.key()));
+        let bytes_before = self.found.bytes;
+        self.found.rows += 1;
+
+        let has_listed_all = if self.move_to_base(newest)? { self.list_shadowed(resume)? } else { true };
+        match tombstone {
+            Some(tombstone) if has_listed_all => {
+                self.found.versions.push(tombstone);
+                self.found.bytes += newest_bytes;
+                self.found.dead_bytes += self.found.bytes - bytes_before;
+            }
+            _ => {
+                self.found.kept_bytes += newest_bytes;
+                if is_deleted {
+                    self.keep_tombstone(newest);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes the versions above the horizon. Returns `false` if the row has no others.
+    fn move_to_base(&mut self, newest: Timestamp) -> Result<bool, StorageError> {
+        let (horizon, mut at, mut steps) = (self.expiry.horizon, newest, 0);
+        while at > horizon {
+            if steps == STEPS_BEFORE_SEEK {
+                // Any of the versions that the seek passes may be the next to shadow another.
+                self.found.pending.overwrite = horizon.next();
+                let mut base = self.row.clone();
+                version::push_timestamp(&mut base, horizon);
+                self.is_on_key = self.cursor.seek(&base)?;
+                return Ok(self.is_in_row());
+            }
+            self.is_on_key = self.cursor.next()?;
+            if !self.is_in_row() {
+                return Ok(false);
+            }
+            self.found.pending.overwrite = self.found.pending.overwrite.min(at);
+            (at, steps) = (split(self.cursor)?.1, steps + 1);
+        }
+        Ok(true)
+    }
+
+    /// Lists the versions beneath the base, on which the cursor stands. Returns `true` if this step has seen them all.
+    fn list_shadowed(&mut self, resume: Option<&[u8]>) -> Result<bool, StorageError> {
+        assert!(split(self.cursor)?.1 <= self.expiry.horizon, "I-11: a base lies above the horizon");
+        // The engine would step over the deletion markers of all earlier steps.
+        let resume = resume.filter(|key| key.starts_with(&self.row) && *key > self.cursor.key());
+        self.is_on_key = match resume {
+            Some(key) => self.cursor.seek(key)?,
+            None => self.cursor.next()?,
+        };
+        let most = self.found.versions.len().saturating_add(self.limit);
+        while self.is_in_row() && self.found.versions.len() < most {
+            self.found.bytes += self.cursor.key().len() + self.cursor.value().len();
+            self.found.versions.push(Bytes::copy_from_slice(self.cursor.key()));
+            self.is_on_key = self.cursor.next()?;
+        }
+        Ok(resume.is_none() && !self.is_in_row())
+    }
+
+    fn keep_tombstone(&mut self, at: Timestamp) {
+        self.found.pending.tombstone = self.found.pending.tombstone.min(at);
+        self.tombstones += 1;
+        if self.tombstones.is_multiple_of(TOMBSTONES_PER_SAMPLE) {
+            self.found.sample.push(Key::copy_from(&self.row));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_storage::{Durability, Engine, MemoryEngine, WriteBatch};
+
+    use super::*;
+
+    fn ts(nanos: u64) -> Timestamp {
+        Timestamp::from_nanos(nanos)
+    }
+
+    /// An engine with one row. A negative timestamp stands for a tombstone.
+    fn row(versions: impl IntoIterator<Item = i64>) -> MemoryEngine {
+        let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+        for at in versions {
+            crate::write_version(&mut batch, b"k", ts(at.unsigned_abs()), (at > 0).then_some(&b"v"[..]));
+        }
+        engine.write(batch, Durability::Buffered).unwrap();
+        engine
+    }
+
+    /// Vacuums in steps of four. Returns the timestamps that are left, what is pending, and the number of steps.
+    fn pass(engine: &MemoryEngine, horizon: u64, floor: u64) -> (Vec<u64>, Pending, usize) {
+        let expiry = Expiry { horizon: ts(horizon), floor: ts(floor) };
+        let (mut resume, mut pending, mut steps) = (None, Pending::NOTHING, 0);
+        while steps == 0 || resume.is_some() {
+            let expired = expired_in(engine, &Span::ALL, resume.as_ref(), expiry, 4).unwrap();
+            let mut batch = WriteBatch::new();
+            expired.versions.into_iter().for_each(|key| batch.delete(Family::Data, key));
+            engine.write(batch, Durability::Buffered).unwrap();
+            (resume, pending, steps) = (expired.resume, pending.union(expired.pending), steps + 1);
+        }
+        let left = crate::versions(engine, b"k").unwrap().iter().map(|(at, _)| at.as_nanos()).collect();
+        (left, pending, steps)
+    }
+
+    #[test]
+    fn the_base_stays_and_the_next_overwrite_is_pending() {
+        let engine = row([10, -30, 50, 70, 90]);
+        let pending = Pending { overwrite: ts(70), ..Pending::NOTHING };
+        assert_eq!(pass(&engine, 50, 0), (vec![90, 70, 50], pending, 1));
+        assert_eq!(pass(&engine, 90, 0), (vec![90], Pending::NOTHING, 1));
+        assert_eq!(pass(&row([60]), 50, 50), (vec![60], Pending::NOTHING, 1), "an insert shadows nothing");
+    }
+
+    #[test]
+    fn the_floor_keeps_only_the_tombstone() {
+        let engine = row([10, 20, -30]);
+        assert_eq!(pass(&engine, 50, 29), (vec![30], Pending { tombstone: ts(30), ..Pending::NOTHING }, 1));
+        assert_eq!(pass(&engine, 50, 30), (vec![], Pending::NOTHING, 1));
+    }
+
+    #[test]
+    fn one_pass_empties_a_hot_row_in_bounded_steps() {
+        let (left, pending, steps) = pass(&row(1..=100), 81, 0);
+        assert_eq!((left, steps), ((81..=100).rev().collect(), 20));
+        assert_eq!(pending.overwrite, ts(82));
+    }
+
+    #[test]
+    fn a_tombstone_goes_only_in_a_step_that_sees_all_beneath_it() {
+        let engine = row((1..=10).chain([-11]));
+        assert_eq!(pass(&engine, 50, 50), (vec![11], Pending { tombstone: ts(11), ..Pending::NOTHING }, 3));
+        assert!(pass(&engine, 50, 50).0.is_empty());
+    }
 }

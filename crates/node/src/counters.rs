@@ -127,7 +127,7 @@ counters! {
     snapshots_refused,
     /// Replicas dropped because their groups no longer had them as members.
     replicas_removed,
-    /// Versions of deleted rows that the vacuum has removed.
+    /// Overwritten and deleted versions that the vacuum has removed.
     versions_vacuumed,
     /// Scans and fragments of other nodes that were taken from their queues.
     scans_run,

@@ -58,21 +58,8 @@ impl Inner {
             &planted,
         )?);
         let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
-        let snapshots = Snapshots::new(
-            node,
-            config.seed,
-            disk.clone(),
-            clock.clone(),
-            counters.clone(),
-            horizons.clone(),
-        );
-        let repairs = Repairs::new(
-            (node, config.seed),
-            disk.clone(),
-            clock.clone(),
-            counters.clone(),
-            horizons.clone(),
-        );
+        let snapshots = Snapshots::new(node, config.seed, disk.clone(), clock.clone(), counters.clone());
+        let repairs = Repairs::new((node, config.seed), disk.clone(), clock.clone(), counters.clone());
         let upkeep =
             Upkeep::new(node, config.options, disk.clone(), clock.clone(), counters.clone(), horizons);
         let copies = Arc::new(Copies::new(disk.clone()));

@@ -82,5 +82,5 @@ pub use replicas::RecoveryHandler;
 pub use scans::{FragmentTurn, NoTurn};
 pub use simulated::{DiskModel, InstantDisk, Simulated};
 pub use threads::Threads;
-pub use upkeep::garbage::{Horizons, Sweep};
+pub use upkeep::garbage::Horizons;
 pub use upkeep::vacuum::FillBound;

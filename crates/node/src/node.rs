@@ -39,7 +39,7 @@ pub struct NodeConfig {
     pub seed: u64,
     /// What may be tuned.
     pub options: NodeOptions,
-    /// Shared with the compactions of `data`.
+    /// How far this node's leaders may raise their horizons.
     pub horizons: Arc<Horizons>,
 }
 
@@ -318,7 +318,7 @@ impl Node {
         self.inner.upkeep.wants_vacuum(&self.inner)
     }
 
-    /// Starts to remove the deleted rows below the horizons of this node's replicas.
+    /// Starts to delete the expired versions below the horizons of this node's replicas.
     pub fn vacuum(&self, fills: crate::FillBound) {
         self.inner.upkeep.vacuum(&self.inner, fills);
     }

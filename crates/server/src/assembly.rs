@@ -217,7 +217,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
         log: folder.log.clone(),
-        horizons: folder.horizons.clone(),
+        horizons: Arc::default(),
         clock,
         transport,
         nodes: Arc::new(PeerNodes::new(peers.clone())),

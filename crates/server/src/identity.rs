@@ -15,13 +15,10 @@ use meridian_keys::local::{
     NODE_FOLDER, NODE_IDENTITY, NODE_INCARNATION, NODE_PEERS, NODE_PLAN, NODE_WENT_BACK,
 };
 use meridian_member::{folder_version, raise_folder};
-use meridian_node::{Horizons, Sweep};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::TemporaryFiles;
 use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
-use meridian_storage_rocksdb::{
-    GarbagePolicy, Keyring, Options, RocksEngine, SharedCache, VersionFilter, check_manifest,
-};
+use meridian_storage_rocksdb::{Keyring, Options, RocksEngine, SharedCache, check_manifest};
 use meridian_types::{ClusterId, ClusterVersion, FolderId, NodeId, Version};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -56,8 +53,6 @@ pub(crate) struct Folder {
     pub(crate) id: FolderId,
     pub(crate) log: Arc<RocksEngine>,
     pub(crate) data: Arc<RocksEngine>,
-    /// What compactions of `data` may drop.
-    pub(crate) horizons: Arc<Horizons>,
     /// How often a process has started on this folder, this one included.
     pub(crate) incarnation: u64,
     /// What this build speaks, and the cluster's version as far as it is known.
@@ -82,23 +77,6 @@ pub(crate) struct Plan {
     pub(crate) complete: bool,
     /// The first replicas of this node were created. They are created once: later ones come as snapshots.
     pub(crate) created: bool,
-}
-
-/// Garbage collection by compactions.
-struct Collecting(Arc<Horizons>);
-
-impl GarbagePolicy for Collecting {
-    fn begin(&self) -> Box<dyn VersionFilter> {
-        Box::new(Compaction(self.0.sweep()))
-    }
-}
-
-struct Compaction(Sweep);
-
-impl VersionFilter for Compaction {
-    fn is_garbage(&mut self, version_key: &[u8]) -> bool {
-        self.0.is_garbage(version_key)
-    }
 }
 
 /// Moves parts of a folder to `name` within it, in the place of what was set aside there before.
@@ -243,27 +221,18 @@ impl Folder {
             }
         }
         let log = Folder::open_log(unlocked, &cache)?;
-        let horizons = Arc::new(Horizons::default());
-        let garbage: Arc<dyn GarbagePolicy> = Arc::new(Collecting(horizons.clone()));
         let open_files = OpenFiles::of_node().data;
         let usual = Options::data(cache);
         let data_memtable_bytes = crate::memory::share(usual.data_memtable_bytes, 64);
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
-        let options = Options {
-            garbage: Some(garbage),
-            keys: keys.clone(),
-            open_files,
-            data_memtable_bytes,
-            state_memtable_bytes,
-            ..usual
-        };
+        let options =
+            Options { keys: keys.clone(), open_files, data_memtable_bytes, state_memtable_bytes, ..usual };
         let book = log.get(Family::Node, NODE_PEERS).map_err(|error| log_error(path, error))?;
         let data = Arc::new(data_engine::open(path, &options, &log, names_peers(book))?);
         let mut folder = Folder {
             id: FolderId::default(),
             log,
             data,
-            horizons,
             incarnation: 0,
             version: Arc::default(),
             planning: Mutex::default(),

@@ -1,9 +1,9 @@
 //! The garbage-collection horizon of a shard: reads below it are refused, so that versions that only they could see may
-//! go (Spanner keeps versions for an hour and more; the rule which ones go is `meridian_mvcc::Garbage`).
+//! go (Spanner keeps versions for an hour and more; the rule which ones go is in `meridian_mvcc::expired_in`).
 //!
 //! ```text
 //!   driver: Collect(now - retention) -> leader: entry Collect{horizon} -> every replica, in log order:
-//!     refuses reads below -> driver: drops versions in compactions, whenever they come
+//!     refuses reads below -> driver: vacuums, in its own time
 //! ```
 //! The horizon is replicated rather than computed by each replica, so that all refuse the same reads and a snapshot or
 //! a split carries it along (I-6). Versions themselves go from each replica in its own time: what nobody may read is no
@@ -32,6 +32,8 @@ impl Replica {
             return;
         }
         assert!(horizon < tt.earliest(), "the horizon {horizon} is not in the past");
+        let leader = self.leader_mut();
+        leader.horizon = leader.horizon.max(horizon);
         self.propose_plain(Command::Collect { horizon }, cx);
     }
 
@@ -71,8 +73,8 @@ impl Replica {
         self.state.emitted
     }
 
-    /// Reads below are refused. A driver that reads outside of the replica's lock looks again when it has read: a
-    /// compaction may have dropped what the read needed if the horizon has risen past its timestamp.
+    /// Reads below are refused. A driver that reads outside of the replica's lock looks again when it has read: the
+    /// vacuum may have deleted what the read needed if the horizon has risen past its timestamp.
     pub fn gc_horizon(&self) -> Timestamp {
         self.state.gc_horizon
     }

@@ -294,6 +294,8 @@ pub(crate) struct Leader {
     pub(crate) closed: Timestamp,
     /// A cap on the floor, announced by a split or a hand-over. No timestamp is assigned while it is set.
     pub(crate) frozen: Option<Timestamp>,
+    /// The greatest horizon that this leader has proposed.
+    pub(crate) horizon: Timestamp,
     pub(crate) last_slot: Slot,
     pub(crate) locks: LockTable,
     pub(crate) wounds: crate::wounds::Wounds,
@@ -361,6 +363,7 @@ impl Leader {
             assigned: Timestamp::ZERO,
             closed: Timestamp::ZERO,
             frozen: None,
+            horizon: Timestamp::ZERO,
             last_slot: ready_at,
             locks: LockTable::new(),
             txns: BTreeMap::new(),

@@ -11,8 +11,8 @@
 //! Marks are part of the replicated state, so that a change of leader, a split and a snapshot keep them (I-6). Which entry shows or
 //! drops them is what shows or drops the staged chunks of a transaction: marks add nothing to the protocol of commits.
 //!
-//! Invariants: the versions of a mark that is not settled lie above the horizon, since what hides below it would let compactions
-//! drop the version that reads still want; a mark lies within its shard.
+//! Invariants: the versions of a mark that is not settled lie above the horizon, since what hides below it would let the vacuum
+//! delete the version that reads still want; a mark lies within its shard.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -66,7 +66,7 @@ pub enum Planted {
     FileClaimsNeighbours,
     /// The writes of a load are seen from when they were hidden, and not from its commit (breaks I-8).
     ShowEarly,
-    /// The horizon passes hidden versions, and compactions drop what they seem to hide (breaks I-8).
+    /// The horizon passes hidden versions, and the vacuum deletes what they seem to hide (breaks I-8).
     CollectHidden,
     /// Hidden versions are no locks (breaks two-phase locking).
     OverwriteHidden,

@@ -183,7 +183,7 @@ impl RocksEngine {
         self.health.has_failed()
     }
 
-    /// Compacts a span of a family now, dropping what the [`crate::GarbagePolicy`] allows.
+    /// Compacts a span of a family now.
     pub fn compact(&self, family: Family, span: &Span) {
         let end = span.end.as_ref().map(|e| e.as_bytes());
         self.db.compact_range_cf(self.handle(family), Some(span.start.as_bytes()), end);

@@ -35,8 +35,8 @@
 //!
 //! **Encryption.** With [`Options::keys`], all files with rows or keys are encrypted (module `encryption`).
 //!
-//! **Garbage.** Old versions go in the compactions of the Data family, by a [`GarbagePolicy`] that knows the replicated
-//! horizons; without one nothing goes.
+//! **Garbage.** There is no compaction filter (I-11). RocksDB shows a filter keys that a memtable, a newer file or a
+//! range deletion has deleted, and ignores snapshots for it. Old versions are deleted like any key.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -47,7 +47,6 @@ mod engine;
 mod failure;
 mod files;
 mod fragments;
-mod garbage;
 mod manifest;
 mod mend;
 // The bindings have no way to set a collector of properties, or a filter of tables.
@@ -65,7 +64,6 @@ mod write_order;
 pub use build_flags::missing_build_flags;
 pub use encryption::{EncryptedFile, KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};
 pub use engine::{EngineMetrics, RocksEngine};
-pub use garbage::{GarbagePolicy, VersionFilter};
 pub use manifest::{check_manifest, restore_current, restore_manifest};
 pub use options::{Options, SharedCache};
 
@@ -73,5 +71,7 @@ pub use options::{Options, SharedCache};
 mod bad_blocks;
 #[cfg(test)]
 mod full_device;
+#[cfg(test)]
+mod model;
 #[cfg(test)]
 mod tests;

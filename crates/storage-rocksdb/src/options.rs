@@ -9,10 +9,9 @@ use rocksdb::{
     DBCompressionType, DBRecoveryMode, Env, LogLevel, SliceTransform,
 };
 
+use crate::Keyring;
 use crate::encryption::encrypted_env;
-use crate::garbage::Factory;
 use crate::space::Reserve;
-use crate::{GarbagePolicy, Keyring};
 
 const MIB: usize = 1 << 20;
 
@@ -57,8 +56,11 @@ const UPPER_ACCELERATION: i32 = 8;
 /// RocksDB's default, which LZ4 ignores.
 const WINDOW_BITS: i32 = -14;
 
-/// Files that hold garbage and are never part of a compaction are rewritten at this age.
+/// Files that are never part of a compaction are rewritten at this age, so that deletions reach the versions beneath them.
 const REWRITE_SECONDS: u64 = 3 * 86_400;
+
+/// A file is compacted at once if half of so many neighbouring entries are deletion markers, which each scan steps over.
+const MARKER_WINDOW: usize = 32 << 10;
 
 /// How to open an engine.
 #[derive(Clone)]
@@ -91,8 +93,6 @@ pub struct Options {
     pub open_files: Option<u32>,
     /// Every write is synced: a bad record that others follow is damage, and the engine does not open.
     pub all_synced: bool,
-    /// What may be dropped from the Data family.
-    pub garbage: Option<Arc<dyn GarbagePolicy>>,
     /// Encrypts the files. A folder is opened either always with its keys, or never.
     pub keys: Option<Arc<Keyring>>,
 }
@@ -122,7 +122,6 @@ impl Options {
             ballast: true,
             open_files: None,
             all_synced: true,
-            garbage: None,
             keys: None,
         }
     }
@@ -311,10 +310,10 @@ impl Options {
         table.set_whole_key_filtering(false);
         table.set_optimize_filters_for_memory(true);
         partition_metadata(table);
-        if let Some(policy) = &self.garbage {
-            options.set_compaction_filter_factory(Factory(policy.clone()));
-            options.set_periodic_compaction_seconds(REWRITE_SECONDS);
-        }
+        options.set_periodic_compaction_seconds(REWRITE_SECONDS);
+        options.add_compact_on_deletion_collector_factory(MARKER_WINDOW, MARKER_WINDOW / 2, 0.0);
+        #[cfg(test)]
+        crate::model::tune(options);
     }
 }
 

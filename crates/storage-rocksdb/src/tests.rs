@@ -1,5 +1,4 @@
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_mvcc as mvcc;
@@ -382,35 +381,21 @@ fn cursors_over_one_row_move_in_every_direction() {
     }
 }
 
-struct Horizon(u64);
-
-impl GarbagePolicy for Horizon {
-    fn begin(&self) -> Box<dyn VersionFilter> {
-        Box::new(BelowHorizon(mvcc::Garbage::new(ts(self.0))))
-    }
-}
-
-struct BelowHorizon(mvcc::Garbage);
-
-impl VersionFilter for BelowHorizon {
-    fn is_garbage(&mut self, version_key: &[u8]) -> bool {
-        self.0.is_garbage(version_key)
-    }
-}
-
 #[test]
-fn compactions_drop_garbage_and_nothing_else() {
-    let options = Options { garbage: Some(Arc::new(Horizon(50))), ..all_families() };
-    let Temporary { engine, _folder } = Temporary::with(&options);
-    for at in [10, 20, 50, 60] {
-        let mut batch = WriteBatch::new();
-        mvcc::put_version(&mut batch, b"k", ts(at), &at.to_be_bytes());
+fn a_run_of_deletion_markers_is_compacted_unasked() {
+    let Temporary { engine, _folder } = Temporary::with(&all_families());
+    let versions = || (1..=40_000).map(|at| meridian_keys::version::encode(b"hot", ts(at)));
+    let (mut written, mut deleted) = (WriteBatch::new(), WriteBatch::new());
+    versions().for_each(|key| written.put(Family::Data, key, "v"));
+    versions().take(39_999).for_each(|key| deleted.delete(Family::Data, key));
+    for batch in [written, deleted] {
         engine.write(batch, Durability::Buffered).unwrap();
         flush(&engine);
     }
-    engine.compact(Family::Data, &Span::ALL);
-    let left: Vec<u64> = mvcc::versions(&engine, b"k").unwrap().iter().map(|(at, _)| at.as_nanos()).collect();
-    assert_eq!(left, [60, 50]);
+    engine.db().wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+    let files = engine.db().live_files().unwrap();
+    let of_rows = files.iter().filter(|file| file.column_family_name == Family::Data.name());
+    assert_eq!(of_rows.map(|file| file.num_entries).sum::<u64>(), 1);
 }
 
 #[test]

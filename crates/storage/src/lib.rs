@@ -19,6 +19,8 @@
 //! A crash between any two of these loses nothing: a file is there until its rows are. The files of a load are read by their
 //! transaction right away, and are [taken in](WriteBatch::ingest) as they come.
 //!
+//! An engine never drops a key by itself (I-11).
+//!
 //! The seam knows nothing of versions, transactions or SQL. Implementations: [`MemoryEngine`] here and
 //! `meridian-storage-rocksdb`.
 
@@ -27,6 +29,7 @@
 mod batch;
 mod cached;
 pub mod conformance;
+mod erasures;
 mod gaps;
 mod holes;
 mod kept_page;
@@ -38,6 +41,7 @@ mod space;
 
 pub use batch::{Mutation, WriteBatch};
 pub use cached::Cached;
+pub use erasures::{Era, Erasures};
 pub use gaps::{DeadRun, Gaps, Survey};
 pub use holes::{Hole, Holes, MarkHole, Scope, Verified};
 pub use kept_page::{KeptPage, Since};

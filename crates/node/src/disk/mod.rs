@@ -26,8 +26,8 @@ use meridian_keys::local;
 use meridian_paxos::{LogEntry, Recall};
 use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{
-    Cached, Durability, Engine, Family, Gaps, Hole, Mutation, NextRow, PageCache, Reader, Scope, Space,
-    StorageError, Verified, WriteBatch,
+    Cached, Durability, Engine, Era, Erasures, Family, Gaps, Hole, Mutation, NextRow, PageCache, Reader,
+    Scope, Space, StorageError, Verified, WriteBatch,
 };
 use meridian_types::{GroupId, Slot, Span, Timestamp};
 
@@ -57,6 +57,7 @@ pub(crate) struct Disk {
     log: Arc<dyn Engine>,
     rooms: Rooms,
     tombstones: Tombstones,
+    erasures: Erasures,
     timings: Timings,
     health: Health,
     /// Never cleared: the node neither votes nor leads until its process starts again.
@@ -82,6 +83,7 @@ impl Disk {
             log,
             rooms: Rooms::default(),
             tombstones: Tombstones::default(),
+            erasures: Erasures::default(),
             timings: Timings::new(clock, counters),
             health: Health::default(),
             has_failed: AtomicBool::new(false),
@@ -243,13 +245,30 @@ impl Disk {
         let is_small =
             batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
         let _timed = self.enter(if is_small { Operation::Apply } else { Operation::LargeWrite });
-        if batch.moves_files() {
-            self.write_files(batch, durability)?;
-        } else {
-            self.data.write_kept(batch, durability)?;
-        }
+        self.erasures.note(batch, || {
+            if batch.moves_files() {
+                self.write_files(batch, durability)
+            } else {
+                self.data.write_kept(batch, durability)
+            }
+        })?;
         self.tombstones.note(batch);
         Ok(())
+    }
+
+    pub(crate) fn erasures(&self) -> &Erasures {
+        &self.erasures
+    }
+
+    /// Deletes versions that the vacuum has found in `era`. Returns `false`, and deletes none, if that has ended.
+    ///
+    /// The caches are not told: no read sees these versions, so hot rows and pages may stay.
+    pub(crate) fn delete_expired(&self, era: Era, versions: &[Bytes]) -> Result<bool, StorageError> {
+        let _timed = self.enter(Operation::Apply);
+        let mut batch = WriteBatch::new();
+        versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
+        let written = self.erasures.within(era, || self.fence.write(batch, Durability::Buffered));
+        written.transpose().map(|written| written.is_some())
     }
 
     /// The tombstones that wait for a survey. Those of gaps that were forgotten join them.

@@ -16,7 +16,7 @@
 //! back any read that such a write could affect (I-8).
 //!
 //! Reads of older versions and engine snapshots bypass the cache. Scans have their own [`PageCache`] and [`Gaps`], which
-//! are told of writes in the same way. Compaction needs no invalidation, because it keeps a row's newest version.
+//! are told of writes in the same way. The vacuum alone writes past the caches, because it changes no answer.
 //!
 //! Memory is bounded. Each stripe has a young and an old half, and a hit moves a row to the young one. When the young
 //! half is full, it replaces the old one.
@@ -152,7 +152,7 @@ pub(crate) struct RowCache {
 }
 
 impl RowCache {
-    /// Caches up to `bytes` of rows. From now on all data writes to `engine` must go through the cache.
+    /// Caches up to `bytes` of rows. From now on all writes that change a read of `engine` must go through the cache.
     pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache, gaps: Gaps) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
         RowCache { engine, stripes, half: bytes / STRIPES / 2, pages, gaps }
@@ -173,7 +173,7 @@ impl RowCache {
 
     /// Updates the caches after a write. If the write failed, its effect is unknown and its rows are evicted.
     fn note(&self, batch: &WriteBatch, is_written: bool) {
-        // Only a rewind revives rows by removing versions. The vacuum must not cut gaps.
+        // Only a rewind revives rows by removing versions.
         self.gaps.written(
             batch.mutations().iter().filter_map(|mutation| match mutation {
                 Mutation::Put { family: Family::Data, key, .. } => version::row_prefix(key),

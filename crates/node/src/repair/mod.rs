@@ -31,7 +31,7 @@ use crate::background::Hurry;
 use crate::disk::Disk;
 use crate::host::Host;
 use crate::replicas::cell::Cell;
-use crate::{Counters, Horizons, NodeClock};
+use crate::{Counters, NodeClock};
 
 /// The pace of the verification. A terabyte takes a day and a half.
 const VERIFIED_BYTES_A_SECOND: u64 = 8 << 20;
@@ -67,7 +67,6 @@ pub(crate) struct Repairs {
     disk: Arc<Disk>,
     clock: Arc<NodeClock>,
     counters: Arc<Counters>,
-    horizons: Arc<Horizons>,
     /// The cluster's version, and that of the folder at the start.
     versions: OnceLock<(Arc<ClusterVersion>, Version)>,
     is_running: AtomicBool,
@@ -94,14 +93,12 @@ impl Repairs {
         disk: Arc<Disk>,
         clock: Arc<NodeClock>,
         counters: Arc<Counters>,
-        horizons: Arc<Horizons>,
     ) -> Repairs {
         Repairs {
             node,
             disk,
             clock,
             counters,
-            horizons,
             versions: OnceLock::new(),
             is_running: false.into(),
             has_met_block: false.into(),

@@ -72,8 +72,6 @@ impl Repairs {
         let (Some(family), Some(cell)) = (family, host.cells().get(wanted.group)) else {
             return Ok(PieceAnswer::Later);
         };
-        // Compactions use the horizons of emitted entries. The view must have those, and no later ones may be used.
-        let _versions = self.horizons.hold();
         let emitted = cell.core.lock().replica.emitted_slot();
         let least = if host.has(Planted::RepairFromBehind) { emitted } else { emitted.max(wanted.applied) };
         let has_applied = host.until(|| cell.core.lock().applied >= least);

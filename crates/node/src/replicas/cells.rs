@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_types::{GroupId, ReadMostly, Span};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::housekeeping::REPLICAS_A_LOOK;
 use crate::replicas::cell::Cell;
@@ -24,7 +24,6 @@ pub(crate) struct Cells {
     /// Spans that were split off, until their new replicas are listed. An entry is added under the parent's lock, so
     /// the span never appears to be free.
     coming: Mutex<BTreeMap<GroupId, Span>>,
-    vacuum: Mutex<()>,
 }
 
 impl Cells {
@@ -123,13 +122,6 @@ impl Cells {
 
     pub(crate) fn set_warm(&self, leaders: BTreeSet<GroupId>) {
         *self.warm_leaders.lock() = leaders;
-    }
-
-    /// The vacuum holds this lock while it checks a replica's rows epoch and deletes versions. Once the epoch has ended
-    /// and this lock was free, no such deletion can meet the older versions that a snapshot brings. The lock is the
-    /// node's, since the rows may belong to another replica by then.
-    pub(crate) fn lock_vacuum(&self) -> MutexGuard<'_, ()> {
-        self.vacuum.lock()
     }
 
     pub(crate) fn begin_erasure(&self, group: GroupId, span: Span) {

@@ -195,7 +195,8 @@ impl Replicas {
             };
             drop(waiters);
         }
-        drop(self.cells.lock_vacuum());
+        // The vacuum may be within a step.
+        self.disk.erasures().end_era(|| ());
         self.readers.stop();
     }
 }

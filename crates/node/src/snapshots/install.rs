@@ -80,8 +80,6 @@ impl Snapshots {
         if host.is_stopped() {
             return Ok(false);
         }
-        // Wait for a deletion that the vacuum has begun in an earlier rows epoch.
-        drop(host.cells().lock_vacuum());
         self.disk.install_chunks(group, &erase, || host.is_stopped())?;
         self.disk.rooms().discarded.store(true, Ordering::Release);
         self.counters.snapshots_installed.add(1);
@@ -132,6 +130,8 @@ impl Snapshots {
         }
         cell.end_rows_epoch();
         core.phase = Phase::Installing;
+        // The sender may have vacuumed less.
+        core.vacuumed = None;
         Some(span)
     }
 

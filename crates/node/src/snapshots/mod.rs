@@ -54,7 +54,7 @@ use tokio::sync::mpsc;
 use self::pace::Pace;
 use crate::disk::Disk;
 use crate::host::Host;
-use crate::{Counters, Horizons, NodeClock};
+use crate::{Counters, NodeClock};
 
 /// A stream is dropped after this much silence. Installing a large shard takes seconds.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -104,7 +104,6 @@ pub(crate) struct Snapshots {
     disk: Arc<Disk>,
     clock: Arc<NodeClock>,
     counters: Arc<Counters>,
-    horizons: Arc<Horizons>,
     next_id: AtomicU64,
     sending: Mutex<BTreeMap<u64, Sending>>,
     /// The streams that wait for one of those to end. Locked after `sending`.
@@ -128,14 +127,12 @@ impl Snapshots {
         disk: Arc<Disk>,
         clock: Arc<NodeClock>,
         counters: Arc<Counters>,
-        horizons: Arc<Horizons>,
     ) -> Snapshots {
         Snapshots {
             node,
             disk,
             clock,
             counters,
-            horizons,
             next_id: AtomicU64::new(seed << 20),
             sending: Mutex::default(),
             queued: Mutex::default(),

@@ -134,8 +134,6 @@ impl Snapshots {
         to: NodeId,
         mut events: StreamEvents,
     ) -> Result<(), StreamError> {
-        // The receiver takes the snapshot's horizon, and serves reads down to it.
-        let _versions = self.horizons.hold();
         let (snapshot, is_quiet) = {
             let installing = self.installing.lock();
             (self.disk.snapshot(), installing.is_empty())

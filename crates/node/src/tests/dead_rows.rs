@@ -136,7 +136,8 @@ fn gaps_and_the_vacuum_change_no_answer() {
                 }
                 (40, None) => {
                     horizon = now;
-                    let expired = mvcc::expired_in(&cache, &span, ts(horizon), 100).unwrap().versions;
+                    let expiry = mvcc::Expiry { horizon: ts(horizon), floor: ts(horizon) };
+                    let expired = mvcc::expired_in(&cache, &span, None, expiry, 100).unwrap().versions;
                     let mut some = WriteBatch::new();
                     for key in &expired[..rng.random_range(0..=expired.len())] {
                         some.delete(Family::Data, key.clone());
@@ -202,6 +203,37 @@ fn the_vacuum_spares_a_tombstone_until_the_backfill_beneath_it_is_over() {
     });
     vacuum_until_gone(machine_time(), "late");
     (0..3).for_each(|i| assert_eq!(versions(i, "live").len(), 1));
+}
+
+#[test]
+fn the_vacuum_deletes_overwritten_versions_whatever_the_backfills() {
+    let mut cluster = Cluster::new(NodeOptions::default());
+    cluster.horizons.set_retention(Duration::from_millis(1));
+    // The later rounds show that an overwrite alone makes another pass due.
+    for round in 0..3 {
+        cluster.commit(0, GROUP, &[write("hot", "old")]);
+        let newest = cluster.commit(0, GROUP, &[write("hot", &round.to_string())]);
+        for i in 0..3 {
+            eventually("only the newest version is left", || {
+                cluster.node(i).vacuum(FillBound::UNKNOWN);
+                let left = mvcc::versions(&*cluster.engines[i].data, b"hot").unwrap();
+                (left == [(newest, Some(Bytes::from(round.to_string())))]).then_some(())
+            });
+        }
+    }
+}
+
+#[test]
+fn the_vacuum_deletes_nothing_that_it_has_found_before_an_erasure() {
+    let cluster = Cluster::new(NodeOptions::default());
+    let disk = &cluster.node(0).inner.disk;
+    let (era, mut copy) = (disk.erasures().era(), WriteBatch::new());
+    mvcc::erase_span(&mut copy, &Span::point(&key("k")));
+    mvcc::put_version(&mut copy, b"k", ts(10), b"copied");
+    disk.write_data(&copy, Durability::Buffered).unwrap();
+    let stale = [Bytes::from(meridian_keys::version::encode(b"k", ts(10)))];
+    assert_eq!(disk.delete_expired(era, &stale), Ok(false));
+    assert_eq!(mvcc::versions(disk.reader(), b"k").unwrap().len(), 1);
 }
 
 #[test]

@@ -196,7 +196,8 @@ impl Replica {
 
     /// Ensures that the data engine has all commits of the past, and still has the rows as of `cut`.
     fn admit_erasure(&mut self, keys: &Span, cut: Option<Timestamp>, now: Now) -> Result<(), ShardError> {
-        let horizon = self.state.gc_horizon;
+        // A horizon in flight counts: it precedes the entry in the log, and a replica may vacuum between the two (I-11).
+        let horizon = self.state.gc_horizon.max(self.leader_mut().horizon);
         if let Some(at) = cut.filter(|cut| *cut < horizon) {
             return Err(ShardError::BelowHorizon { at, horizon });
         }

@@ -162,3 +162,17 @@ fn nothing_is_copied_or_rewound_from_below_the_horizon() {
     assert_eq!(versions(&mut shard, cut), Err(refused.clone()));
     assert_eq!(shard.call(rewind(cut, Timestamp::MAX, true)), Err(refused));
 }
+
+#[test]
+fn nothing_is_rewound_from_below_a_horizon_in_flight() {
+    let mut shard = Shard::new();
+    let cut = shard.commit(blind(1), vec![put("a", "1")]).unwrap();
+    shard.commit(blind(2), vec![put("a", "2")]).unwrap();
+    shard.held_log = Some(None);
+    collect_all(&mut shard);
+    assert!(shard.replica.gc_horizon() < cut, "the horizon is only proposed");
+    let rewinding = shard.ask(rewind(cut, Timestamp::MAX, true));
+    let token = shard.held_log.take().flatten().unwrap();
+    shard.step(Input::Persisted(token));
+    assert!(matches!(shard.answer(rewinding), Err(ShardError::BelowHorizon { .. })));
+}

@@ -1,8 +1,7 @@
 //! The garbage-collection horizon: leaders are told to raise it, and every node drops, in its own time, what only reads
 //! below the horizon of its replica could see. What was dropped is kept aside, since it is a part of the truth.
 
-use meridian_keys::version;
-use meridian_mvcc::Garbage;
+use meridian_mvcc::Expiry;
 use meridian_shard::Input;
 use meridian_storage::{Durability, Engine, Family, MemoryEngine, Mutation, Reader, WriteBatch};
 use meridian_types::{Duration, Key, NodeId, Span, Timestamp};
@@ -18,14 +17,12 @@ pub(super) fn each_garbage(
     horizon: Timestamp,
     mut visit: impl FnMut(&[u8], &[u8]),
 ) {
-    let mut garbage = Garbage::new(horizon);
-    let mut cursor = engine.cursor(Family::Data, &version::versions_in(span));
-    let mut more = cursor.first().expect("memory can be read");
-    while more {
-        if garbage.is_garbage(cursor.key()) {
-            visit(cursor.key(), cursor.value());
-        }
-        more = cursor.next().expect("memory can be read");
+    // Tombstones stay, since fills may come at any time.
+    let expiry = Expiry { horizon, floor: Timestamp::ZERO };
+    let expired = meridian_mvcc::expired_in(engine, span, None, expiry, usize::MAX);
+    for key in expired.expect("memory can be read").versions {
+        let value = engine.get(Family::Data, &key).expect("memory can be read");
+        visit(&key, &value.expect("the search has just seen it"));
     }
 }
 
@@ -75,7 +72,7 @@ impl Cluster {
         }
     }
 
-    /// One node's compaction.
+    /// One node's vacuum.
     pub(super) fn sweep(&mut self, id: NodeId) {
         let eager = self.has_bug(DriverBug::SweepTooMuch);
         let node = self.nodes.get_mut(&id).expect("nodes are fixed");
