@@ -59,7 +59,7 @@ pub struct MemberConfig {
     pub data: Arc<dyn Engine>,
     /// The log of its replicas.
     pub log: Arc<dyn Engine>,
-    /// Shared with the compactions of `data`.
+    /// How far its leaders may raise their horizons.
     pub horizons: Arc<Horizons>,
     /// TrueTime.
     pub clock: Arc<NodeClock>,

@@ -298,6 +298,19 @@ proptest! {
     }
 
     #[test]
+    fn nothing_expires_before_it_is_pending(model in some_model(), first in 0u64..64, wait in 0u64..32, floor in 0u64..64) {
+        let engine = load(&model);
+        let expiry = |horizon| Expiry { horizon: ts(horizon), floor: ts(floor) };
+        let expired = expired_in(&engine, &Span::ALL, None, expiry(first), usize::MAX).unwrap();
+        let mut batch = WriteBatch::new();
+        expired.versions.into_iter().for_each(|key| batch.delete(Family::Data, key));
+        engine.write(batch, Durability::Buffered).unwrap();
+        prop_assert!(!expired.pending.is_due(expiry(first)));
+        let later = expired_in(&engine, &Span::ALL, None, expiry(first + wait), usize::MAX).unwrap();
+        prop_assert!(later.versions.is_empty() || expired.pending.is_due(expiry(first + wait)));
+    }
+
+    #[test]
     fn garbage_is_never_seen(model in some_model(), horizon in 0u64..64, at in 0u64..64) {
         let engine = load(&model);
         let expiry = Expiry { horizon: ts(horizon), floor: ts(horizon) };

@@ -59,9 +59,6 @@ const WINDOW_BITS: i32 = -14;
 /// Files that are never part of a compaction are rewritten at this age, so that deletions reach the versions beneath them.
 const REWRITE_SECONDS: u64 = 3 * 86_400;
 
-/// A file is compacted at once if half of so many neighbouring entries are deletion markers, which each scan steps over.
-const MARKER_WINDOW: usize = 32 << 10;
-
 /// How to open an engine.
 #[derive(Clone)]
 pub struct Options {
@@ -311,7 +308,6 @@ impl Options {
         table.set_optimize_filters_for_memory(true);
         partition_metadata(table);
         options.set_periodic_compaction_seconds(REWRITE_SECONDS);
-        options.add_compact_on_deletion_collector_factory(MARKER_WINDOW, MARKER_WINDOW / 2, 0.0);
         #[cfg(test)]
         crate::model::tune(options);
     }

@@ -382,20 +382,13 @@ fn cursors_over_one_row_move_in_every_direction() {
 }
 
 #[test]
-fn a_run_of_deletion_markers_is_compacted_unasked() {
+fn reclaiming_drops_deletion_markers_that_overlap_nothing() {
     let Temporary { engine, _folder } = Temporary::with(&all_families());
-    let versions = || (1..=40_000).map(|at| meridian_keys::version::encode(b"hot", ts(at)));
-    let (mut written, mut deleted) = (WriteBatch::new(), WriteBatch::new());
-    versions().for_each(|key| written.put(Family::Data, key, "v"));
-    versions().take(39_999).for_each(|key| deleted.delete(Family::Data, key));
-    for batch in [written, deleted] {
-        engine.write(batch, Durability::Buffered).unwrap();
-        flush(&engine);
-    }
-    engine.db().wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
-    let files = engine.db().live_files().unwrap();
-    let of_rows = files.iter().filter(|file| file.column_family_name == Family::Data.name());
-    assert_eq!(of_rows.map(|file| file.num_entries).sum::<u64>(), 1);
+    let mut batch = WriteBatch::new();
+    (1..=100).for_each(|at| batch.delete(Family::Data, meridian_keys::version::encode(b"job", ts(at))));
+    engine.write(batch, Durability::Buffered).unwrap();
+    engine.reclaim(Family::Data, &Span::ALL);
+    assert_eq!(engine.metrics().live_data, 0);
 }
 
 #[test]

@@ -114,7 +114,9 @@ fn gaps_and_the_vacuum_change_no_answer() {
     let (mut skipping, mut removed) = (0, 0);
     for seed in 0..30 {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let cache = cached(Gaps::new(rng.random_range(2_000..60_000), rng.random_range(1..5)));
+        let gaps = Gaps::new(rng.random_range(2_000..60_000), rng.random_range(1..5));
+        let engine = Arc::new(MemoryEngine::new());
+        let cache = RowCache::new(engine.clone(), 0, PageCache::new(0, 1), gaps);
         let (model, mut marks, mut horizon) = (MemoryEngine::new(), Marks::default(), 1);
         let mut open: Option<(Timestamp, u32)> = None;
         for now in 2..1_500 {
@@ -143,7 +145,8 @@ fn gaps_and_the_vacuum_change_no_answer() {
                         some.delete(Family::Data, key.clone());
                         removed += 1;
                     }
-                    cache.write(some, Durability::Buffered).unwrap();
+                    // Past the caches, as the vacuum does.
+                    engine.write(some, Durability::Buffered).unwrap();
                 }
                 _ => {
                     let since = ts(rng.random_range(horizon..=now));

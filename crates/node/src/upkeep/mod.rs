@@ -6,6 +6,7 @@ pub(crate) mod garbage;
 pub(crate) mod jobs;
 mod log_shares;
 mod logs;
+mod markers;
 mod relief;
 pub(crate) mod size;
 mod survey;

@@ -14,11 +14,12 @@ use std::sync::atomic::Ordering;
 use meridian_keys::version;
 use meridian_mvcc::{Expired, Expiry, Pending};
 use meridian_shard::{ReadMode, ReadOp, Request};
-use meridian_storage::{Family, Room, StorageError};
-use meridian_types::{Duration, Key, Span, Timestamp};
+use meridian_storage::{Family, Holes, Room, StorageError};
+use meridian_types::{Duration, Key, Span, SpanSet, Timestamp};
 use tokio::sync::oneshot;
 
 use super::Upkeep;
+use super::markers::Markers;
 use crate::background::Hurry;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Core, Phase};
@@ -39,16 +40,6 @@ const REST_FACTOR: u64 = 10;
 
 /// A shard that is being written gets this many passes in each retention period, at most.
 const PASSES_PER_RETENTION: u64 = 8;
-
-/// A step that frees so many bytes of dead rows is compacted, since scans would step over their deletion markers.
-const DEAD_BYTES_MIN: usize = 32 << 10;
-
-/// Fewer bytes of overwritten versions are left to ordinary compactions. One of ours costs a flush, and hot rows would
-/// cause it in every pass.
-const OVERWRITTEN_BYTES_MIN: usize = 16 << 20;
-
-/// The engine steps over its own deletion markers until they are compacted, so no more than this may pile up.
-const RECLAIM_VERSIONS: usize = 1 << 18;
 
 /// How long a lagging replica may take to catch up, before its tombstones are left for a later pass.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -74,36 +65,32 @@ pub(crate) struct Vacuumed {
     horizon: Timestamp,
     /// It covers the commits after the pass, too.
     pending: Pending,
+    markers: Markers,
     /// Monotonic time.
     rests_until: Timestamp,
 }
 
-/// Successive steps that found much garbage, which wait for their compaction.
-struct DenseRun {
-    /// The key of a version.
-    start: Key,
-    versions: usize,
-    bytes: usize,
-    has_dead_rows: bool,
+/// A pass that is under way.
+struct Pass {
+    /// The replica's rows epoch at its start.
+    epoch: u64,
+    expiry: Expiry,
+    pending: Pending,
+    markers: Markers,
+    /// Nanoseconds.
+    paused: u64,
 }
 
-impl DenseRun {
-    /// Adds a step that began at `start`. Returns the versions that are to be compacted now; they end at `end`.
-    fn extend(run: &mut Option<DenseRun>, start: Key, end: Option<Key>, step: &Expired) -> Option<Span> {
-        let has_dead_rows = step.dead_bytes >= DEAD_BYTES_MIN;
-        let is_dense = has_dead_rows || step.bytes > step.kept_bytes;
-        if is_dense {
-            let run = run.get_or_insert(DenseRun { start, versions: 0, bytes: 0, has_dead_rows });
-            run.versions += step.versions.len();
-            run.bytes += step.bytes;
-            run.has_dead_rows |= has_dead_rows;
-        }
-        let run =
-            run.take_if(|run| !is_dense || step.resume.is_none() || run.versions >= RECLAIM_VERSIONS)?;
-        let pays =
-            run.has_dead_rows || run.bytes >= OVERWRITTEN_BYTES_MIN || run.versions >= RECLAIM_VERSIONS;
-        pays.then(|| Span::new(run.start, end))
+/// The parts of a span whose rows no hole touches. A hole may last, and must not keep the vacuum from the rows behind it.
+fn sound_parts(span: &Span, holes: &Holes) -> Vec<Span> {
+    let row = |key: &Key| version::user_key_around(key.as_bytes());
+    let (mut parts, mut start) = (Vec::new(), Some(span.start.clone()));
+    for hole in holes.within(Family::Data, &version::versions_in(span)) {
+        parts.extend(start.map(|start| Span::new(start, Some(row(&hole.start)))));
+        start = hole.end.map(|end| row(&end).next());
     }
+    parts.extend(start.map(|start| Span::new(start, None)));
+    parts.into_iter().map(|part| part.intersect(span)).filter(|part| !part.is_empty()).collect()
 }
 
 /// How a step ended.
@@ -116,11 +103,11 @@ enum Step {
 }
 
 impl Upkeep {
-    /// True if no vacuum runs, and some replica may have expired versions, or has purged a member.
+    /// True if no vacuum runs, and some replica may have expired versions, or needs a compaction.
     pub(crate) fn wants_vacuum(&self, host: &dyn Host) -> bool {
         let is_due = |cell: &Arc<Cell>| {
             let core = cell.core.lock();
-            core.replica.has_purged() || self.is_due(&core, Timestamp::MAX)
+            core.replica.has_purged() || self.has_due_markers(&core) || self.is_due(&core, Timestamp::MAX)
         };
         !self.is_vacuuming.load(Ordering::Acquire) && host.cells().in_any_order().iter().any(is_due)
     }
@@ -150,10 +137,8 @@ impl Upkeep {
         host.in_background("vacuum".to_owned(), Hurry::Some, move |host| async move {
             for cell in host.cells().all() {
                 upkeep.compact_purged(&cell);
-                match upkeep.vacuum_replica(&*host, &cell, fills).await {
-                    Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
-                    Err(error) => drop(host.read_failed(&cell, &error)),
-                }
+                upkeep.vacuum_replica(&*host, &cell, fills).await;
+                upkeep.compact_due_markers(&cell);
             }
             upkeep.is_vacuuming.store(false, Ordering::Release);
         });
@@ -165,28 +150,69 @@ impl Upkeep {
             return;
         }
         let Some(span) = cell.core.lock().replica.take_purged() else { return };
-        self.reclaim_versions(cell, &version::versions_in(&span));
-    }
-
-    fn reclaim_versions(&self, cell: &Cell, versions: &Span) {
-        self.disk.reclaim(Family::Data, versions);
+        self.disk.reclaim(Family::Data, &version::versions_in(&span));
         cell.core.lock().size = None;
     }
 
-    async fn vacuum_replica(
-        &self,
-        host: &dyn Host,
-        cell: &Arc<Cell>,
-        fills: FillBound,
-    ) -> Result<(), StorageError> {
-        let (span, horizon, last_commit, slot, epoch) = {
+    /// A full disk has no room for a compaction.
+    fn has_due_markers(&self, core: &Core) -> bool {
+        let is_due = |last: &Vacuumed| !last.markers.is_empty() && last.markers.are_due(self.clock.mono());
+        core.vacuumed.as_ref().is_some_and(is_due) && self.disk.rooms().room() != Room::Full
+    }
+
+    fn compact_due_markers(&self, cell: &Cell) {
+        let mut core = cell.core.lock();
+        let is_due = self.has_due_markers(&core);
+        let Some(last) = core.vacuumed.as_mut().filter(|_| is_due) else { return };
+        let spans = last.markers.take(self.clock.mono());
+        drop(core);
+        self.compact(cell, &spans);
+    }
+
+    fn compact(&self, cell: &Cell, versions: &SpanSet) {
+        versions.iter().for_each(|span| self.disk.reclaim(Family::Data, &span));
+        cell.core.lock().size = None;
+    }
+
+    async fn vacuum_replica(&self, host: &dyn Host, cell: &Arc<Cell>, fills: FillBound) {
+        let Some((span, mut pass)) = self.begin_pass(host, cell, fills).await else { return };
+        let parts = sound_parts(&span, &self.disk.fence().holes());
+        let mut is_whole = parts == std::slice::from_ref(&span);
+        for part in &parts {
+            match self.vacuum_part(cell, &mut pass, part).await {
+                Ok(true) => continue,
+                Ok(false) => return,
+                Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
+                Err(error) => drop(host.read_failed(cell, &error)),
+            }
+            is_whole = false;
+        }
+        let Pass { epoch, expiry, mut pending, markers, paused } = pass;
+        if !is_whole {
+            pending.overwrite = Timestamp::ZERO;
+        }
+        let rests_until = self.clock.mono() + Duration::from_nanos(paused * REST_FACTOR);
+        let mut core = cell.core.lock();
+        if cell.rows_epoch() == epoch {
+            core.vacuumed = Some(Vacuumed { span, horizon: expiry.horizon, pending, markers, rests_until });
+        }
+    }
+
+    /// If a pass is due, waits until it is safe, and returns it with the replica's span.
+    async fn begin_pass(&self, host: &dyn Host, cell: &Arc<Cell>, fills: FillBound) -> Option<(Span, Pass)> {
+        let (span, slot, mut pass) = {
             let core = cell.core.lock();
             if !self.is_due(&core, fills.floor) {
-                return Ok(());
+                return None;
             }
-            let replica = &core.replica;
-            let span = replica.descriptor().span.clone();
-            (span, replica.gc_horizon(), replica.last_commit(), replica.emitted_slot(), cell.rows_epoch())
+            let pass = Pass {
+                epoch: cell.rows_epoch(),
+                expiry: Expiry { horizon: core.replica.gc_horizon(), floor: Timestamp::ZERO },
+                pending: Pending { overwrite: core.replica.last_commit().next(), ..Pending::NOTHING },
+                markers: core.vacuumed.as_ref().map(|last| last.markers.clone()).unwrap_or_default(),
+                paused: 0,
+            };
+            (core.replica.descriptor().span.clone(), core.replica.emitted_slot(), pass)
         };
         // A crash could otherwise take the horizon back, and the search would meet versions that are being erased.
         let has_horizon = || {
@@ -194,49 +220,42 @@ impl Upkeep {
             core.applied >= slot || core.phase != Phase::Serving
         };
         if !host.until(has_horizon).await {
-            return Ok(());
+            return None;
         }
-        let has_fills =
-            fills.floor > Timestamp::ZERO && self.serves_at(host, cell, &span, fills.known_at).await;
-        let expiry = Expiry { horizon, floor: if has_fills { fills.floor } else { Timestamp::ZERO } };
-        if !has_fills && !self.is_due(&cell.core.lock(), expiry.floor) {
-            return Ok(());
+        if fills.floor > Timestamp::ZERO && self.serves_at(host, cell, &span, fills.known_at).await {
+            pass.expiry.floor = fills.floor;
         }
+        let is_due = self.is_due(&cell.core.lock(), pass.expiry.floor);
+        is_due.then_some((span, pass))
+    }
 
-        let versions = version::versions_in(&span);
-        let mut pending = Pending { overwrite: last_commit.next(), ..Pending::NOTHING };
-        let (mut resume, mut dense, mut paused) = (None, None, 0);
+    /// Returns `false` if the pass can't go on.
+    async fn vacuum_part(&self, cell: &Cell, pass: &mut Pass, span: &Span) -> Result<bool, StorageError> {
+        let (versions, mut resume) = (version::versions_in(span), None);
         loop {
-            let expired = match self.vacuum_step(cell, epoch, &span, resume.as_ref(), expiry)? {
+            let expired = match self.vacuum_step(cell, pass, span, resume.as_ref())? {
                 Step::Done(expired) => expired,
                 Step::Overtaken => {
                     tokio::time::sleep(STEP_PAUSE.into()).await;
                     continue;
                 }
-                Step::Gone => return Ok(()),
+                Step::Gone => return Ok(false),
             };
-            pending = pending.union(expired.pending);
+            pass.pending = pass.pending.union(expired.pending);
             let start = resume.unwrap_or_else(|| versions.start.clone());
             let end = expired.resume.clone().or_else(|| versions.end.clone());
-            if let Some(run) = DenseRun::extend(&mut dense, start, end, &expired)
-                && self.disk.rooms().room() != Room::Full
-            {
-                self.reclaim_versions(cell, &run);
+            pass.markers.note(Span::new(start, end), &expired);
+            if pass.markers.are_many() && self.disk.rooms().room() != Room::Full {
+                self.compact(cell, &pass.markers.take(self.clock.mono()));
             }
             let pause = STEP_PAUSE.as_nanos() * expired.rows as u64 / STEP_VERSIONS as u64;
-            paused += pause;
+            pass.paused += pause;
             tokio::time::sleep(Duration::from_nanos(pause).max(STEP_PAUSE_MIN).into()).await;
             resume = expired.resume;
             if resume.is_none() {
-                break;
+                return Ok(true);
             }
         }
-        let rests_until = self.clock.mono() + Duration::from_nanos(paused * REST_FACTOR);
-        let mut core = cell.core.lock();
-        if cell.rows_epoch() == epoch {
-            core.vacuumed = Some(Vacuumed { span, horizon, pending, rests_until });
-        }
-        Ok(())
     }
 
     /// True if the replica has applied everything that a read at `at` must see.
@@ -252,22 +271,22 @@ impl Upkeep {
         }
     }
 
-    /// Deletes the next expired versions of `span`. The pass has begun in the replica's rows epoch `epoch`.
+    /// Deletes the next expired versions of `span`.
     fn vacuum_step(
         &self,
         cell: &Cell,
-        epoch: u64,
+        pass: &Pass,
         span: &Span,
         resume: Option<&Key>,
-        expiry: Expiry,
     ) -> Result<Step, StorageError> {
         // The era comes first: a snapshot or a removal that begins after the check below ends it.
         let era = self.disk.erasures().era();
         let is_serving = cell.core.lock().phase == Phase::Serving;
-        if !is_serving || cell.rows_epoch() != epoch {
+        if !is_serving || cell.rows_epoch() != pass.epoch {
             return Ok(Step::Gone);
         }
-        let expired = meridian_mvcc::expired_in(self.disk.reader(), span, resume, expiry, STEP_VERSIONS)?;
+        let expired =
+            meridian_mvcc::expired_in(self.disk.reader(), span, resume, pass.expiry, STEP_VERSIONS)?;
         // A node that has just started knows no gaps.
         expired.sample.iter().for_each(|row| self.disk.tombstones().add(row.as_bytes(), None));
         for versions in expired.versions.chunks(BATCH_VERSIONS) {
@@ -277,5 +296,25 @@ impl Upkeep {
             self.counters.versions_vacuumed.add(versions.len() as u64);
         }
         Ok(Step::Done(expired))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_storage::Hole;
+
+    use super::*;
+
+    #[test]
+    fn a_pass_leaves_out_the_whole_rows_around_a_hole() {
+        let key = |row: &str| Key::copy_from(row.as_bytes());
+        let version = |row: &str| Key::new(version::encode(row.as_bytes(), Timestamp::from_nanos(5)));
+        let (span, mut holes) = (Span::new(key("b"), Some(key("y"))), Holes::default());
+        assert_eq!(sound_parts(&span, &holes), std::slice::from_ref(&span));
+        for (first, last) in [("a", "c"), ("k", "m")] {
+            holes.insert(Hole { family: Family::Data, span: Span::new(version(first), Some(version(last))) });
+        }
+        let behind = |last: &str, end: &str| Span::new(key(last).next(), Some(key(end)));
+        assert_eq!(sound_parts(&span, &holes), [behind("c", "k"), behind("m", "y")]);
     }
 }

@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use meridian_mvcc::ScanOptions;
-use meridian_storage::{Cursor, Family, Reader};
+use meridian_storage::{Cursor, Engine, Family, Reader};
 use meridian_types::{Key, SeededRng, Span, Timestamp};
-use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::rows::{KEYS, Rows, all_keys, key};
 use crate::RocksEngine;
@@ -71,9 +70,7 @@ pub(super) fn log(engine: &RocksEngine, entries: &Range<u64>) -> Result<(), Stri
 
 /// After a vacuum at the present and a compaction, the files have one entry for each row, and no deletion marker.
 pub(super) fn nothing_is_left(engine: &RocksEngine, rows: &Rows) -> Result<(), String> {
-    let mut options = CompactOptions::default();
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-    engine.db().compact_range_cf_opt(engine.handle(Family::Data), None::<&[u8]>, None::<&[u8]>, &options);
+    engine.reclaim(Family::Data, &Span::ALL);
     let files = engine.db().live_files().unwrap();
     let of_rows = files.iter().filter(|file| file.column_family_name == Family::Data.name());
     let (entries, live) = (of_rows.map(|file| file.num_entries).sum::<u64>(), rows.read(rows.now).len());
