@@ -9,6 +9,7 @@ use meridian_storage::{Cursor, Engine, Family, Reader};
 use meridian_types::{Key, SeededRng, Span, Timestamp};
 
 use super::rows::{KEYS, Rows, all_keys, key};
+use super::tuning;
 use crate::RocksEngine;
 
 fn keys_of(mut cursor: Box<dyn Cursor + '_>) -> BTreeSet<Vec<u8>> {
@@ -70,9 +71,21 @@ pub(super) fn log(engine: &RocksEngine, entries: &Range<u64>) -> Result<(), Stri
 
 /// After a vacuum at the present and a compaction, the files have one entry for each row, and no deletion marker.
 pub(super) fn nothing_is_left(engine: &RocksEngine, rows: &Rows) -> Result<(), String> {
+    let (versions, live) =
+        (keys_of(engine.cursor(Family::Data, &Span::ALL)).len(), rows.read(rows.now).len());
+    if versions != live {
+        return Err(format!("the vacuum leaves {versions} versions of {live} rows"));
+    }
+    // Another compaction could carry markers past this one.
+    tuning::pause_compactions(engine, true);
+    tuning::await_compactions(engine);
     engine.reclaim(Family::Data, &Span::ALL);
     let files = engine.db().live_files().unwrap();
     let of_rows = files.iter().filter(|file| file.column_family_name == Family::Data.name());
-    let (entries, live) = (of_rows.map(|file| file.num_entries).sum::<u64>(), rows.read(rows.now).len());
-    if entries == live as u64 { Ok(()) } else { Err(format!("{entries} entries are left for {live} rows")) }
+    let entries = of_rows.map(|file| file.num_entries).sum::<u64>();
+    if entries == live as u64 {
+        Ok(())
+    } else {
+        Err(format!("the files keep {entries} entries for {live} rows"))
+    }
 }
