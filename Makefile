@@ -10,7 +10,8 @@ CRATES := --locked --workspace --exclude meridian-benches
 # The build that `demo` and the tests share. It has the planted bugs, switched off (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES) --features planted-bugs
 
-.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential check lint clippy fmt bench figures docs
+.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential check clippy fmt bench figures docs
+.PHONY: lint lint-rust lint-python lint-workflows
 
 # The balancers' packages bring daemons, so a mere build does not install them.
 setup:
@@ -108,35 +109,12 @@ failover: release
 	$(CARGO) build --release $(CRATES) --bin chaos
 	$(TARGET)/release/chaos failover
 
-# On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
-# a change stream read by psycopg2 (needs python3-psycopg2) and by Debezium (needs a JDK),
-# backups in object stores (need minio and azurite), the files for
-# Compose and Kubernetes (docs/internals/checking.md says what they need), the console in a browser (needs chromium), every alert
-# in Prometheus, logins and key services, and an upgrade from the release before.
-drills: release
-	./sql-tests/drills/dist
-	./sql-tests/drills/manual
-	./sql-tests/drills/production
-	./sql-tests/drills/alerts
-	./sql-tests/drills/logins
-	./sql-tests/drills/at_rest --services
-	MERIDIAN_BEFORE="$$(./sql-tests/release-before 86d919e)" ./sql-tests/drills/keys
-	./sql-tests/drills/regions
-	./sql-tests/drills/postgres
-	./sql-tests/drills/set_back_publisher
-	./sql-tests/drills/psycopg2
-	./sql-tests/drills/polars
-	./sql-tests/drills/embeddings
-	./sql-tests/drills/debezium
-	./sql-tests/drills/s3
-	./sql-tests/drills/gs
-	./sql-tests/drills/azure key
-	./sql-tests/drills/azure signature
-	./sql-tests/drills/restarts
-	./sql-tests/drills/compose
-	./sql-tests/drills/kubernetes
-	./sql-tests/drills/console
-	./sql-tests/drills/upgrade "$$(./sql-tests/release-before)"
+# On demand, and before a release: the phases of sql-tests/phases/catalog.py for which CI has no time. They are the
+# upgrade, most drills, the comparisons with PostgreSQL, and the slow outside cases. A has words of their names.
+drills: $(if $(MERIDIAN_BIN),,release)
+	@./deploy/setup drills
+	$(if $(MERIDIAN_BIN),,$(CARGO) build --release $(CRATES) --bin bank --bin differential --bin withdraw)
+	@$(PHASE) "make drills" $(TESTS) drills $(A)
 
 # On demand: migration tools as they come, on a cluster and on PostgreSQL, also under load. Needs python3 with pip, and
 # npm, and fetches the tools.
@@ -154,20 +132,27 @@ differential: release
 
 check: lint clippy
 
-# The checks that compile nothing. A test that knows the clone which compiled it fails in the next one; `package_folder`
-# in cluster.rs falls back on that clone for programs only.
-lint:
-	@./deploy/setup check
+# The checks that compile nothing.
+lint: lint-rust lint-python lint-workflows
+
+# A test that knows the clone which compiled it fails in the next one; `package_folder` in cluster.rs falls back on that
+# clone for programs only.
+lint-rust: setup
 	@! git grep -n 'env!("CARGO_MANIFEST_DIR")' -- '*.rs' ':!sql-tests/src/cluster.rs' || \
 		{ echo 'read CARGO_MANIFEST_DIR when the test runs, with std::env::var' >&2; exit 1; }
 	$(CARGO) fmt --all --check
+
+lint-python:
+	@./deploy/setup check
 	./deploy/lint-python
+
+lint-workflows:
 	./deploy/lint-workflows
 
 # The second run checks the code as a release has it, without the planted bugs. The bench keeps all other features.
 # It leaves out the crates whose tests would switch the bugs on; their libraries are still checked.
 clippy: setup
-	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --profile demo --locked --keep-going --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --profile demo --locked --workspace --exclude meridian-sim-planted --exclude meridian-session \
 		--bin meridian --bench store -- -D warnings
 

@@ -1,4 +1,4 @@
-"""The one list of phases. Each kind begins with its longest, so that the short ones fill the end of a run."""
+"""The one list of phases, which start in this order. Each kind begins with its longest, so short ones fill the end."""
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -6,12 +6,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import cases
 from cargo import Target
-from phase import ALL_CORES, CI, FULL, QUICK, ROOT, SPARE, Phase
+from phase import ALL_CORES, CI, DRILLS, FULL, QUICK, ROOT, SPARE, Phase
 
 SHARED = ROOT.parent / "shared"
 EVERYTHING = (".",)
 SCRIPTS = ("benches", "deploy", "sql-tests", ":!*.rs", ":!sql-tests/phases")
+# The programs that drills expect beside the server. `make drills` names them too.
+CLIENTS = ("bank", "differential", "withdraw")
 
 
 class Part(NamedTuple):
@@ -56,9 +59,17 @@ def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]
             )
 
 
+def outside(name: str, tier: str, choice: str, cores: float, server: Path) -> Phase:
+    command = f'PG_PORT=$port HTTP_PORT=$((port + 100)) .ci/outside "$MERIDIAN_BIN" ../shared {choice}'
+    reads = [".ci", "sql-tests/phases/cases.py", "sql-tests/phases/outside.py", "deploy", "docs/operate/production.md"]
+    return Phase(name, tier, command, cores, programs=[server, SHARED / "faults"], reads=reads)
+
+
 def scripts(server: Path) -> Iterator[Phase]:
+    """A check is left to `make drills` unless it says `in_ci`."""
+
     def check(name: str, command: str, cores: float, pages: Sequence[str] = (), after: Sequence[str] = ()) -> Phase:
-        return Phase(name, CI, command, cores, programs=[server], reads=[*SCRIPTS, *pages], after=after)
+        return Phase(name, DRILLS, command, cores, programs=[server], reads=[*SCRIPTS, *pages], after=after)
 
     def drill(name: str, command: str, cores: float, pages: Sequence[str] = (), after: Sequence[str] = ()) -> Phase:
         return check(name, f"PORT=$port sql-tests/drills/{command}", cores, pages, after)
@@ -66,6 +77,9 @@ def scripts(server: Path) -> Iterator[Phase]:
     def compare(name: str, arguments: str, cores: float, pages: Sequence[str] = ()) -> Phase:
         command = f"POSTGRES_PORT=$port MERIDIAN_PORT=$((port + 1)) sql-tests/differential {arguments}"
         return replace(check(name, command, cores, pages), programs=[server, server.with_name("differential")])
+
+    def in_ci(phase: Phase) -> Phase:
+        return replace(phase, tier=CI)
 
     def beside_18(phase: Phase) -> Phase:
         return replace(phase, command=f"sql-tests/beside-18 env {phase.command}")
@@ -80,33 +94,32 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
-    yield Phase("build of 0.4", CI, "sql-tests/release-before", SPARE)
-    # The last release that knows no encryption must refuse an encrypted folder.
-    yield Phase("build of 0.3", CI, "sql-tests/release-before 86d919e", SPARE)
-    yield Phase("clippy", CI, "make clippy", SPARE)
     yield Phase("the manual's site and links", CI, "make docs", SPARE)
-
     if SHARED.is_dir():
-        outside = check("outside cases", '.ci/outside "$MERIDIAN_BIN" ../shared', ALL_CORES, [".ci"])
-        yield replace(outside, programs=[server, SHARED / "faults"])
         command = 'PG_PORT=$port HTTP_PORT=$((port + 100)) ../shared/compat/check "$MERIDIAN_BIN"'
         yield Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
+        yield outside("outside cases that wait", CI, cases.WAITING, 0.8, server)
+    yield in_ci(drill("members of a family come and go", "families --port $port 1 7", 0.8))
+    yield in_ci(drill("losses of power", "power --port $port --losses 3", 0.8))
+    yield in_ci(drill("flipped bits", "bits 20000 3", 0.6))
+    yield in_ci(drill("tutorial", "tutorial", 0.4, ["docs/start/tutorial.md"]))
+
+    yield Phase("build of 0.5", DRILLS, "sql-tests/release-before", SPARE)
+    yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.5"])
+    # The last release that knows no encryption must refuse an encrypted folder, and an encrypted backup.
+    before = "sql-tests/release-before 86d919e"
+    yield Phase("build of 0.3", DRILLS, before, SPARE)
+    yield drill("encryption at rest", f'at_rest --services --before "$({before})"', 0.8, after=["build of 0.3"])
+    keys = f'MERIDIAN_BEFORE="$({before})" PORT=$port sql-tests/drills/keys'
+    yield check("key services", keys, ALL_CORES, after=["build of 0.3"])
 
     yield drill("operators at random", "operators 1 3 rehearse set_back fail_over", 0.6)
     drivers = drill("five drivers under contention", "drivers", 1)
     yield replace(drivers, programs=[server, server.with_name("bank")])
-    yield drill("alerts", "alerts --quick", 0.4)
     yield drill("packages", "dist", 0.8, ["docs/start/tutorial.md", "docs/develop/testing.md"])
-    yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.4"])
-    before = '--before "$(sql-tests/release-before 86d919e)"'
-    yield drill("encryption at rest", f"at_rest {before}", 0.8, after=["build of 0.3"])
     yield drill("the standby's page", "standby", 0.4, ["docs/operate/standby.md"])
-    yield drill("losses of power", "power --port $port --losses 3", 0.8)
     yield drill("losses of power without the log's syncs", "power --port $port --without-log-syncs", 0.8)
-    yield drill("restarts behind a balancer", "restarts --quick", 0.8)
-    yield drill("flipped bits", "bits 20000 3", 0.6)
     yield drill("random migrations", "blocks --port $port 1 20", 0.6)
-    yield drill("members of a family come and go", "families --port $port 1 7", 0.8)
     yield drill("random migrations in a family", "blocks --families --port $port 1 8", 0.6)
     yield drill("recipes beside an open writer", "recipes --port $port 1 42", 0.4)
     yield drill("each region away", "absences $port", 0.8)
@@ -114,14 +127,10 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("random streams", "streams 1 3", 0.6)
     yield drill("distributed joins", "joins", 1)
     yield drill("the page for production", "production", 0.4, ["docs"])
-    yield drill("an import with planted differences", "postgres quick", 0.6)
     yield drill("the audit log", "audit", 0.4)
     yield drill("the console's past", "history", 0.4)
-    yield beside_18(drill("logins by LDAP and tokens", "logins --quick", 0.4))
-    yield drill("key services", "keys quick", 0.4)
     yield drill("priorities and limits", "priorities", 1)
     yield drill("the debug archive", "debug-zip", 0.4)
-    yield drill("tutorial", "tutorial", 0.4, ["docs/start/tutorial.md"])
     yield drill("a new node", "scaling", 0.4, ["docs/operate/scaling.md"])
     yield drill("a shop on nine nodes", "tenants", 1, ["docs/operate/tenants.md"])
     examples = check("the manual's examples and limits", "PORT=$port sql-tests/manual/run", 1, EVERYTHING)
@@ -154,3 +163,40 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield replace(compare("random statements of new seeds", "60", 0.8), reads=None, is_advisory=True)
     # It draws its own ports, which may be another phase's.
     yield check("the layout's training load", 'deploy/layout/train.py "$MERIDIAN_BIN" --seconds 2', ALL_CORES)
+
+    # These have time limits, or need tools that CI does not install.
+    yield drill("alerts", "alerts", ALL_CORES)
+    yield drill("restarts behind a balancer", "restarts", ALL_CORES)
+    yield drill("the operator's pages", "manual", ALL_CORES, ["docs"])
+    yield drill("the regions' tutorial", "regions", ALL_CORES, ["docs/start/tutorial-regions.md"])
+    yield beside_18(drill("logins by LDAP and tokens", "logins", ALL_CORES))
+    yield drill("a move from PostgreSQL and back", "postgres", ALL_CORES, ["docs/start/from-postgresql.md"])
+    yield drill("a publisher that was set back", "set_back_publisher", ALL_CORES)
+    yield drill("a stream read by psycopg2", "psycopg2", ALL_CORES)
+    yield drill("a stream read by Debezium", "debezium", ALL_CORES)
+    yield drill("parallel reads by Polars", "polars", ALL_CORES)
+    yield drill("real embeddings", "embeddings", ALL_CORES, ["docs"])
+    yield drill("backups in S3", "s3", ALL_CORES)
+    yield drill("backups in Google Cloud Storage", "gs", ALL_CORES)
+    yield drill("backups in Azure by a key", "azure key", ALL_CORES)
+    yield drill("backups in Azure by a signature", "azure signature", ALL_CORES)
+    yield drill("Compose", "compose", ALL_CORES)
+    yield drill("Kubernetes", "kubernetes", ALL_CORES)
+    yield drill("the console in a browser", "console", ALL_CORES)
+
+
+def phases(server: Path, programs: Mapping[Target, Path]) -> Iterator[Phase]:
+    """All phases of all tiers. `programs` are the built Rust tests."""
+    # Clippy often has only one crate to check, so at the end of a run it would leave a core idle.
+    yield Phase("clippy", CI, "make clippy", SPARE)
+    # Some cases have time limits. Early in a run there is spare work for the cores that they leave idle.
+    if SHARED.is_dir():
+        yield outside("outside cases", CI, cases.MENDED, ALL_CORES, server)
+    yield from rust_tests(programs, server)
+    yield from scripts(server)
+    if SHARED.is_dir():
+        yield outside("slow outside cases", DRILLS, cases.SLOW, ALL_CORES, server)
+        # These draw their own ports, which may be another phase's.
+        for case in cases.find(SHARED / "faults", ROOT / ".ci"):
+            if case.group == cases.OPERATING:
+                yield outside(f"operating {case.name}", DRILLS, case.name, ALL_CORES, server)

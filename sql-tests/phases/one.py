@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import cargo
+import catalog
 from cargo import Target
-from catalog import scripts
 from phase import ROOT, TARGET
 from runner import FIRST_PORT
 
@@ -69,9 +69,9 @@ def run(name: str, arguments: Sequence[str]) -> int:
     if drill.is_file() and os.access(drill, os.X_OK):
         build_server("slt", "bank")
         return subprocess.call([drill, *arguments])
-    if phase := next((phase for phase in scripts(SERVER) if name in (phase.name, phase.slug)), None):
+    if phase := next((phase for phase in catalog.phases(SERVER, {}) if name in (phase.name, phase.slug)), None):
         if SERVER in phase.programs:
-            build_server("differential", "bank", "withdraw")
+            build_server(*catalog.CLIENTS)
         command = f'port={FIRST_PORT}; {phase.command} "$@"'
         return subprocess.call(["bash", "-ec", command, name, *arguments], cwd=phase.folder)
     targets = cargo.targets()

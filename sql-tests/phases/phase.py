@@ -9,8 +9,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 
-# The tiers: `make test` runs the first, `make test-all` the first two, and CI all.
+# The tiers: `make test` runs the first, `make test-all` the first two, and CI these three.
 QUICK, FULL, CI = TIERS = ("quick", "full", "ci")
+# The tier of `make drills`, which runs on the release build. It has what CI has no time for.
+DRILLS = "drills"
 
 # The `cores` of a phase that has no time limits. It fills the others' gaps, at the lowest priority.
 SPARE = 0.0

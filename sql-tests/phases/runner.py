@@ -19,7 +19,6 @@ RUNNING_MAX = 12
 PROGRESS_SECONDS = 30
 STOP_SECONDS = 15
 FAILURE_LINES = 80
-LONGEST_SHOWN = 15
 
 
 def clock(seconds: float) -> str:
@@ -89,10 +88,10 @@ class Runner:
         # The keys are those of the start, so a file that is edited during the run does not count as tested.
         self.keys = {phase.name: passes.key(phase) for phase in phases}
         self.passed = {phase.name for phase in phases if passes.has(phase, self.keys[phase.name])}
-        # A phase that another one waits for goes first, and then one that needs the whole machine.
+        # A phase that another one waits for goes first. The others keep their order.
         awaited = {name for phase in phases for name in phase.after}
         self.waiting = [phase for phase in phases if phase.name not in self.passed]
-        self.waiting.sort(key=lambda phase: (phase.name not in awaited, phase.cores <= cores))
+        self.waiting.sort(key=lambda phase: phase.name not in awaited)
         self.running: list[Run] = []
         self.ended: list[Run] = []
         self.began = self.last_said = time.monotonic()
@@ -151,10 +150,20 @@ class Runner:
             self.stop()
         return self.report()
 
+    def report_times(self) -> None:
+        """A phase's processor time lacks the servers that it has not waited for, such as PostgreSQL."""
+        print("==  began    wall  processor  tier    phase")
+        for run in sorted(self.ended, key=lambda run: -run.processor_seconds):
+            began, wall, processor = map(clock, (run.began - self.began, run.seconds, run.processor_seconds))
+            print(f"{began:>9} {wall:>7} {processor:>10}  {run.phase.tier:<7} {run.phase.name}")
+        wall, processor = clock(time.monotonic() - self.began), clock(sum(run.processor_seconds for run in self.ended))
+        print(f"{wall:>17} {processor:>10}  in all, on {self.cores} cores")
+
     def report(self) -> bool:
-        print("== the longest phases")
-        for run in sorted(self.ended, key=lambda run: -run.seconds)[:LONGEST_SHOWN]:
-            print(f"   {run}")
+        self.report_times()
+        for run in self.ended:
+            for note in run.find(r"^note: .*") if run.has_passed else []:
+                print(f"== {run.phase.name}: {note}")
         for run in sorted(self.ended, key=lambda run: not run.phase.is_advisory):
             if not run.has_passed:
                 print(f"== {run.phase.name} has failed{', which is only reported' if run.phase.is_advisory else ''}")
