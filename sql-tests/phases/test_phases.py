@@ -10,6 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 import cargo
+import catalog
 import one
 from catalog import PARTS, READ_EVERYTHING
 from passes import Passes
@@ -73,6 +74,13 @@ class Catalog(unittest.TestCase):
         self.assertLessEqual({*PARTS, *READ_EVERYTHING}, {target.label for target in cargo.targets()})
         for parts in PARTS.values():
             self.assertEqual([part.pattern for part in parts].count(""), 1)
+
+    def test_each_phase_is_listed_once_and_in_the_tier_of_those_that_it_awaits(self):
+        listed = list(catalog.phases(Path("meridian"), {}))
+        tiers = {phase.name: phase.tier for phase in listed}
+        self.assertEqual((len(tiers), len({phase.command for phase in listed})), (len(listed), len(listed)))
+        for phase in listed:
+            self.assertLessEqual({tiers[name] for name in phase.after}, {phase.tier}, phase.name)
 
     def test_no_test_lies_outside_the_programs(self):
         roots = {target.source.parent: target.source for target in cargo.targets()}
