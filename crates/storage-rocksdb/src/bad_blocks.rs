@@ -216,7 +216,9 @@ fn each_wrong_bit_of_a_manifest_is_found_and_restored() {
             fs::write(&path, &sound).unwrap();
         }
         change(&path, |bytes| bytes.truncate(sound.len() - 3));
-        assert_eq!(check_manifest(&folder.0, folder.1.as_deref()), Ok(()), "a torn tail");
+        assert!(check_manifest(&folder.0, folder.1.as_deref()).is_err(), "the record was synced");
+        fs::remove_file(folder.file("reach")).unwrap();
+        assert_eq!(check_manifest(&folder.0, folder.1.as_deref()), Ok(true), "a torn tail");
         fs::write(&path, &sound).unwrap();
         change(&current, |bytes| bytes[12] ^= 1);
         assert!(check_manifest(&folder.0, folder.1.as_deref()).is_err());

@@ -20,8 +20,11 @@ use crate::files::{ARRIVING, Files};
 use crate::manifest::{check_manifest, restore_log};
 use crate::mend::{self, Mender};
 use crate::probe::Probe;
+use crate::reach::ReachFile;
+use crate::seal::Seal;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
-use crate::{Keyring, Options, SharedCache, small_files, wal_ahead, wal_check};
+use crate::wal::Wal;
+use crate::{Keyring, Options, SharedCache, small_files, wal_ahead};
 
 /// Stands for "beyond every key" where RocksDB wants an end. Keyspaces start with bytes far below `ff`, and
 /// [`Engine::write`] asserts it.
@@ -36,6 +39,9 @@ const BALLAST: Reserve = Reserve { bytes: 64 << 20, part: 16 };
 /// RocksDB behind the storage seam.
 pub struct RocksEngine {
     db: DB,
+    /// After `db`, so that its lock outlives RocksDB.
+    pub(crate) reach: ReachFile,
+    seal: Seal,
     pub(crate) path: PathBuf,
     pub(crate) keys: Option<Arc<Keyring>>,
     pub(crate) census: Census,
@@ -80,21 +86,55 @@ pub struct EngineMetrics {
 }
 
 impl RocksEngine {
-    /// Opens the engine in a folder, which is created if needed, and replays its write-ahead log.
+    /// Opens the engine in a folder, which is created if needed, and replays its write-ahead log. Fails with
+    /// [`StorageError::Corruption`] if the folder lacks a write that was synced.
     pub fn open(path: &Path, options: &Options) -> Result<Self, StorageError> {
+        Self::open_after(path, options, |_| Wal::read(path, options)?.cut(path, options.keys.as_deref()))
+    }
+
+    /// Says how the write-ahead log of an engine that is not open has lost synced writes, if it has. It changes no
+    /// file.
+    pub fn lost_writes(path: &Path, options: &Options) -> Result<Option<String>, StorageError> {
+        Ok(Wal::read(path, options)?.loss)
+    }
+
+    /// Restores single wrong bits in the write-ahead log of an engine that is not open.
+    pub fn restore_wal(path: &Path, options: &Options) -> Result<(), StorageError> {
+        restore_log(path, options.keys.as_deref(), true)?;
+        // A last record that was synced is not torn.
+        if Self::lost_writes(path, options)?.is_some() {
+            restore_log(path, options.keys.as_deref(), false)?;
+        }
+        Ok(())
+    }
+
+    /// Makes an engine with [lost writes](Self::lost_writes) open again. Any key may then have an older value.
+    pub fn give_up_lost_writes(path: &Path, options: &Options) -> Result<(), StorageError> {
+        let give_up = |reach: &ReachFile| {
+            let wal = Wal::read(path, options)?;
+            wal.cut_despite_loss(path, options.keys.as_deref()).and_then(|()| reach.clear()).map_err(io_error)
+        };
+        Self::open_after(path, options, give_up).map(drop)
+    }
+
+    /// `prepare` runs under the folder's lock, before RocksDB reads a file.
+    fn open_after(
+        path: &Path,
+        options: &Options,
+        prepare: impl FnOnce(&ReachFile) -> Result<(), StorageError>,
+    ) -> Result<Self, StorageError> {
         std::fs::create_dir_all(path)
             .and_then(|()| meridian_kernel::sync_with_parents(path))
             .map_err(io_error)?;
         let options = &options.clone().fit(space::device_of(path).map(|(_, total)| total));
-        if options.all_synced {
-            wal_check::check(path, options.keys.as_deref())?;
-        }
         let space = SpaceGuard::of_folder(path.to_owned(), options.reserve());
         let ballast = options.ballast.then(|| Ballast::new(path.join("ballast"), BALLAST));
         // To open takes some room, too.
         if let Some(ballast) = &ballast {
             ballast.trim(space.look());
         }
+        let reach = ReachFile::lock(path, options.keys.clone())?;
+        prepare(&reach)?;
         let mends = !options.all_synced;
         let base = if mends { mend::base_options(path, options)? } else { rocksdb::Options::default() };
         let database = options.database(base).map_err(open_error)?;
@@ -109,9 +149,11 @@ impl RocksEngine {
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
         let files = Files::new(path.join(ARRIVING), options.sorted_files().map_err(storage_error)?)?;
+        let seal = Seal::new();
         if space.look().room == Room::Ample {
-            wal_ahead::write(&db, options.wal_ahead_bytes).map_err(storage_error)?;
+            wal_ahead::write(&db, seal, options.wal_ahead_bytes).map_err(storage_error)?;
         }
+        reach.begin();
         let probe = Probe::new(path.join("probe"));
         let (path, health, cache) = (path.to_owned(), Health::default(), options.cache.clone());
         Ok(RocksEngine {
@@ -120,6 +162,8 @@ impl RocksEngine {
             census: Census::default(),
             mends,
             db,
+            reach,
+            seal,
             path,
             families,
             synced,
@@ -142,10 +186,11 @@ impl RocksEngine {
         mark: &mut MarkHole<'_>,
     ) -> Result<Self, StorageError> {
         check_manifest(path, options.keys.as_deref())?;
-        restore_log(path, options.keys.as_deref())?;
+        Self::restore_wal(path, options)?;
         match Self::open(path, options) {
             Err(StorageError::Corruption { .. } | StorageError::Io { .. })
-                if Mender::new(path, options).mend_closed(options, mark)? =>
+                if Self::lost_writes(path, options)?.is_none()
+                    && Mender::new(path, options).mend_closed(options, mark)? =>
             {
                 Self::open(path, options)
             }
@@ -227,16 +272,22 @@ impl RocksEngine {
         handle.unwrap_or_else(|| panic!("family {} is not part of this engine", family.name()))
     }
 
+    /// See [`Options::all_synced`].
+    fn syncs_all(&self) -> bool {
+        !self.mends
+    }
+
     /// Tells whether RocksDB, which has met a full device, writes again. It may hold writes up until it has flushed others, which takes
     /// room: that is not waited for.
     fn try_again(&self) -> Result<(), StorageError> {
         let mut options = WriteOptions::default();
         options.set_no_slowdown(true);
-        match self.db.delete_opt(NOTHING, &options) {
+        options.set_sync(self.syncs_all());
+        match self.db.write_opt(self.seal.deletion(NOTHING), &options) {
             Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
                 Err(StorageError::NoSpace { detail: "earlier writes wait to be flushed".to_owned() })
             }
-            result => self.health.note(result.map_err(storage_error), false),
+            result => self.health.note(result.map_err(storage_error), self.syncs_all()),
         }
     }
 
@@ -244,7 +295,8 @@ impl RocksEngine {
     pub(crate) fn switch_log(&self) -> Result<(), StorageError> {
         self.health.check()?;
         // RocksDB switches only at the flush of a memtable that has an entry.
-        self.health.note(self.db.delete_opt(NOTHING, &self.synced).map_err(storage_error), true)?;
+        let written = self.db.write_opt(self.seal.deletion(NOTHING), &self.synced);
+        self.health.note(written.map_err(storage_error), true)?;
         self.db.flush().map_err(storage_error)?;
         let mut families = Family::ALL.into_iter().filter(|family| self.families[*family as usize]);
         families.try_for_each(|family| self.db.flush_cf(self.handle(family)).map_err(storage_error))
@@ -275,7 +327,7 @@ impl RocksEngine {
 
     fn rocks_batch(&self, batch: &WriteBatch) -> rocksdb::WriteBatch {
         let overhead = 32 * batch.mutations().len();
-        let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(batch.bytes() + overhead);
+        let mut rocks = self.seal.batch(batch.bytes() + overhead);
         for mutation in crate::write_order::of(batch) {
             match mutation {
                 Mutation::Put { family, key, value } => {
@@ -316,9 +368,18 @@ impl Engine for RocksEngine {
         self.space.admit(batch)?;
         let placed = self.prepare_files(batch)?;
         let rocks = self.rocks_batch(batch);
-        let is_synced = durability == Durability::Synced;
+        let is_synced = durability == Durability::Synced || self.syncs_all();
         let options = if is_synced { &self.synced } else { &self.buffered };
+        let at_least = self.db.latest_sequence_number() + rocks.len() as u64;
         self.health.note(self.db.write_opt(rocks, options).map_err(storage_error), is_synced)?;
+        if is_synced {
+            // Buffered writes of other threads may have followed this one.
+            self.reach.note_sequence(if self.syncs_all() {
+                self.db.latest_sequence_number()
+            } else {
+                at_least
+            });
+        }
         if let Some(mut placed) = placed {
             Self::forget_files(&mut placed, batch);
         }
@@ -331,7 +392,10 @@ impl Engine for RocksEngine {
             // While RocksDB looks for room, to sync a log that it could not extend would end it for good.
             self.try_again()?;
         }
-        self.health.note(self.db.flush_wal(true).map_err(storage_error), true)
+        let written = self.db.latest_sequence_number();
+        self.health.note(self.db.flush_wal(true).map_err(storage_error), true)?;
+        self.reach.note_sequence(written);
+        Ok(())
     }
 
     fn snapshot(&self) -> Box<dyn Reader + '_> {
@@ -405,6 +469,7 @@ impl Engine for RocksEngine {
         if self.mends {
             self.mender.hear_compactions();
         }
+        self.reach.note_manifest();
         self.probe.run().map_err(io_error)
     }
 

@@ -122,6 +122,13 @@ impl RocksEngine {
     }
 
     fn ingest(&self, paths: &[PathBuf]) -> Result<(), StorageError> {
+        self.add_tables(paths)?;
+        // Only the manifest knows of these rows, so nothing else would show that it has lost their record.
+        self.reach.note_manifest();
+        Ok(())
+    }
+
+    fn add_tables(&self, paths: &[PathBuf]) -> Result<(), StorageError> {
         let data = self.handle(Family::Data);
         // An ingestion reads the blocks that its files may overlap.
         let failed = |error| self.read_failure(error, Family::Data, &[]);

@@ -3,21 +3,92 @@
 //! Such a file has blocks of 32 KiB, and in each fragments with a header of checksum, length and type. In a log that
 //! can be recycled, the log's number follows (`db/log_format.h`).
 
+use std::borrow::Cow;
 use std::io;
 use std::path::Path;
 
 use crate::Keyring;
 use crate::encryption::{StoredFile, is_damaged_header};
-use crate::wal_check::{BLOCK, masked};
+
+pub(crate) const BLOCK: usize = 32 << 10;
 
 pub(crate) const HEADER: usize = 4 + 2 + 1;
-const RECYCLABLE_HEADER: usize = HEADER + 4;
+pub(crate) const RECYCLABLE_HEADER: usize = HEADER + 4;
 
 /// The checksum covers a fragment from its type on.
 const TYPE_AT: usize = 6;
 
 /// CRC-32C, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// RocksDB stores checksums rotated, since it also checksums files that hold checksums.
+pub(crate) fn masked(sum: u32) -> u32 {
+    sum.rotate_right(15).wrapping_add(0xa282_ead8)
+}
+
+/// Skips the end of a block if it has no room for a header.
+pub(crate) fn after_padding(at: usize, log: Option<u32>) -> usize {
+    let header = if log.is_some() { RECYCLABLE_HEADER } else { HEADER };
+    if BLOCK - at % BLOCK < header { at.next_multiple_of(BLOCK) } else { at }
+}
+
+/// A sound fragment.
+pub(crate) struct Fragment<'a> {
+    /// It is the first one of its record.
+    pub(crate) begins: bool,
+    ends: bool,
+    pub(crate) payload: &'a [u8],
+    /// The offset behind it.
+    pub(crate) end: usize,
+}
+
+impl Fragment<'_> {
+    /// The fragment that is due at an offset. It must carry the number `log`, or none if there is none.
+    pub(crate) fn at(file: &[u8], at: usize, log: Option<u32>) -> Option<Fragment<'_>> {
+        // The types are, in this order: a whole record, and its first, a middle and its last fragment.
+        let (header, whole) = if log.is_some() { (RECYCLABLE_HEADER, 5) } else { (HEADER, 1) };
+        let at = after_padding(at, log);
+        let rest = file.get(at..block_end(file, at)).filter(|rest| rest.len() >= header)?;
+        let kind = rest[TYPE_AT].checked_sub(whole).filter(|kind| *kind < 4)?;
+        let is_own = log.is_none_or(|log| rest[HEADER..header] == log.to_le_bytes());
+        (is_own && is_sound(rest)).then(|| {
+            let size = stated_size(rest);
+            Fragment {
+                begins: kind < 2,
+                ends: matches!(kind, 0 | 3),
+                payload: &rest[header..size],
+                end: at + size,
+            }
+        })
+    }
+}
+
+/// The records from an offset up to the first one that is not sound, each with the offset behind it.
+pub(crate) fn records(
+    file: &[u8],
+    mut at: usize,
+    log: Option<u32>,
+) -> impl Iterator<Item = (Cow<'_, [u8]>, usize)> {
+    std::iter::from_fn(move || {
+        let mut last = Fragment::at(file, at, log).filter(|first| first.begins)?;
+        let mut record = Cow::Borrowed(last.payload);
+        while !last.ends {
+            last = Fragment::at(file, last.end, log).filter(|next| !next.begins)?;
+            record.to_mut().extend_from_slice(last.payload);
+        }
+        at = last.end;
+        Some((record, at))
+    })
+}
+
+/// Where the unsound fragment at an offset ends, once a single wrong bit of its header is set right.
+pub(crate) fn stated_end(file: &[u8], at: usize) -> Option<usize> {
+    let mut rest = file.get(at..block_end(file, at)).filter(|rest| rest.len() >= HEADER)?.to_vec();
+    if let Some((byte, bit)) = wrong_bit(&rest) {
+        rest[byte] ^= bit;
+    }
+    Some(at + stated_size(&rest))
+}
 
 /// The size of the fragment that `rest` begins with, by its header.
 pub(crate) fn stated_size(rest: &[u8]) -> usize {

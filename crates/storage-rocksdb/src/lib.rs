@@ -20,7 +20,7 @@
 //! **Durability.** A synced write returns after fdatasync of the write-ahead log, whose files are recycled, and the first
 //! ones written ahead (module `wal_ahead`), so that a sync need not wait for the file system's metadata. A buffered write has been handed to the operating system: it
 //! survives the process, not the machine. Recovery stops at the first torn record, so what survives is a prefix. An engine
-//! whose every write is synced does not open when records are damaged that are not its last (module `wal_check`).
+//! that has lost a synced write, or a record of its manifest, does not open (modules `wal` and `reach`).
 //!
 //! **Failure.** Invariant: after an I/O error on a synced write or a sync no later write succeeds, because the kernel
 //! may have dropped the dirty pages that an fsync failed to write, and a second fsync would then report success
@@ -42,6 +42,7 @@
 
 mod build_flags;
 mod cursor;
+mod edits;
 mod encryption;
 mod engine;
 mod failure;
@@ -55,11 +56,13 @@ mod mend;
 mod newest;
 mod options;
 mod probe;
+mod reach;
+mod seal;
 mod small_files;
 mod space;
 mod table_file;
+mod wal;
 mod wal_ahead;
-mod wal_check;
 mod write_order;
 
 pub use build_flags::missing_build_flags;
@@ -73,5 +76,7 @@ pub use options::{Options, SharedCache};
 mod bad_blocks;
 #[cfg(test)]
 mod full_device;
+#[cfg(test)]
+mod harms;
 #[cfg(test)]
 mod tests;

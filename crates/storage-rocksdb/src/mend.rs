@@ -30,7 +30,7 @@ use crate::{Keyring, Options};
 const SUSPECTS: &str = "suspects";
 
 /// The folder that keeps removed bytes until their keys are repaired.
-const REMAINS: &str = "remains";
+pub(crate) const REMAINS: &str = "remains";
 
 /// Options that the bindings can set only through a file. An emptied block has fewer entries than its file's properties
 /// say, and an emptied file has lost its id.

@@ -89,7 +89,7 @@ pub struct Options {
     pub ballast: bool,
     /// Files of rows that are open at a time. `None` for all of them: the fastest, and some for each gigabyte.
     pub open_files: Option<u32>,
-    /// Every write is synced: a bad record that others follow is damage, and the engine does not open.
+    /// Every write is synced, also one that asks for less: a bad record that others follow is damage, and the engine does not open.
     pub all_synced: bool,
     /// What may be dropped from the Data family.
     pub garbage: Option<Arc<dyn GarbagePolicy>>,

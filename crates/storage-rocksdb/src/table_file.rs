@@ -24,7 +24,7 @@ use std::io;
 use meridian_types::{Key, Span};
 
 use crate::encryption::StoredFile;
-use crate::wal_check::masked;
+use crate::fragments::masked;
 
 const FOOTER: usize = 53;
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;

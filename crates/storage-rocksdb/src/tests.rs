@@ -99,7 +99,7 @@ fn flip(folder: &Path, value: &[u8]) {
 }
 
 #[test]
-fn damage_inside_of_the_log_is_refused_and_a_bad_tail_is_repaired() {
+fn damage_inside_of_the_log_is_refused_and_a_torn_tail_is_cut_off() {
     let folder = Folder::new();
     let options = Options::log(SharedCache::new(8 << 20));
     let values: Vec<String> = (0..40).map(|i| format!("value-{i:03}-{}", "x".repeat(i * 200))).collect();
@@ -120,6 +120,8 @@ fn damage_inside_of_the_log_is_refused_and_a_bad_tail_is_repaired() {
     assert_eq!(held().unwrap().iter().filter(|is_held| **is_held).count(), 20);
     write(20..40);
     flip(&folder.0, b"value-039-");
+    assert!(matches!(held(), Err(StorageError::Corruption { .. })), "the last record was synced");
+    std::fs::remove_file(folder.0.join(reach::REACH)).unwrap();
     assert_eq!(held().unwrap().iter().filter(|is_held| **is_held).count(), 39, "the last record is repaired");
     write(39..40);
     write(20..40);

@@ -13,13 +13,15 @@
 
 use rocksdb::{DB, WriteOptions};
 
+use crate::seal::Seal;
+
 /// Files that are filled.
 const FILES: usize = 2;
 
 const FILLER: &[u8] = b"filler";
 
 /// Fills the next files of the log with this many bytes each.
-pub(crate) fn write(db: &DB, bytes: usize) -> Result<(), rocksdb::Error> {
+pub(crate) fn write(db: &DB, seal: Seal, bytes: usize) -> Result<(), rocksdb::Error> {
     if bytes == 0 {
         return Ok(());
     }
@@ -27,10 +29,12 @@ pub(crate) fn write(db: &DB, bytes: usize) -> Result<(), rocksdb::Error> {
     synced.set_sync(true);
     let filler = vec![0; bytes];
     for _ in 0..FILES {
-        // Synced as all of the log engine is, which `wal_check` relies on.
-        db.put_opt(FILLER, &filler, &synced)?;
+        let mut batch = seal.batch(bytes);
+        batch.put(FILLER, &filler);
+        // Synced as all of the log engine is, which the module `wal` relies on.
+        db.write_opt(batch, &synced)?;
         // With it the file has its length on disk.
-        db.delete_opt(FILLER, &synced)?;
+        db.write_opt(seal.deletion(FILLER), &synced)?;
         db.flush()?;
     }
     Ok(())

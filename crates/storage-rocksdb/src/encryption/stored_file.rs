@@ -83,6 +83,12 @@ impl StoredFile {
         Ok(contents)
     }
 
+    /// Drops the contents beyond a length.
+    pub(crate) fn cut(path: &Path, keys: Option<&Keyring>, length: u64) -> io::Result<()> {
+        let stored = StoredFile::open_to_mend(path, keys)?;
+        if stored.size()? > length { stored.file.set_len(stored.start() + length) } else { Ok(()) }
+    }
+
     /// Writes the header of an encrypted file again from its sound copy. Returns `true` if a part of it was damaged.
     pub(crate) fn restore_header(path: &Path) -> io::Result<bool> {
         let Some(bytes) = header::read_bytes(&File::open(path)?)? else { return Ok(false) };
