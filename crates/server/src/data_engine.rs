@@ -5,6 +5,9 @@
 //! | blocks of table files | mended, or marked as holes | the same |
 //! | `CURRENT`, or single bits of the manifest | restored | exits, and changes no file |
 //! | more of the manifest | set aside and kept; peers send snapshots | exits, and changes no file |
+//! | single bits of the write-ahead log | restored | the same |
+//! | synced writes are lost from that log | set aside and kept; peers send snapshots | exits |
+//! | the whole folder is gone | peers send snapshots | exits |
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -57,12 +60,15 @@ pub(crate) fn open(
     }
 }
 
+/// The first of `name`, `name.2`, `name.3` and so on that the folder does not have.
+pub(crate) fn unused_name(path: &Path, name: &str) -> PathBuf {
+    let numbered = |number| if number == 1 { name.to_owned() } else { format!("{name}.{number}") };
+    (1u64..).map(|number| path.join(numbered(number))).find(|free| !free.exists()).expect("some name is free")
+}
+
 /// Renames the engine's folder. Data that was set aside before stays: it may be the last copy of some rows.
 fn set_aside(path: &Path) -> std::io::Result<PathBuf> {
-    let name =
-        |number| if number == 1 { format!("{DATA}.damaged") } else { format!("{DATA}.damaged.{number}") };
-    let aside = (1u64..).map(|number| path.join(name(number))).find(|aside| !aside.exists());
-    let aside = aside.expect("some name is free");
+    let aside = unused_name(path, &format!("{DATA}.damaged"));
     std::fs::rename(path.join(DATA), &aside)?;
     // The rename is durable before anything new is written.
     File::open(path)?.sync_all()?;

@@ -21,6 +21,7 @@ use meridian_session::TemporaryFiles;
 use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
 use meridian_storage_rocksdb::{
     GarbagePolicy, Keyring, Options, RocksEngine, SharedCache, VersionFilter, check_manifest,
+    restore_current, restore_manifest,
 };
 use meridian_types::{ClusterId, ClusterVersion, FolderId, NodeId, Version};
 use parking_lot::Mutex;
@@ -101,13 +102,10 @@ impl VersionFilter for Compaction {
     }
 }
 
-/// Moves parts of a folder to `name` within it, in the place of what was set aside there before.
+/// Moves parts of a folder to `name` within it. What was set aside before stays: it may be the last copy of some rows.
 fn set_aside(path: &Path, parts: &[&str], name: &str) -> Result<PathBuf, ServerError> {
     let failed = |error| ServerError::Folder { path: path.to_path_buf(), error };
-    let aside = path.join(name);
-    if aside.exists() {
-        std::fs::remove_dir_all(&aside).map_err(failed)?;
-    }
+    let aside = data_engine::unused_name(path, name);
     std::fs::create_dir_all(&aside).map_err(failed)?;
     for part in parts {
         let from = path.join(part);
@@ -224,6 +222,7 @@ impl Folder {
         cache: &SharedCache,
     ) -> Result<Arc<RocksEngine>, ServerError> {
         let path = &unlocked.path;
+        restore_log_manifest(unlocked).map_err(|error| log_error(path, error))?;
         let usual = Options { keys: unlocked.keys.clone(), ..Options::log(cache.clone()) };
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
         let options = Options { open_files: OpenFiles::of_node().log, state_memtable_bytes, ..usual };
@@ -235,7 +234,10 @@ impl Folder {
         let (path, keys) = (unlocked.path.as_path(), &unlocked.keys);
         let cache = SharedCache::new(block_cache_bytes());
         // Opening the log rewrites some of its files, and a lone node that can't start leaves all as they are.
-        if let Err(StorageError::Corruption { detail }) = check_manifest(&path.join(DATA), keys.as_deref()) {
+        let has_data = check_manifest(&path.join(DATA), keys.as_deref());
+        let is_data_missing = has_data == Ok(false);
+        if let Err(StorageError::Corruption { detail }) = has_data {
+            restore_log_manifest(unlocked).map_err(|error| log_error(path, error))?;
             let options = Options { keys: keys.clone(), ..Options::log(cache.clone()) };
             let book = RocksEngine::peek(&path.join("log"), &options, Family::Node, NODE_PEERS);
             if !names_peers(book.map_err(|error| log_error(path, error))?) {
@@ -258,7 +260,13 @@ impl Folder {
             ..usual
         };
         let book = log.get(Family::Node, NODE_PEERS).map_err(|error| log_error(path, error))?;
-        let data = Arc::new(data_engine::open(path, &options, &log, names_peers(book))?);
+        let has_peers = names_peers(book);
+        let identity = log.get(Family::Node, NODE_IDENTITY).map_err(|error| log_error(path, error))?;
+        if is_data_missing && identity.is_some() && !has_peers {
+            let detail = format!("the directory `{DATA}` is empty");
+            return Err(ServerError::DataLost { path: path.to_path_buf(), detail });
+        }
+        let data = Arc::new(data_engine::open(path, &options, &log, has_peers)?);
         let mut folder = Folder {
             id: FolderId::default(),
             log,
@@ -475,6 +483,19 @@ impl Folder {
     fn log_error(&self, error: StorageError) -> ServerError {
         log_error(self.path(), error)
     }
+}
+
+/// Restores `CURRENT` and single bits in the manifest of the log engine, and fails for worse damage.
+fn restore_log_manifest(unlocked: &Unlocked) -> Result<(), StorageError> {
+    let (folder, keys) = (unlocked.path.join("log"), unlocked.keys.as_deref());
+    if let Err(StorageError::Corruption { .. }) = check_manifest(&folder, keys) {
+        restore_manifest(&folder, keys)?;
+        if restore_current(&folder, keys)? {
+            tracing::warn!("the file CURRENT of the log was damaged, and is written again");
+        }
+        check_manifest(&folder, keys)?;
+    }
+    Ok(())
 }
 
 /// True if a stored address book has more nodes than this one.

@@ -7,7 +7,9 @@ use meridian_keys::{Pretty, version};
 use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
 use meridian_storage::{Durability, Engine, Family, Hole, Holes, WriteBatch};
-use meridian_storage_rocksdb::{SharedCache, check_manifest, restore_current, restore_manifest};
+use meridian_storage_rocksdb::{
+    Options, RocksEngine, SharedCache, check_manifest, restore_current, restore_manifest,
+};
 use meridian_types::Key;
 
 use crate::data_engine::DATA;
@@ -17,6 +19,9 @@ use crate::{KeyOptions, ServerError};
 
 const WARNING: &str = "Rows in these ranges may be missing, have older values, or be back after their deletion.\n\
                        Other replicas will copy them. Run this on one node, and check the tables afterwards.";
+
+const WARNING_OF_WRITES: &str = "Any row that was written shortly before the node stopped may be missing or older.\n\
+                                 Other replicas will not copy that: a node with sound peers needs only a start.";
 
 fn describe(Hole { family, span }: &Hole) -> String {
     if *family != Family::Data {
@@ -40,8 +45,8 @@ pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unl
     unlock(path, keys).await
 }
 
-/// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys of the folder `path`. Asks on the
-/// terminal before it gives anything up, unless `is_confirmed`.
+/// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys and the lost writes of the folder
+/// `path`. Asks on the terminal before it gives anything up, unless `is_confirmed`.
 ///
 /// # Errors
 /// A node runs on the folder, the keys do not fit, the manifest is beyond repair, or the answer is not yes.
@@ -61,20 +66,32 @@ pub fn salvage<'a>(
             println!("restored CURRENT");
         }
         check_manifest(&data, keys).map_err(failed)?;
-        let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
+        let cache = SharedCache::new(block_cache_bytes());
+        let log = Folder::open_log(&unlocked, &cache)?;
+        let options = Options { keys: unlocked.keys.clone(), ..Options::data(cache) };
+        RocksEngine::restore_wal(&data, &options).map_err(failed)?;
+        let lost_writes = RocksEngine::lost_writes(&data, &options).map_err(failed)?;
         let holes = recorded_holes(&*log).map_err(failed)?;
-        if holes.is_empty() {
+        if holes.is_empty() && lost_writes.is_none() {
             println!("no keys are marked as damaged: start the node");
             return Ok(());
         }
         holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
-        println!("{WARNING}");
+        if !holes.is_empty() {
+            println!("{WARNING}");
+        }
+        if let Some(detail) = &lost_writes {
+            println!("{detail}\n{WARNING_OF_WRITES}");
+        }
         if !is_confirmed && !crate::recover::ask() {
             return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
         }
         let mut note = WriteBatch::new();
         note.put(Family::Node, meridian_keys::local::NODE_SALVAGED, Vec::new());
         log.write(note, Durability::Synced).map_err(failed)?;
+        if lost_writes.is_some() {
+            RocksEngine::give_up_lost_writes(&data, &options).map_err(failed)?;
+        }
         record_holes(&*log, &Holes::default()).map_err(failed)?;
         println!("given up: start the node");
         Ok(())
