@@ -6,7 +6,7 @@ Folders themselves, and truncations, count as durable at once.
 import os
 import shutil
 import struct
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -52,10 +52,13 @@ class Disk:
                 if len(content := journal.read(length)) == length:
                     yield Record(kind, inode, first, second, content)
 
-    def lose_power(self) -> int:
-        """Call this once the process has been killed. Returns the number of writes that were undone."""
-        records = list(self.records())
-        undone = self.undo_writes(records)
+    def lose_power(self, spared: Container[str] = ()) -> int:
+        """Call this once the process has been killed. Returns the number of writes that were undone.
+
+        Files with a name in `spared` keep their unsynced writes, as if the kernel had written them back by chance.
+        """
+        records, kept = list(self.records()), {file.stat().st_ino for file in self.files() if file.name in spared}
+        undone = self.undo_writes([record for record in records if record.inode not in kept])
         self.undo_names(records)
         shutil.rmtree(self.journal)
         return undone

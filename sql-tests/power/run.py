@@ -147,7 +147,9 @@ def drill(meridian: Meridian, options: argparse.Namespace) -> None:
         meridian.end(*names)
         for client in clients:
             client.join()
-        undone += sum(disk.lose_power() for disk in disks)
+        # A current `reach` beside lost tails would give the directory up if it ever named an unsynced write.
+        spared = () if options.without_log_syncs else ("reach",)
+        undone += sum(disk.lose_power(spared) for disk in disks)
         if options.without_log_syncs:
             # Replicas that have forgotten their promises often never serve again.
             load.patience = 45

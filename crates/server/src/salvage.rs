@@ -65,7 +65,10 @@ pub fn salvage<'a>(
         if restore_current(&data, keys).map_err(failed)? {
             println!("restored CURRENT");
         }
-        check_manifest(&data, keys).map_err(failed)?;
+        if !check_manifest(&data, keys).map_err(failed)? {
+            let detail = format!("the directory `{DATA}` is empty, so nothing can be salvaged");
+            return Err(AdminError::Failed { detail }.into());
+        }
         let cache = SharedCache::new(block_cache_bytes());
         let log = Folder::open_log(&unlocked, &cache)?;
         let options = Options { keys: unlocked.keys.clone(), ..Options::data(cache) };

@@ -73,7 +73,7 @@ impl Edits {
 
     /// Reads up to the record's end, or the first field of another kind: RocksDB writes those last.
     fn add(&mut self, mut record: &[u8]) -> Option<()> {
-        let (rest, mut is_flush) = (&mut record, false);
+        let (rest, mut closes) = (&mut record, None);
         loop {
             match number(rest)? {
                 DATABASE_ID | COMPARATOR => skip_string(rest)?,
@@ -84,10 +84,7 @@ impl Edits {
                     skip_string(rest)?;
                 }
                 MIN_LOG_NUMBER_TO_KEEP => self.oldest_log = self.oldest_log.max(number(rest)?),
-                LOG_NUMBER => {
-                    self.closed_below = self.closed_below.max(number(rest)?);
-                    is_flush = true;
-                }
+                LOG_NUMBER => closes = Some(number(rest)?),
                 LAST_SEQUENCE => {
                     self.last_sequence = self.last_sequence.max(number(rest)?);
                     self.inherited.get_or_insert(self.last_sequence);
@@ -98,7 +95,9 @@ impl Edits {
                     skip_string(rest)?;
                     skip_string(rest)?;
                     let (first, last) = (number(rest)?, number(rest)?);
-                    if is_flush {
+                    // A flush without a table does not count: after a full disk it may close an empty log.
+                    if let Some(log) = closes {
+                        self.closed_below = self.closed_below.max(log);
                         self.flushed = self.flushed.max(last);
                     } else if first == last {
                         self.ingested.insert(last);

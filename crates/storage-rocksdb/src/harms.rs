@@ -243,6 +243,27 @@ fn no_harm_makes_an_encrypted_data_engine_show_fewer_keys() {
     try_all_harms(&Bench::new("data-encrypted", Options::data, true), true);
 }
 
+#[test]
+fn a_cut_in_a_closed_log_is_noticed_without_reach() {
+    let bench = Bench::new("closed", Options::data, false);
+    let (engine, _) = bench.open().unwrap();
+    let written: Written = [Family::State, Family::Node, Family::Node]
+        .into_iter()
+        .zip(0..)
+        .map(|(family, n)| (family, vec![n], vec![n]))
+        .collect();
+    written.iter().for_each(|(family, key, value)| put(&engine, *family, key, value, Durability::Synced));
+    // The table has only the first change, and so says nothing of the later ones.
+    engine.db().flush_cf(engine.handle(Family::State)).unwrap();
+    put(&engine, Family::Node, b"next", b"log", Durability::Synced);
+    drop(engine);
+    let (mut image, logs) = (bench.image(), bench.logs());
+    let closed = &logs[logs.len() - 2];
+    image.remove("reach");
+    image.get_mut(closed).unwrap().truncate(bench.borders(closed)[1]);
+    assert!(!is_served(&bench, &image, &written, "a closed log, cut"));
+}
+
 /// Earlier releases leave no `reach`.
 #[test]
 fn a_missing_log_is_noticed_from_the_other_files_alone() {

@@ -133,20 +133,21 @@ impl Wal {
             return Ok(Wal::default());
         };
         let (edits, reach) = (Edits::of(&bytes), Reach::read(folder).map_err(io_error)?);
-        let (mut wal, mut has_oldest) = (Wal::default(), false);
+        let (mut wal, mut numbers, mut has_oldest) = (Wal::default(), Vec::new(), false);
         for (number, path) in files(folder).map_err(io_error)? {
             if number >= edits.oldest_log {
                 // An opening notes a number that no file need have, and then makes a log and a manifest, in that order.
                 has_oldest |= number == edits.oldest_log || number < manifest;
                 let bytes = StoredFile::read(&path, keys).map_err(io_error)?;
                 wal.files.push((path, Scan::of(&bytes, number, edits.last_sequence)));
+                numbers.push(number);
             }
         }
         let oldest = wal.files.first().filter(|_| has_oldest).and_then(|(_, scan)| scan.changes.clone());
-        // RocksDB closes no empty file.
+        // A flush that has written a table has closed a file with records.
         let lacks_closed = oldest.is_none() && edits.closed_below > edits.oldest_log.max(manifest);
-        // Without `reach`, a missing file may have had anything. Only the very first manifest comes before its log.
-        let lacks_unknown = !has_oldest && reach.manifest.number != manifest && manifest > 1;
+        // A missing file may have had anything, since `reach` may lag. Only the very first manifest comes before its log.
+        let lacks_unknown = !has_oldest && manifest > 1;
 
         let mut next = oldest.map_or(edits.flushed + 1, |oldest| oldest.start);
         let mut last = has_oldest.then_some(0);
@@ -160,7 +161,12 @@ impl Wal {
         }
         let is_short = edits.next_logged(next) <= reach.sequence.max(edits.flushed);
         let goes_on = wal.gap.is_some() || wal.files.iter().any(|(_, scan)| scan.goes_on);
-        if lacks_closed || lacks_unknown || is_short || (options.all_synced && goes_on) {
+        // The numbers that a manifest begins with say nothing of syncs.
+        let is_closed = |place: usize| edits.closed_below > manifest.max(numbers[place]);
+        let breaks_closed =
+            wal.gap.is_some_and(|gap| edits.closed_below > manifest && edits.closed_below >= numbers[gap])
+                || wal.files.iter().enumerate().any(|(place, (_, scan))| scan.goes_on && is_closed(place));
+        if lacks_closed || lacks_unknown || is_short || breaks_closed || (options.all_synced && goes_on) {
             wal.loss = Some(match last.filter(|_| has_oldest).map(|place| &wal.files[place]) {
                 Some((path, scan)) if !lacks_closed => format!(
                     "write-ahead log {} is damaged at byte {}, or its next file is lost: synced writes followed",
