@@ -58,6 +58,9 @@ pub struct PlannedStatement {
     pub guarded: Vec<ObjectId>,
     /// It calls built-in functions whose effects have an order, such as `nextval`.
     pub has_effects: bool,
+    /// It calls a routine that is not inlined. A call may change the session's settings and take savepoints, so no other
+    /// part of the statement may compute beside it.
+    pub runs_routines: bool,
     /// The plan may be kept for the same text. False where a value of planning time is in it (`now()` is not one).
     pub cacheable: bool,
     /// `AS OF SYSTEM TIME`: the snapshot to read.
@@ -193,6 +196,7 @@ impl PlannedStatement {
             locks_rows: false,
             guarded: Vec::new(),
             has_effects: false,
+            runs_routines: false,
             cacheable: false,
             as_of: None,
             notices: Vec::new(),

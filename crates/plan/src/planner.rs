@@ -397,6 +397,7 @@ fn query_statement(
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,
+        runs_routines: false,
         writes_by_calls: false,
         stride,
         is_costly: false,
@@ -446,6 +447,7 @@ fn finish(
     planned.is_costly = effects.is_costly;
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
+    planned.runs_routines = effects.runs_routines;
     planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
@@ -480,6 +482,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,
+        runs_routines: false,
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,

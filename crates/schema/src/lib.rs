@@ -509,6 +509,7 @@ fn placeholder() -> PlannedStatement {
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,
+        runs_routines: false,
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,

@@ -227,6 +227,7 @@ impl CachedPlan {
             locks_rows: false,
             guarded: Vec::new(),
             has_effects: false,
+            runs_routines: false,
             writes_by_calls: false,
             stride: Default::default(),
             is_costly: false,

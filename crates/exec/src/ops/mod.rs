@@ -289,13 +289,15 @@ impl<'a> Ahead<'a> {
     }
 
     /// Awaits `other`, and reads the first rows meanwhile: inputs on different nodes cost one round trip together, however
-    /// many they are. Statements that write or lock read one input after the other, so that they act in an order.
+    /// many they are. Statements that write, lock or run routines read one input after the other, so that they act in
+    /// an order.
     pub(crate) async fn beside<T>(
         &mut self,
         ctx: Ctx<'_>,
         other: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if !ctx.stmt.planned.is_read_only || ctx.stmt.planned.has_effects {
+        let planned = &ctx.stmt.planned;
+        if !planned.is_read_only || planned.has_effects || planned.runs_routines {
             return other.await;
         }
         let read = async {

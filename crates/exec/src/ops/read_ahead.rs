@@ -164,6 +164,11 @@ impl ReadAhead {
         if !is_plain || !scan.filter.iter().all(is_alone) || !is_of_use {
             return None;
         }
+        // The filter would see the SET clauses of the routines that run meanwhile: the statement's, or its caller's.
+        let asks_session = |e: &Expr| e.any(&mut |e| matches!(e, Expr::Session { .. }));
+        if (ctx.stmt.planned.runs_routines || ctx.stmt.depth > 0) && scan.filter.iter().any(asks_session) {
+            return None;
+        }
         let divides = workers >= 2
             && !scan.reverse
             && scan.limit.is_none()

@@ -30,6 +30,7 @@ impl Binder<'_> {
         let Some(best) = fits.into_iter().rev().max_by_key(|found| found.score) else { return Ok(None) };
         self.check_upgraded(&format!("function {name}")).at(at)?;
         self.effects.calls_routine = true;
+        self.effects.runs_routines = true;
         let routine = Routine::new(best.desc, None);
         let given = args.iter().map(|arg| (None, arg.clone())).collect();
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;

@@ -38,6 +38,8 @@ pub(crate) struct Effects {
     pub(crate) has_effects: bool,
     /// The statement calls a user-defined routine.
     pub(crate) calls_routine: bool,
+    /// One of the statement's routines is not inlined.
+    pub(crate) runs_routines: bool,
     /// The statement calls a volatile user-defined routine, which may write.
     pub(crate) calls_volatile: bool,
     pub(crate) cursors: crate::cursor::CursorPlan,
@@ -90,6 +92,7 @@ impl Effects {
         self.locks_rows |= inner.locks_rows;
         self.has_effects |= inner.has_effects;
         self.calls_routine |= inner.calls_routine;
+        self.runs_routines |= inner.runs_routines;
         self.calls_volatile |= inner.calls_volatile;
     }
 

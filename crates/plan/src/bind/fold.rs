@@ -38,6 +38,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         let Some(aggregate) = &routine.desc.aggregate else { return Ok(None) };
+        self.effects.runs_routines = true;
         let given = args.iter().map(|(a, _)| (None, a.clone())).collect();
         let args = self.routine_arguments(&routine, given, call.variadic, at)?;
         if let Some(first) = call.args.first() {

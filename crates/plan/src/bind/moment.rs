@@ -143,6 +143,7 @@ impl Binder<'_> {
         self.effects.is_costly |= effects.is_costly;
         self.effects.time_dependent |= effects.time_dependent;
         self.effects.has_effects |= effects.has_effects;
+        self.effects.runs_routines |= effects.runs_routines;
         self.effects.locks_for_session |= effects.locks_for_session;
         bound
     }
@@ -170,6 +171,7 @@ impl Binder<'_> {
         let planned = PlannedStatement {
             ctes,
             has_effects: self.effects.has_effects,
+            runs_routines: self.effects.runs_routines,
             ..PlannedStatement::of_fragment(lowerer.query(rel, inner)?)
         };
         if (PlannedStatement { is_read_only: false, ..planned.clone() }).changes_cluster() {

@@ -304,6 +304,7 @@ impl Binder<'_> {
             Some(body) => self.collated_result(body, &result, &args).map(Some),
             None => {
                 self.note_unseen_reads(&routine);
+                self.effects.runs_routines = true;
                 self.collated_as(Expr::Routine { routine: Arc::new(routine), args }, &result).map(Some)
             }
         }
@@ -342,6 +343,7 @@ impl Binder<'_> {
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
         let args = self.routine_arguments(&routine, given.collect(), is_variadic, at)?;
         routine.collation = self.collation_of_call(&args)?;
+        self.effects.runs_routines = true;
         let short = &*dotted::split(name).1;
         let outputs = match routine.columns.as_slice() {
             [] => vec![(Arc::from(routine.output_name().unwrap_or(short)), routine.result.clone())],

@@ -247,8 +247,13 @@ impl<'a> Attempt<'a, '_> {
             if let Home::Gateway(plan) = stage.home {
                 return Ok(Output { blocks: self.compute(plan).await?, ..output });
             }
-            let inputs: Vec<_> = stage.inputs.iter().map(|input| self.stage(*input, Some(number))).collect();
-            let inputs = try_join_all(inputs).await?;
+            // Each input may have a stage at the gateway, and the routines of two such stages must not overlap.
+            let at_once = if self.ctx.stmt.planned.runs_routines { 1 } else { usize::MAX };
+            let mut inputs = Vec::new();
+            for some in stage.inputs.chunks(at_once) {
+                let stages: Vec<_> = some.iter().map(|input| self.stage(*input, Some(number))).collect();
+                inputs.extend(try_join_all(stages).await?);
+            }
             let next = next.filter(|_| !is_broadcast).map(|next| &self.placed[next]);
             let sink = wire::Sink {
                 partitions: next.map_or(1, |next| next.tasks.len() as u32),
