@@ -93,8 +93,10 @@ impl WriteBuffer {
     pub fn write(&mut self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let mut added = 0;
         for w in &writes {
-            check("key", w.key.as_bytes().len(), limits::KEY_BYTES_MAX)?;
-            check("value", w.value.as_ref().map_or(0, Bytes::len), limits::VALUE_BYTES_MAX)?;
+            // Any key may be deleted, because the index builds of releases up to 0.5 have stored longer ones.
+            if let Some(value) = &w.value {
+                check_sizes(w.key.as_bytes(), value)?;
+            }
             added += write_bytes(&w.key, w.value.as_ref());
         }
         check("transaction", self.sent + self.bytes + added, self.bytes_max)?;
@@ -301,6 +303,12 @@ fn merge<'a>(
     }
     out.extend(stored);
     out.into_iter().collect()
+}
+
+/// Refuses a key or a value that is too large to store.
+pub fn check_sizes(key: &[u8], value: &[u8]) -> Result<(), KvError> {
+    check("key", key.len(), limits::KEY_BYTES_MAX)?;
+    check("value", value.len(), limits::VALUE_BYTES_MAX)
 }
 
 fn check(what: &'static str, size: usize, limit: usize) -> Result<(), KvError> {

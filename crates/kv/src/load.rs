@@ -32,9 +32,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use meridian_keys::{IndexKey, family, table_span};
-use meridian_kv_api::{KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint};
+use meridian_kv_api::{
+    KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint, check_sizes,
+};
 use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
-use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet, TxnId, limits};
+use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet, TxnId};
 
 use crate::ahead::Fills;
 use crate::call::{Failure, Resend, Tries, unexpected};
@@ -202,10 +204,7 @@ impl Txn {
     /// See [`KvTxn::begin_load`].
     pub(crate) async fn load_rows(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
         let parts = || rows.unique.iter().chain(&rows.others);
-        let is_large = |(key, value): (&[u8], &[u8])| {
-            key.len() > limits::KEY_BYTES_MAX || value.len() > limits::VALUE_BYTES_MAX
-        };
-        if parts().flat_map(KeyValues::iter).any(is_large) {
+        if parts().flat_map(KeyValues::iter).any(|(key, value)| check_sizes(key, value).is_err()) {
             return Ok(Box::pin(std::future::ready(Ok(false))));
         }
         self.core().await_places(&rows.unique).await?;

@@ -113,3 +113,37 @@ async fn backups_and_copies_have_the_values_and_their_entries() {
         assert_eq!(run(&mut in_database(&world, database).await, look).await, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_schema_change_stores_a_key_that_a_write_would_refuse() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    let table = "create table t (id int primary key, code text unique, body text not null);
+        insert into t select g, g, repeat(g::text, case g when 7 then 17000 else 1 end) from generate_series(1, 200) g;
+        create table keyless as select body from t; create index on t (length(body))";
+    run(&mut session, table).await;
+    for change in [
+        "create index on t (body)",
+        "create index concurrently on t (lower(body))",
+        "create index on t using hash (body)",
+        "alter table t add unique (body)",
+        "alter table keyless add primary key (body)",
+        "alter table t alter code type text using body",
+        "alter table t alter id type text using body",
+        "alter table t add copy text generated always as (body) stored unique",
+    ] {
+        for (begin, end) in
+            [("", ""), ("begin; ", "; commit"), ("begin; update t set code = code; ", "; commit")]
+        {
+            if change.contains("concurrently") && !begin.is_empty() {
+                continue;
+            }
+            let told = run_block(&mut session, &format!("{begin}{change}{end}")).await;
+            assert!(told.contains("ERROR 54000"), "{begin}{change}: {told}");
+            run(&mut session, "rollback").await;
+            jobs::settle(&world).await;
+        }
+    }
+    run(&mut session, "delete from t where id = 7; select meridian.check_table('t')").await;
+    run(&mut session, "create index on t (body)").await;
+}

@@ -202,7 +202,8 @@ async fn commit_bounds_and_injected_failures() {
     assert_eq!(strong(&kv, ReadBound::Strong, "a").await.unwrap(), Some(v("2")));
     let t = kv.begin(ReadWriteOptions::default());
     let too_long = Key::new(vec![0; limits::KEY_BYTES_MAX + 1]);
-    let refused = t.write(vec![KvWrite { key: too_long, value: None }]).await;
+    t.write(vec![KvWrite { key: too_long.clone(), value: None }]).await.unwrap();
+    let refused = t.write(vec![KvWrite { key: too_long, value: Some(v("1")) }]).await;
     assert!(matches!(refused, Err(KvError::TooLarge { what: "key", .. })));
     assert!(kv.wound(t.id().unwrap()));
     assert!(matches!(t.commit().await, Err(KvError::Retry { reason: RetryReason::Wounded(_) })));

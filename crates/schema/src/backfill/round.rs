@@ -7,7 +7,7 @@ use std::time::Duration;
 use meridian_datum::{Result, SqlError};
 use meridian_exec::for_schema::inline_page;
 use meridian_exec::sql_error;
-use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest, check_sizes};
 use meridian_types::{KeyValues, Span, Timestamp};
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, JoinSet};
@@ -57,6 +57,8 @@ impl Reading {
         for place in first..first + self.spans.len() {
             while let Some(page) = self.page(place % self.spans.len(), pages).await? {
                 let (rows, entries) = self.encoder.encode(&page)?;
+                // A fill takes any size, because RESTORE must bring back what releases up to 0.5 have stored.
+                entries.iter().try_for_each(|(key, value)| check_sizes(key, value)).map_err(sql_error)?;
                 self.rows.fetch_add(rows, Ordering::Relaxed);
                 pages += 1;
                 bytes += entries.bytes();
