@@ -2,7 +2,7 @@
 
 mod rows;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, DatabaseId, Temporary};
 use meridian_kv_api::{KvTxn, Savepoint};
@@ -16,8 +16,6 @@ pub(crate) struct Temporaries {
     /// What they are at this moment; schema changes write it.
     pub(crate) objects: Arc<Mutex<Temporary>>,
     rows: Arc<TemporaryRows>,
-    /// The transaction that writes the rows.
-    writer: Mutex<Weak<Beside>>,
     /// Counts changes of the objects.
     changes: u64,
     /// The catalog that they were laid over last, after how many changes, and what came of it: plans are good for as long as
@@ -29,7 +27,7 @@ impl Temporaries {
     fn new(database: DatabaseId, owner: &str, session: u64) -> Self {
         let objects = Arc::new(Mutex::new(Temporary::new(database, owner, session)));
         let rows = Arc::new(TemporaryRows::new());
-        Temporaries { objects, rows, writer: Mutex::default(), changes: 0, over: Mutex::default() }
+        Temporaries { objects, rows, changes: 0, over: Mutex::default() }
     }
 
     /// The size of their rows.
@@ -54,16 +52,7 @@ impl Temporaries {
 
     /// A transaction of the store that reads and writes their rows, too.
     pub(crate) fn beside(&self, kv: Arc<dyn KvTxn>) -> Arc<dyn KvTxn> {
-        let writer = Arc::new(Beside::new(kv, self.rows.clone()));
-        *self.writer.lock() = Arc::downgrade(&writer);
-        writer
-    }
-
-    /// Undoes all writes of the transaction that [`Self::beside`] has made last.
-    pub(crate) fn undo_writes(&self) {
-        if let Some(writer) = self.writer.lock().upgrade() {
-            writer.undo_to(0);
-        }
+        Arc::new(Beside::new(kv, self.rows.clone()))
     }
 
     /// They are others now.

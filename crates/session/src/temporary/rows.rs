@@ -140,7 +140,7 @@ impl Beside {
         self
     }
 
-    pub(super) fn undo_to(&self, length: usize) {
+    fn undo_to(&self, length: usize) {
         let undone = self.undo.lock().split_off(length);
         let mut rows = self.own.rows.lock();
         undone.into_iter().rev().for_each(|(key, value)| drop(rows.put(key, value)));

@@ -17,7 +17,7 @@ use crate::txn::state::Transition;
 
 /// A moment of a transaction. Taking one copies only counters and pointers.
 pub(crate) struct Checkpoint {
-    /// The store's savepoint; `None` if no read-write transaction had begun.
+    /// The store's savepoint; `None` if all of the store's transaction is undone.
     pub(crate) kv: Option<Savepoint>,
     /// The transaction in which a drop releases that savepoint. A statement may wrap it, and a wrapper may number
     /// savepoints differently.

@@ -1,6 +1,7 @@
 //! Savepoints, of clients and of the exception blocks of routines.
 
 use meridian_datum::SqlError;
+use meridian_kv_api::Reads;
 
 use super::only_in_block;
 use crate::client::Client;
@@ -8,6 +9,19 @@ use crate::run::portals::Portals;
 use crate::temporary::Temporaries;
 use crate::txn::Txn;
 use crate::txn::checkpoint::Undo;
+
+impl Txn {
+    /// Gives the savepoints from before the store's transaction a mark at its start, so that a rollback to them undoes
+    /// only writes, and keeps the snapshot and the reads. READ COMMITTED needs neither. Its savepoints get no mark, and a
+    /// rollback to them ends the store's transaction, which frees the locks as in PostgreSQL.
+    pub(crate) fn mark_earlier_savepoints(&mut self) {
+        let attempt = &mut self.attempt;
+        let keeps_reads = attempt.kv_read_only || attempt.reads != Reads::Statement;
+        for (_, mark) in &mut attempt.savepoints {
+            mark.kv = attempt.kv.as_ref().filter(|_| keeps_reads).map(|kv| kv.savepoint());
+        }
+    }
+}
 
 impl Client {
     pub(super) fn savepoint(
@@ -33,7 +47,7 @@ impl Client {
         name: &str,
     ) {
         let (mut mark, t) = (self.checkpoint(txn, temporary, portals), &mut *txn);
-        mark.kv = t.attempt.kv.as_ref().filter(|_| !t.attempt.kv_is_spent).map(|kv| kv.savepoint());
+        mark.kv = t.attempt.kv.as_ref().map(|kv| kv.savepoint());
         t.attempt.savepoints.push((name.to_owned(), mark));
     }
 
@@ -83,12 +97,7 @@ impl Client {
         txn.attempt.savepoints.truncate(at + 1);
         let outcome = match (&txn.attempt.kv, txn.attempt.savepoints[at].1.kv) {
             (Some(kv), Some(to)) => kv.rollback_to(to).await,
-            // A snapshot stays. Only rows of temporary tables have been written beside it.
-            (Some(_), None) if txn.attempt.kv_read_only => {
-                temporary.iter().for_each(|temporary| temporary.undo_writes());
-                Ok(())
-            }
-            // The store's transaction began after the savepoint, so all of it is undone.
+            // See `Txn::mark_earlier_savepoints`.
             (Some(_), None) => {
                 txn.roll_back_kv().await;
                 Ok(())
