@@ -10,8 +10,8 @@
 
 use bytes::Bytes;
 use meridian_kv_api::{
-    FragmentPage, KvError, KvTxn, LockWait, Locking, Newer, ReadCheck, ReadLock, Reads, RetryReason,
-    ScanPage, ScanRequest, SpansRequest, View, covered,
+    FragmentPage, KvError, KvTxn, LockWait, Locking, ReadCheck, ReadLock, Reads, RetryReason, ScanPage,
+    ScanRequest, SpansRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp};
@@ -20,9 +20,29 @@ use crate::limits::CHUNK_BYTES;
 use crate::read;
 use crate::site::Keys;
 use crate::snapshot::Snapshot;
-use crate::txn::{LockingReader, Txn};
+use crate::txn::{LockingReader, Txn, TxnState};
 
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
+
+impl TxnState {
+    /// True if a load must read these keys under locks. No snapshot shows its own hidden writes. At SERIALIZABLE it
+    /// locks all reads, since a validation at the commit would lose much work.
+    fn load_must_lock(&self, keys: Keys<'_>) -> bool {
+        if !self.load.is_begun() {
+            return false;
+        }
+        let has_span = |span: &Span| self.load.may_have_hidden(span);
+        let has_key = |key: &Key| has_span(&Span::point(key));
+        match keys {
+            _ if matches!(self.view.mode(), Reads::Proved | Reads::Locked) => true,
+            Keys::Point(key) => has_key(key),
+            Keys::Points(keys) => keys.iter().any(has_key),
+            Keys::Span(span) => has_span(span),
+            Keys::Spans(spans) => spans.iter().any(has_span),
+            Keys::Writes(writes) => writes.iter().any(|write| has_key(&write.key)),
+        }
+    }
+}
 
 impl Txn {
     /// True if the read should first try the snapshot instead of locking.
@@ -38,8 +58,7 @@ impl Txn {
         }
         let mut state = self.live().state.lock();
         state.check_open()?;
-        // No snapshot shows the transaction's own hidden writes.
-        if state.load.is_begun() {
+        if state.load_must_lock(keys) {
             return Ok(None);
         }
         let latest = || Ok(self.core().now()?.latest());
@@ -51,9 +70,12 @@ impl Txn {
         Ok(at.map(|at| (at, Snapshot::new_at(self, at))))
     }
 
-    /// Adds `span` to the read set. Returns `false` if the snapshot has moved and the read must be repeated.
+    /// Adds `span` to the read set. Returns `false` if the read must be repeated: the snapshot has moved, or writes
+    /// in the span have left the buffer meanwhile.
     fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
-        locking.wait == LockWait::SkipLocked || self.live().state.lock().view.note(at, span)
+        let mut state = self.live().state.lock();
+        !state.load_must_lock(Keys::Span(&span))
+            && (locking.wait == LockWait::SkipLocked || state.view.note(at, span))
     }
 
     /// Reads a key without a lock; `None` where the transaction has to lock.
@@ -152,10 +174,8 @@ impl Txn {
         if !self.voting.locks_others() || self.live().state.lock().load.is_begun() {
             self.validate_reads().await?;
         }
-        // Under snapshot isolation the read must not return rows newer than the snapshot.
-        let is_one = self.live().state.lock().view.mode() == Reads::Snapshot;
-        let newer = if is_one { Newer::Counts } else { Newer::Fits };
-        Ok(Locking { newer, ..locking.locked() })
+        // The read stands in for one of the snapshot, so it must not return newer rows.
+        Ok(locking.locked().found())
     }
 
     /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
@@ -199,11 +219,23 @@ impl Txn {
     /// # Errors
     /// [`KvError::Retry`] if a row has changed.
     pub(crate) async fn validate_reads(&self) -> Result<(), KvError> {
-        let taken = self.live().state.lock().view.take();
-        let Some((at, read_set)) = taken else { return Ok(()) };
-        let validator = LockingReader::validator(self);
-        let unchanged = read::is_unchanged(&validator, read_set.iter().collect(), at).await;
-        self.note(unchanged.and_then(|unchanged| if unchanged { Ok(()) } else { Err(CHANGED) }))
+        let mut validated: Vec<Span> = Vec::new();
+        loop {
+            // The read set stays until it is validated, because a savepoint lets the transaction outlive a cancellation.
+            let (at, spans) = {
+                let view = &mut self.live().state.lock().view;
+                let spans: Vec<Span> = view.read_set().iter().collect();
+                if spans.is_empty() || spans == validated {
+                    view.take();
+                    return Ok(());
+                }
+                (view.at(), spans)
+            };
+            let validator = LockingReader::validator(self);
+            let unchanged = read::is_unchanged(&validator, spans.clone(), at).await;
+            self.note(unchanged.and_then(|unchanged| if unchanged { Ok(()) } else { Err(CHANGED) }))?;
+            validated = spans;
+        }
     }
 
     /// Takes the read set if `Commit` itself can validate it, which saves a round trip. All reads, locks and writes

@@ -156,3 +156,50 @@ async fn locks_that_clients_ask_for_are_taken_at_an_old_snapshot_too() {
     let trace = fake.trace();
     assert!(trace.contains("X Wait"), "{trace}");
 }
+
+/// Makes a transaction a load, whose hidden writes lie from `b1` to `b3`.
+async fn become_load(txn: &dyn KvTxn) {
+    txn.write([put("b1", "own"), put("b3", "own")].concat()).await.unwrap();
+    txn.send_buffer().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_keeps_its_snapshot_below_serializable() {
+    for reads in [Reads::Statement, Reads::Snapshot] {
+        let (fake, gateway) = warm_cluster().await;
+        set(&gateway, "i", "old").await;
+        let txn = reading(&gateway, reads);
+        txn.take_snapshot();
+        fake.clock.advance(Duration::from_millis(1));
+        become_load(&*txn).await;
+        set(&gateway, "i", "new").await;
+        set(&gateway, "b2", "new").await;
+        fake.trace();
+        assert_eq!(txn.get(k("i"), Locking::PLAIN).await, Ok(Some(v("old"))), "{reads:?}");
+        let page = txn.scan(ScanRequest { span: span("h", "p"), ..all() }).await.unwrap();
+        assert_eq!(page.rows.last(), Some((&b"i"[..], &b"old"[..])), "{reads:?}");
+        assert!(!fake.trace().contains(" S "), "nothing is locked");
+        // Among its own hidden writes it reads under locks, and a newer row is a conflict.
+        assert_eq!(txn.get(k("b11"), Locking::PLAIN).await, Ok(None));
+        assert!(fake.trace().contains(" S "));
+        assert_eq!(txn.get(k("b2"), Locking::PLAIN).await, Err(CHANGED), "{reads:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_validation_keeps_the_read_set() {
+    for changes in [false, true] {
+        let (fake, gateway) = warm_cluster().await;
+        let txn = reading(&gateway, Reads::Proved);
+        txn.get(k("i"), Locking::PLAIN).await.unwrap();
+        become_load(&*txn).await;
+        let savepoint = txn.savepoint();
+        fake.state.lock().waits.push("changed");
+        let read = tokio::time::timeout(Duration::from_millis(1), txn.get(k("c"), Locking::PLAIN));
+        assert!(read.await.is_err(), "the validation waits");
+        txn.rollback_to(savepoint).await.unwrap();
+        set(&gateway, if changes { "i" } else { "j" }, "1").await;
+        fake.clock.advance(Duration::from_millis(1));
+        assert_eq!(txn.commit().await.err(), changes.then_some(CHANGED));
+    }
+}

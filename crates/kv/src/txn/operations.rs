@@ -133,8 +133,8 @@ impl KvTxn for Txn {
 
     fn take_snapshot(&self) {
         let mut state = self.live.state.lock();
-        // A load reads under locks.
-        if !state.load.is_begun() {
+        // At SERIALIZABLE a load reads under locks.
+        if !state.load.is_begun() || state.view.mode() != Reads::Proved {
             state.view.take_snapshot(|| Ok(self.core.now()?.latest()));
         }
     }

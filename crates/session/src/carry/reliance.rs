@@ -184,7 +184,7 @@ pub(crate) fn begin_portal(txn: &mut Txn, planned: &PlannedStatement) -> Option<
     if planned.is_read_only || (planned.tag == CommandTag::Select && kv.reads() == Reads::Statement) {
         kv.take_snapshot();
     }
-    // A load reads under locks too.
+    // A load may read under locks too.
     if !planned.is_read_only || kv.reads() == Reads::Locked || kv.is_large() {
         return txn.attempt.carry.running.clone();
     }
