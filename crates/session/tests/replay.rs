@@ -607,3 +607,68 @@ async fn what_a_statement_of_read_committed_has_shown_may_change() {
     let told = simple(&mut block.session, "update t set b = 7 where a = 3").await;
     assert!(told.contains("40001"), "{told}");
 }
+
+#[tokio::test]
+async fn read_committed_repeats_the_reads_after_a_lock_and_those_with_effects() {
+    let mut block = Block::new().await;
+    block.run("set cluster setting isolation.weakest = 'read committed'").await;
+    let objects = "create temp table own (n int); create sequence s;
+        create function take() returns int language sql as 'select a from t where a = 1 for update';
+        create function take_within() returns int language plpgsql stable as 'begin return take(); end';
+        create function note(n int) returns text language plpgsql stable
+            as $$ begin return set_config('app.seen', n::text, false); end $$";
+    block.run(objects).await;
+    let read = "select b from t where a = 1";
+    for (before, read) in [
+        ("select a from t where a = 1 for update", read),
+        ("select a from t where b > 0 for share", read),
+        ("select take()", read),
+        ("select take_within()", read),
+        ("do 'begin perform from t where a = 1 for update; end'", read),
+        ("declare c cursor for select a from t for update; fetch c", read),
+        ("insert into own select b from t where a = 1", "select n from own"),
+        ("declare c cursor for select b from t order by a", "fetch c"),
+        ("select 1", "select set_config('app.seen', b::text, false) from t where a = 1"),
+        ("select 1", "select note(b) from t where a = 1"),
+        ("select 1", "select nextval('s') * 0 + b from t where a = 1"),
+    ] {
+        block.run("begin isolation level read committed").await;
+        block.run(before).await;
+        block.run(read).await;
+        block.wound("update t set b = b + 1 where a = 1").await;
+        let told = simple(&mut block.session, "update t set b = 0 where a = 3").await;
+        assert!(told.contains("answered differently"), "{before}; {read}: {told}");
+        block.run("rollback").await;
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_to_the_first_savepoint_keeps_the_snapshot_and_the_reads() {
+    let mut block = Block::new().await;
+    block.run("set cluster setting isolation.weakest = 'read committed'").await;
+    let read = "select b from t where a = 1";
+    for level in ["serializable", "repeatable read"] {
+        for (marks, undo) in [
+            ("savepoint s", "rollback to s"),
+            ("savepoint s; savepoint r", "rollback to r; release r; rollback to s"),
+            ("savepoint s; create temp table own (n int); insert into own values (1)", "rollback to s"),
+        ] {
+            block.run(&format!("begin isolation level {level}")).await;
+            block.run(marks).await;
+            let seen = block.run(read).await;
+            block.run("insert into t values (11, 0)").await;
+            block.run(undo).await;
+            simple(&mut block.other, "update t set b = b + 1 where a = 1").await;
+            assert_eq!(block.run(read).await, seen, "{level}: {marks}");
+            assert_eq!(block.run("select from t where a = 11").await.lines().last(), Some("SELECT 0"));
+            let told = simple(&mut block.session, "update t set b = 0 where a = 1; commit").await;
+            assert!(told.contains("ERROR 40001"), "{level}: {marks}: {told}");
+            block.run("rollback").await;
+        }
+    }
+    // READ COMMITTED has no reads to keep, and frees the locks.
+    block.run("begin isolation level read committed; savepoint s").await;
+    block.run("update t set b = 0 where a = 1; rollback to s").await;
+    let told = simple(&mut block.other, "select a from t where a = 1 for update nowait").await;
+    assert_eq!(told, "[a]\n1\nSELECT 1\n");
+}

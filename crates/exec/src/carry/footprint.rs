@@ -31,6 +31,8 @@ pub struct Footprint {
     pub table_locks: u64,
     /// The number of calls about advisory locks.
     pub(crate) advisory_calls: u64,
+    /// A statement has begun that writes or locks rows, at any depth.
+    pub may_hold_locks: bool,
     /// Locking reads hold locks that `held` lacks.
     pub has_unlisted_locks: bool,
     /// A function of the running statement has run a statement on a snapshot of its own.

@@ -206,7 +206,10 @@ impl Host for Within<'_> {
             environment.txn = stmt.deferred.listing_locks(environment.txn, &planned.uses);
         }
         if !self.only_reads {
-            stmt.deferred.footprint(|footprint| footprint.has_later_snapshots = true);
+            stmt.deferred.footprint(|footprint| {
+                footprint.has_later_snapshots = true;
+                footprint.may_hold_locks |= writes;
+            });
         }
         let statement = Arc::new(self.placed(stmt.nested(planned.clone(), environment, stmt.depth)));
         if is_command {

@@ -148,6 +148,10 @@ impl Session {
                 return Err(read_only_violation(command_name(planned)));
             }
             self.client.info.lock().has_id = true;
+            self.txn
+                .attempt
+                .deferred
+                .footprint(|footprint| footprint.may_hold_locks |= !planned.writes_by_calls);
         }
         let effective = self.client.settings.effective().into_owned();
         if effective.receipts.is_monotonic {

@@ -112,7 +112,15 @@ impl Session {
                     } else {
                         Ending::of(&result)
                     };
-                    let step = Step { request, data: None, seed, drawn: Vec::new(), answer, ending };
+                    let step = Step {
+                        request,
+                        data: None,
+                        seed,
+                        drawn: Vec::new(),
+                        answer,
+                        ending,
+                        is_loose_read: false,
+                    };
                     self.record(step, part, start..sink.position());
                     break result;
                 }
@@ -267,6 +275,7 @@ impl Client {
 
     fn push_step(&mut self, txn: &mut Txn, mut step: Step) {
         step.drawn.iter_mut().for_each(meridian_services::sequences::Drawn::show);
+        step.is_loose_read = txn.is_loose_read(&step.request);
         txn.count_written_locks();
         // An implicit transaction keeps its journal, because a later write replays its reads.
         if txn.attempt.kv_read_only && txn.is_explicit() {

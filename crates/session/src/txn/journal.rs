@@ -77,6 +77,8 @@ pub(crate) struct Step {
     /// The digest of the step's answer; `None` for a lone statement whose commit is expected at once.
     pub(crate) answer: Option<u64>,
     pub(crate) ending: Ending,
+    /// [`Txn::is_loose_read`](super::Txn::is_loose_read), as of the step's first answer.
+    pub(crate) is_loose_read: bool,
 }
 
 /// How a step ended.
@@ -338,7 +340,15 @@ mod tests {
     fn step(bytes: usize) -> Step {
         let params = vec![Datum::from("x".repeat(bytes).as_str())];
         let request = Request::Run(Call::described(Arc::new(CachedPlan::empty()), params));
-        Step { request, data: None, seed: None, drawn: Vec::new(), answer: None, ending: Ending::Done }
+        Step {
+            request,
+            data: None,
+            seed: None,
+            drawn: Vec::new(),
+            answer: None,
+            ending: Ending::Done,
+            is_loose_read: false,
+        }
     }
 
     #[test]

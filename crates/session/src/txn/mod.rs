@@ -77,6 +77,8 @@ pub(crate) struct Txn {
     turn: Option<Box<dyn KvTxn>>,
     /// The number of attempts before the current one.
     retries: u32,
+    /// An earlier attempt had written so much that the next ones read under locks, rather than lose that work again.
+    was_large: bool,
     /// The number of attempts that have reached a commit with pending commit timestamps.
     pub(crate) stamped_commits: u32,
 }
@@ -136,6 +138,7 @@ impl Txn {
             retry_of: None,
             turn: None,
             retries: 0,
+            was_large: false,
             stamped_commits: 0,
         }
     }

@@ -1,9 +1,10 @@
 //! The end of an attempt, and the start of the next.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_datum::{SqlError, SqlState};
-use meridian_kv_api::Reads;
+use meridian_kv_api::{KvTxn, Reads};
 use meridian_plan::session::Isolation;
 use meridian_types::TxnId;
 use rand::Rng;
@@ -46,6 +47,7 @@ impl Txn {
     /// Rolls the attempt back, and begins the next one with its age and its table locks.
     pub(crate) async fn next_attempt(&mut self) {
         self.retries += 1;
+        self.was_large |= self.attempt.kv.as_ref().is_some_and(|kv| kv.is_large());
         self.roll_back_kv().await;
         self.reset_guards();
         self.available.reset();
@@ -101,8 +103,9 @@ impl Txn {
             Err(e) if ending == Ending::Interrupted => return Err(e),
             _ => {}
         }
-        let is_same =
-            ending == step.ending && (step.answer == Some(answer) || self.may_differ(step, weakest));
+        let may_differ =
+            step.is_loose_read && self.modes.reads(weakest) == Reads::Statement && !self.writes.binds_reads;
+        let is_same = ending == step.ending && (step.answer == Some(answer) || may_differ);
         if let (false, Request::Run(call)) = (is_same, &step.request) {
             self.note_stale(call, clock.started);
             clock.conflict.lock().stale = Some(call.clone());
@@ -127,21 +130,26 @@ impl Txn {
         })
     }
 
-    /// `true` if a replayed step need not repeat its answer. At READ COMMITTED a plain read promises nothing about
-    /// later times. After a write it does: it may show the transaction's own rows, which the replay has computed again.
-    /// So it does under a table's lock, where the client may rely on the rows that it has seen, and beside a routine's
-    /// cursor, from which a stable function may have fetched the row of a later WHERE CURRENT OF.
-    fn may_differ(&self, step: &Step, weakest: Isolation) -> bool {
-        let Request::Run(call) = &step.request else { return false };
-        let has_written =
-            self.attempt.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0) || self.has_draft();
-        // Later fetches from a portal go on where its first rows have ended.
-        let is_binding = has_written
+    /// `true` if a step that has just answered is a plain read from before the transaction's first write or lock. At
+    /// READ COMMITTED it promises nothing about later times, so a replay need not repeat its answer.
+    ///
+    /// The client may rely on any later read: it may show the transaction's own rows, or rows that a lock protects. It
+    /// may also rely on the result of an effect such as `nextval`, which any routine may hide. Later fetches from a
+    /// portal go on where its first rows have ended, and a routine's cursor may give the row of a WHERE CURRENT OF.
+    pub(crate) fn is_loose_read(&self, request: &Request) -> bool {
+        let Request::Run(call) = request else { return false };
+        let planned = &call.plan.planned;
+        let has_written = |kv: &Arc<dyn KvTxn>| kv.written_bytes() > 0 || kv.is_large();
+        let is_binding = !planned.is_read_only
+            || planned.has_effects
+            || planned.runs_routines
             || call.suspends.is_some()
+            || self.attempt.deferred.has_cursors()
+            || self.attempt.deferred.footprint(|footprint| footprint.may_hold_locks)
             || self.guards.has_table_locks
-            || self.writes.binds_reads
-            || self.attempt.deferred.has_cursors();
-        self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !is_binding
+            || self.attempt.kv.as_ref().is_some_and(has_written)
+            || self.has_draft();
+        !is_binding
     }
 
     /// Continues a routine after its COMMIT or ROLLBACK, with the id and the retries of the transaction before. A

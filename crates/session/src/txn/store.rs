@@ -105,7 +105,9 @@ impl Txn {
                 _ if self.modes.pinned.is_some() => Reads::Snapshot,
                 // A retry takes read locks, so it cannot fail validation again.
                 Reads::Proved if self.retries > 0 => Reads::Locked,
-                Reads::Snapshot | Reads::Statement if self.retries > WEAK_ATTEMPTS_MAX => Reads::Locked,
+                Reads::Snapshot | Reads::Statement if self.was_large || self.retries > WEAK_ATTEMPTS_MAX => {
+                    Reads::Locked
+                }
                 reads => reads,
             };
             // Only a first attempt reads a stale snapshot, and never one older than its catalog version.
