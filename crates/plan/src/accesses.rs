@@ -42,12 +42,23 @@ impl<'p> Accesses<'p> {
             StatementPlan::PointInsert(insert) => found.write(insert),
             StatementPlan::Ddl(_) | StatementPlan::Session(_) | StatementPlan::Explain(_) => {}
         }
-        found.open.extend(&planned.ctes);
-        while let Some(plan) = found.open.pop() {
-            found.operators.push(plan);
-            found.visit(plan);
+        found.completed(&planned.ctes)
+    }
+
+    /// Finds the accesses of the subqueries in expressions, and of the WITH queries that they may read.
+    pub fn of_expressions(exprs: impl IntoIterator<Item = &'p Expr>, ctes: &'p [Plan]) -> Self {
+        let mut found = Accesses::default();
+        found.below([], exprs);
+        found.completed(ctes)
+    }
+
+    fn completed(mut self, ctes: &'p [Plan]) -> Self {
+        self.open.extend(ctes);
+        while let Some(plan) = self.open.pop() {
+            self.operators.push(plan);
+            self.visit(plan);
         }
-        found
+        self
     }
 
     /// A table and the ordinal of a NOT NULL column that an INSERT leaves NULL, with no trigger to fill it.
@@ -103,7 +114,11 @@ impl<'p> Accesses<'p> {
             | Operator::TopN { input, .. }
             | Operator::Head { input, .. }
             | Operator::Limit { input, .. } => self.open.push(input),
-            Operator::Aggregate(aggregate) => self.below([&aggregate.input], &aggregate.group_by),
+            Operator::Aggregate(aggregate) => {
+                let of_calls =
+                    aggregate.aggregates.iter().flat_map(|call| call.args.iter().chain(&call.filter));
+                self.below([&aggregate.input], aggregate.group_by.iter().chain(of_calls));
+            }
             Operator::LockRows(lock) => self.open.push(&lock.input),
             Operator::Window(window) => self.open.push(&window.input),
             Operator::SetOp { left, right, .. } => self.below([&**left, &**right], None),

@@ -47,22 +47,29 @@ impl Modify {
         self.table.notes.triggers.iter().any(|trigger| trigger.time == TriggerTime::Instead)
     }
 
+    /// The conditions that each written row must meet: checks, check options and policies.
+    pub fn row_conditions(&self) -> impl Iterator<Item = &Expr> {
+        let on_conflict = match &self.action {
+            ModifyAction::Insert { on_conflict, .. } => on_conflict.as_ref(),
+            _ => None,
+        };
+        let of_conflict = on_conflict.into_iter().flat_map(|c| c.view_checks.iter().chain(&c.update_checks));
+        let allowed = on_conflict.into_iter().flat_map(|c| &c.allowed);
+        self.checks.iter().chain(of_conflict).map(|check| &check.condition).chain(allowed)
+    }
+
     /// `true` if a stable function, or a subquery that may call one, is among the expressions that are evaluated while
     /// rows are written. The input is read before that.
     pub fn may_call_stable_late(&self) -> bool {
-        let checks = self.checks.iter().map(|check| &check.condition);
-        let mut exprs: Vec<&Expr> = checks.chain(self.returning.iter().flatten()).collect();
+        let mut exprs: Vec<&Expr> = self.row_conditions().chain(self.returning.iter().flatten()).collect();
         if let ModifyAction::Insert { source, on_conflict } = &self.action {
             if let InsertSource::Rows(rows) = source {
                 exprs.extend(rows.iter().skip(1).flatten());
             }
-            if let Some(OnConflict { action, view_checks, allowed, update_checks, .. }) = on_conflict {
-                exprs.extend(
-                    view_checks.iter().chain(update_checks).map(|check| &check.condition).chain(allowed),
-                );
-                if let ConflictAction::Update { assignments, filter, .. } = action {
-                    exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
-                }
+            if let Some(OnConflict { action: ConflictAction::Update { assignments, filter, .. }, .. }) =
+                on_conflict
+            {
+                exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
             }
         }
         // The triggers of a view run between the batches of its assignments.

@@ -9,7 +9,8 @@
 //!   written already ---------------------->|  read next
 //! ```
 //! An UPDATE that moves entries of the scanned index, or keys that must be unique, could write ahead of the scan, or needs to know
-//! all new keys at once. A subquery or a stable function could look anywhere. Those read everything first.
+//! all new keys at once. A subquery or a stable function could look anywhere, and a trigger could write anywhere. Those
+//! read everything first.
 
 use meridian_catalog::IndexId;
 use meridian_plan::{Expr, Operator as Op, Plan};
@@ -21,6 +22,7 @@ use super::Target;
 pub(super) fn may_write_along(target: &Target<'_>, input: &Plan, changed: &[usize]) -> bool {
     keys_stay(target, changed)
         && !target.ctx.stmt.planned.writes_apart
+        && !target.code_may_write_to(target.plan.table.id)
         && reads_forward(target, input, changed)
 }
 

@@ -6,9 +6,10 @@ use meridian_catalog::TriggerEvent;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
-use meridian_plan::{Operator as Op, Plan};
+use meridian_plan::{Expr, Operator as Op, Plan};
 use meridian_types::Key;
 
+use super::along::looks_elsewhere;
 use super::{
     Loader, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert,
 };
@@ -33,10 +34,16 @@ pub(super) async fn run(
             }
         }
         InsertSource::Query { input, row } => {
-            let mut rows = ops::project_all(target.ctx, target.input(input)?, row);
-            let may_see_own_rows =
-                reads_table(input, target) || row.iter().any(meridian_plan::Expr::calls_stable);
-            if may_see_own_rows && !target.is_row_by_row {
+            let mut rows = target.input(input)?;
+            let gathers = !target.is_row_by_row
+                && (may_see_writes(input, target) || row.iter().any(Expr::calls_stable));
+            // A default's function may write to the tables of the query.
+            let mut may_write = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
+            if gathers && row.iter().any(|e| e.any(&mut may_write)) {
+                rows = ops::gathered(target.ctx, rows);
+            }
+            rows = ops::project_all(target.ctx, rows, row);
+            if gathers {
                 rows = ops::gathered(target.ctx, rows);
             }
             return Box::pin(inserter.take_all(rows, out)).await;
@@ -45,16 +52,20 @@ pub(super) async fn run(
     inserter.finish(out).await
 }
 
-/// Whether the query may see rows that the statement itself adds. Operators not listed here are assumed to.
-fn reads_table(plan: &Plan, target: &Target<'_>) -> bool {
+/// `true` if the query may see writes of the statement, its functions or its triggers. Operators not listed here are
+/// assumed to, and so are subqueries and stable functions.
+fn may_see_writes(plan: &Plan, target: &Target<'_>) -> bool {
     match &plan.op {
-        Op::Values { .. } | Op::VirtualScan { .. } | Op::TableFunction(_) => false,
-        Op::Scan(scan) => scan.table.id == target.plan.table.id,
-        Op::Project { exprs, .. } if exprs.iter().any(meridian_plan::Expr::calls_stable) => true,
-        Op::Filter { condition, .. } if condition.calls_stable() => true,
-        Op::Project { input, .. } | Op::Filter { input, .. } | Op::Limit { input, .. } => {
-            reads_table(input, target)
+        // A function has all its rows before it yields the first.
+        Op::TableFunction(_) => false,
+        Op::Values { rows } => looks_elsewhere(rows.iter().flatten()),
+        Op::VirtualScan { filter, .. } => looks_elsewhere(filter.iter()),
+        Op::Scan(scan) => target.may_write_to(scan.table.id) || looks_elsewhere(scan.filter.iter()),
+        Op::Project { input, exprs } => looks_elsewhere(exprs.iter()) || may_see_writes(input, target),
+        Op::Filter { input, condition } => {
+            looks_elsewhere([condition].into_iter()) || may_see_writes(input, target)
         }
+        Op::Limit { input, .. } => may_see_writes(input, target),
         _ => true,
     }
 }

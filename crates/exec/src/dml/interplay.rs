@@ -5,10 +5,10 @@
 //! triggers write. Batches and held-back writes give the same answers unless such code names the statement's tables,
 //! so only then does a statement pay for rows one by one and for before-images.
 
-use meridian_catalog::{Object, ObjectId, Returns, RoutineVolatility, TableId, TriggerTime};
+use meridian_catalog::{Object, ObjectId, ROUTINE_MARK, Returns, RoutineVolatility, TableId, TriggerTime};
 use meridian_datum::Result;
-use meridian_plan::modify::Modify;
-use meridian_plan::{Plan, StatementPlan, Stride};
+use meridian_plan::modify::{Modify, ModifyAction};
+use meridian_plan::{Accesses, Plan, StatementPlan, Stride};
 
 use super::{ROWS_AT_ONCE, Target};
 use crate::context::Statement;
@@ -29,7 +29,16 @@ pub(crate) struct Interplay {
 fn written_tables(stmt: &Statement, plan: &Modify) -> Vec<TableId> {
     let above = stmt.catalog.partition_ancestors(&plan.table).into_iter().map(|table| table.id);
     let below = plan.routing.iter().flat_map(|routing| &routing.leaves).map(|leaf| leaf.write.table.id);
-    let parents = plan.table.notes.lineage.parents.iter().copied();
+    let mut parents = plan.table.notes.lineage.parents.clone();
+    let mut next = 0;
+    while let Some(id) = parents.get(next).copied() {
+        next += 1;
+        for parent in stmt.catalog.table(id).iter().flat_map(|table| &table.notes.lineage.parents) {
+            if !parents.contains(parent) {
+                parents.push(*parent);
+            }
+        }
+    }
     above.chain(below).chain(parents).chain([plan.table.id]).collect()
 }
 
@@ -63,7 +72,7 @@ impl Interplay {
                 } else if trigger.time != TriggerTime::After
                     && (stmt.planned.writes_apart || !trigger.is_of_rows)
                 {
-                    let reach = catalog.reach(trigger.function);
+                    let reach = catalog.reach_with_writes(trigger.function);
                     let is_shared = reach.includes_any(uses.iter().map(|id| TableId(id.0)));
                     interplay.hides_nested_writes |= is_shared;
                     interplay.writes_through |= stmt.planned.writes_apart && uses_written(trigger.function);
@@ -99,6 +108,48 @@ impl Target<'_> {
             let reach = stmt.catalog.reach(*id);
             reach.only_reads() && !reach.includes_any(written_tables(stmt, self.plan).into_iter())
         })
+    }
+
+    /// `true` if a table may change between the statement's first row and its last.
+    pub(super) fn may_write_to(&self, table: TableId) -> bool {
+        // An upsert that changes a key takes the interleaved rows along.
+        let may_move_children = !self.plan.children.is_empty()
+            && matches!(self.plan.action, ModifyAction::Insert { on_conflict: Some(_), .. });
+        may_move_children
+            || written_tables(self.ctx.stmt, self.plan).contains(&table)
+            || self.code_may_write_to(table)
+    }
+
+    /// `true` if a function or a row trigger may write to a table before the statement has written its last row.
+    pub(super) fn code_may_write_to(&self, table: TableId) -> bool {
+        let (catalog, uses) = (&self.ctx.stmt.catalog, &self.ctx.stmt.planned.uses);
+        let writes = |id: ObjectId| {
+            !catalog.reach(id).only_reads() && catalog.reach_with_writes(id).includes_any([table].into_iter())
+        };
+        let is_function = |id: &ObjectId| match catalog.object(*id) {
+            Some(Object::Routine(routine)) => routine.returns != Returns::Trigger,
+            _ => false,
+        };
+        let leaves = self.plan.routing.iter().flat_map(|routing| &routing.leaves);
+        let mut tables = leaves.map(|leaf| &leaf.write.table).chain([&self.plan.table]);
+        uses.iter().copied().filter(is_function).any(writes)
+            || tables.any(|written| {
+                catalog.triggers(written).iter().filter(|trigger| trigger.is_of_rows).any(|trigger| {
+                    // The condition of an AFTER trigger is tested as soon as its row is written.
+                    trigger.condition.as_ref().is_some_and(|condition| condition.contains(ROUTINE_MARK))
+                        || (trigger.time == TriggerTime::Before && writes(trigger.function))
+                })
+            })
+    }
+
+    /// `true` if a subquery of a policy or a check option may read a table that changes between the statement's rows.
+    pub(super) fn checks_may_see_writes(&self) -> bool {
+        let mut conditions = self.plan.row_conditions().filter(|e| e.has_subquery()).peekable();
+        if conditions.peek().is_none() || self.ctx.stmt.planned.writes_apart {
+            return false;
+        }
+        let accesses = Accesses::of_expressions(conditions, &self.ctx.stmt.planned.ctes);
+        accesses.reads.iter().any(|read| self.may_write_to(read.table.id))
     }
 
     /// The number of rows that an UPDATE or a DELETE reads before it writes them.

@@ -1,8 +1,8 @@
 //! INSERT, UPDATE, DELETE and MERGE: constraints, index maintenance, triggers and RETURNING.
 //!
 //! A statement must not see its own writes. So UPDATE and DELETE read all rows before they write the first, unless
-//! every write lands behind the scan's position ([`along`]). An INSERT does the same if its query may read the target
-//! table.
+//! every write lands behind the scan's position ([`along`]). An INSERT does the same if its query may read a table
+//! that the statement, its functions or its triggers write.
 //!
 //! NOT NULL and CHECK are tested in memory. Uniqueness takes one locking read per batch of rows.
 
@@ -148,6 +148,9 @@ impl<'a> Target<'a> {
     /// Announces that expressions of the statement will be evaluated after a write of it or of its triggers.
     fn expect_several_writes(&self) {
         if self.plan.may_call_stable_late() {
+            if self.checks_may_see_writes() {
+                self.ctx.stmt.hide_nested_writes();
+            }
             self.ctx.stmt.hide_own_writes();
         }
     }
