@@ -397,7 +397,9 @@ impl<'h, 'b> Run<'h, 'b> {
         if can_cast(from, to, CastContext::Assignment) {
             return eval.interruptible(|| cast(eval, value, from, to, CastContext::Assignment));
         }
-        eval.interruptible(|| parse_text(eval, &to_text(eval, &value, from), to))
+        let parsed = eval.interruptible(|| parse_text(eval, &to_text(eval, &value, from), to))?;
+        // Input applies no length or precision.
+        eval.interruptible(|| cast(eval, parsed, &to.without_modifier(), to, CastContext::Assignment))
     }
 }
 

@@ -30,6 +30,8 @@ pub struct Run<'h, 'b> {
     pub(super) frame: Frame<'b>,
     /// The slots of the parameters that go out.
     pub(super) output_slots: Vec<usize>,
+    /// The fields of the row that a trigger's function returns.
+    pub(super) returned_fields: Option<Fields>,
     pub(super) profile: Arc<RunProfile>,
     /// The last other profile that a plan was made under, and how it differs from `profile`.
     pub(super) compared: Option<(Arc<RunProfile>, PlanInputs)>,
@@ -83,6 +85,7 @@ impl<'h, 'b> Run<'h, 'b> {
             routine,
             frame: Frame::new(routine.and_then(|routine| routine.collation)),
             output_slots: Vec::new(),
+            returned_fields: None,
             casts,
             feeds: Vec::new(),
             loop_cursors: Vec::new(),

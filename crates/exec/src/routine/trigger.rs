@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{TableRef, TriggerEvent};
+use meridian_catalog::{ColumnDesc, TableRef, TriggerEvent, TriggerTime};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState, lookup_function};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table, system_row};
-use meridian_plan::{PlanContext, VariableType, ctid_function};
+use meridian_plan::{PlanContext, VariableType, ctid_function, same_value};
 
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
@@ -67,7 +67,7 @@ pub(crate) fn plan_context<T>(
 }
 
 /// The columns that can be named, with their places.
-fn visible(table: &TableRef) -> impl Iterator<Item = (usize, &meridian_catalog::ColumnDesc)> {
+fn visible(table: &TableRef) -> impl Iterator<Item = (usize, &ColumnDesc)> {
     table.columns.iter().enumerate().filter(|(_, c)| !c.hidden)
 }
 
@@ -171,7 +171,7 @@ impl<'b> Run<'_, 'b> {
             }
         }
         self.frame.enter_body();
-        let Flow::Return(values) = self.block(block).await? else {
+        let Flow::Return(mut values) = self.block(block).await? else {
             let message = "control reached end of trigger procedure without RETURN";
             return Err(SqlError::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)
                 .with_context(|| format!("PL/pgSQL function {}", shown(&call.trigger.routine.desc))));
@@ -194,6 +194,19 @@ impl<'b> Run<'_, 'b> {
                 fields.len()
             )));
         }
+        // Only the row of a BEFORE or INSTEAD OF trigger is written, and a deleted row is not.
+        if let Some(new) = call.new.filter(|_| call.trigger.desc.time != TriggerTime::After) {
+            let given = self.returned_fields.take().expect("RETURN has given a row");
+            let has_own_fields = given == *fields;
+            for ((at, value), (_, from)) in places(table, region).zip(&mut values).zip(given.iter()) {
+                // A value that the row has had needs no check. It may stand in for a large one.
+                let has_had = |row: &Vec<Datum>| same_value(&row[at], value);
+                let is_kept = has_own_fields && (has_had(new) || call.old.is_some_and(has_had));
+                if !is_kept {
+                    *value = self.fitted(std::mem::take(value), from, &table.columns[at]).await?;
+                }
+            }
+        }
         if region.is_none() && values.len() == row.len() {
             return Ok(Some(values));
         }
@@ -208,6 +221,18 @@ impl<'b> Run<'_, 'b> {
             row[at] = value;
         }
         Ok(Some(row))
+    }
+
+    /// A returned value in the type of its column. NEW is a record, so an assignment can give it fields of any type.
+    async fn fitted(&mut self, value: Datum, from: &DataType, column: &ColumnDesc) -> Result<Datum> {
+        let beneath = column.ty.of_values();
+        let value = self.convert(value, &from.of_values(), &beneath).await?;
+        // The writer computes generated columns and checks commit timestamps.
+        if column.generated || column.ty.is_commit_timestamp() {
+            return Ok(value);
+        }
+        // The fields of NEW lack domains and the precisions of times.
+        self.convert(value, &beneath, &column.ty).await
     }
 
     /// The tables that the trigger gives names to are rows of variables: the first is all of the table's rows, the others say
@@ -239,17 +264,20 @@ impl<'b> Run<'_, 'b> {
         if named.is_some_and(|slot| self.frame.slot(slot).is_absent) {
             return Ok(Vec::new());
         }
-        if let Some(row) = named.and_then(|slot| self.frame.row_at(slot)) {
-            return Ok(row.values.clone());
-        }
-        match self.assigned(sql).await? {
-            Assigned::Row(row) => Ok(row.values),
-            Assigned::Value(Datum::Record(values), _) => Ok(values.to_vec()),
-            Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => Ok(Vec::new()),
+        let assigned = match named.and_then(|slot| self.frame.row_at(slot)) {
+            Some(row) => Assigned::Row(row.clone()),
+            None => self.assigned(sql).await?,
+        };
+        let (fields, values) = match assigned {
+            Assigned::Row(row) => (row.fields, row.values),
+            Assigned::Value(Datum::Record(values), ty) => (Fields::of_value(&values, &ty), values.to_vec()),
+            Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => return Ok(Vec::new()),
             Assigned::Value(..) => {
                 let message = "cannot return non-composite value from function returning composite type";
-                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
-        }
+        };
+        self.returned_fields = Some(fields);
+        Ok(values)
     }
 }
