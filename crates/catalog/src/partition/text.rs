@@ -36,10 +36,13 @@ fn constant_in(eval: &EvalContext, value: &Datum, ty: &DataType, is_typed: bool)
         return text;
     }
     let quoted = format!("'{}'", text.replace('\'', "''"));
-    if is_typed && (ty.user_type().is_some() || ty.extension().is_some()) {
-        return format!("{quoted}::{}", ty.stored_name());
+    if !is_typed {
+        return quoted;
     }
-    if is_typed { format!("{quoted}::{}", ty.without_modifier()) } else { quoted }
+    // A bare `character` or `bit` has a length of 1, so these keep the length of the key.
+    let bare = ty.without_modifier();
+    let keeps_modifier = bare.name_in_cast() != bare.to_string() || ty.extension().is_some();
+    format!("{quoted}::{}", if keeps_modifier { ty.stored_name() } else { bare.stored_name() })
 }
 
 /// `FOR VALUES FROM (1) TO (10)`

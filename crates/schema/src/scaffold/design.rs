@@ -299,7 +299,7 @@ impl Design {
         // The target may lack a virtual column, or have another expression for it.
         let mut expand = |name: &str| {
             let (_, column) = own.column_by_name(name).filter(|(_, column)| column.is_virtual)?;
-            Some(format!("(({})::{})", column.default.as_deref()?, column.ty))
+            Some(format!("(({})::{})", column.default.as_deref()?, column.ty.name_in_cast()))
         };
         let expanded = with_columns_replaced(text, &mut expand).map_err(|_| Obstacle::Uncommitted)?;
         let text = expanded.as_deref().unwrap_or(text);
@@ -321,7 +321,7 @@ impl Design {
             Some(if stored.ty.of_values().same_type(&ty) {
                 name.to_string()
             } else {
-                format!("({name})::{ty}")
+                format!("({name})::{}", ty.name_in_cast())
             })
         };
         let translated = with_columns_replaced(text, &mut replace).map_err(|_| Obstacle::Uncommitted)?;

@@ -47,7 +47,7 @@ impl DdlBinder<'_> {
         // A literal has the type of its column.
         let is_untyped = matches!(strip_nested(e), ast::Expr::Value(v) if matches!(v.value, ast::Value::Null | ast::Value::SingleQuotedString(_)));
         let typed = match is_untyped && !column.ty.is_string() && column.ty.user_type().is_none() {
-            true => Some(parse_expression(&format!("CAST({e} AS {})", column.ty))?),
+            true => Some(parse_expression(&format!("CAST({e} AS {})", column.ty.name_in_cast()))?),
             false => None,
         };
         let e = typed.as_ref().unwrap_or(e);

@@ -49,7 +49,7 @@ fn refers_elsewhere(
         // Hashes differ between types.
         let value = match own.ty.same_type(&referenced.ty) {
             true => column.to_string(),
-            false => format!("CAST({column} AS {})", referenced.ty),
+            false => format!("CAST({column} AS {})", referenced.ty.stored_name()),
         };
         values.push((&referenced.name, parse_expression(&value)?));
         parts.push(format!("{} IS NOT NULL", quote_ident(&referenced.name)));
