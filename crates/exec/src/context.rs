@@ -122,6 +122,11 @@ impl Statement {
         Authority::of(&self.catalog, &self.session.user(), self.session.database(), is_unlisted)
     }
 
+    /// The privileges of a table's owner. They count for writes that no statement names, such as referential actions.
+    pub(crate) fn owner_of(&self, table: &meridian_catalog::TableDesc) -> Authority {
+        Authority::of(&self.catalog, &table.owner, self.session.database(), true)
+    }
+
     /// Prepares an execution of `planned`. Nothing is read yet.
     pub fn new(planned: Arc<PlannedStatement>, mut env: Environment) -> Self {
         env.lend();

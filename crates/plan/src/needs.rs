@@ -105,11 +105,20 @@ impl Needs {
         if self.list.is_empty() || self.met_by.load(Ordering::Relaxed) == number {
             return Ok(());
         }
-        if !who.is_superuser() || self.is_for_others() {
-            check_all(&self.list, who, snapshot, database)?;
-        }
+        self.check_anew(who, snapshot, database)?;
         self.met_by.store(number, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Like [`Self::check`], for an authority without a number.
+    ///
+    /// # Errors
+    /// 42501 with what it lacks first.
+    pub fn check_anew(&self, who: &Authority, snapshot: &CatalogSnapshot, database: &str) -> Result<()> {
+        if who.is_superuser() && !self.is_for_others() {
+            return Ok(());
+        }
+        check_all(&self.list, who, snapshot, database)
     }
 }
 

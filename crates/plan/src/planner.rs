@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_catalog::{Authority, ColumnDesc, TableRef};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::ast::Statement;
@@ -14,6 +15,7 @@ use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
 use crate::parse::ddl::{DdlStatement, TableBody};
 use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
+use crate::partition::Routing;
 use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
@@ -123,29 +125,34 @@ fn reading(planned: PlannedStatement, as_of: Option<AsOf>) -> Result<PlannedStat
     Ok(PlannedStatement { as_of, ..planned })
 }
 
-/// Binds the text of a check over the columns of its table, by their ordinals.
-pub fn plan_check(ctx: &PlanContext<'_>, table: &meridian_catalog::TableRef, text: &str) -> Result<Expr> {
+/// Binds the text of a check over the columns of its table, by their ordinals. `who` must be allowed to call its
+/// functions, as in the three functions below.
+pub fn plan_check(ctx: &PlanContext<'_>, who: &Authority, table: &TableRef, text: &str) -> Result<Expr> {
     let ast = crate::parse::parse_expression(text)?;
-    Binder::new(ctx, text).table_condition(table, &ast)
+    let mut binder = Binder::new(ctx, text);
+    let condition = binder.table_condition(table, &ast)?;
+    binder.finish_for(who).map(|()| condition)
 }
 
 /// Checks the only value of a row against a domain, or against an array over one. It raises the domain's errors.
-pub fn plan_domain_check(ctx: &PlanContext<'_>, domain: &DataType) -> Result<Expr> {
-    Binder::new(ctx, "").domain_check(domain)
+pub fn plan_domain_check(ctx: &PlanContext<'_>, who: &Authority, domain: &DataType) -> Result<Expr> {
+    let mut binder = Binder::new(ctx, "");
+    let check = binder.domain_check(domain)?;
+    binder.finish_for(who).map(|()| check)
 }
 
 /// The routing of rows to the partitions of a table.
-pub fn plan_routing(
-    ctx: &PlanContext<'_>,
-    table: &meridian_catalog::TableRef,
-) -> Result<Arc<crate::partition::Routing>> {
-    Binder::new(ctx, "").routing(table, false)
+pub fn plan_routing(ctx: &PlanContext<'_>, who: &Authority, table: &TableRef) -> Result<Arc<Routing>> {
+    let mut binder = Binder::new(ctx, "");
+    let routing = binder.routing(table, false)?;
+    binder.finish_for(who).map(|()| routing)
 }
 
 /// A column's default, over no row; NULL where it has none.
-pub fn plan_default(ctx: &PlanContext<'_>, column: &meridian_catalog::ColumnDesc) -> Result<Expr> {
-    let text = column.default.as_deref().unwrap_or_default();
-    let bound = Binder::new(ctx, text).default_of(column)?;
+pub fn plan_default(ctx: &PlanContext<'_>, who: &Authority, column: &ColumnDesc) -> Result<Expr> {
+    let mut binder = Binder::new(ctx, column.default.as_deref().unwrap_or_default());
+    let bound = binder.default_of(column)?;
+    binder.finish_for(who)?;
     Lowerer::new(ctx.snapshot).expr_alone(&bound)
 }
 

@@ -294,7 +294,9 @@ impl<'a> Conditions<'a> {
             steering: Default::default(),
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);
-        let check = |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, table, &c.expr)?));
+        let who = meridian_catalog::Authority::of(ctx.snapshot, ctx.user, ctx.database, true);
+        let check =
+            |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, &who, table, &c.expr)?));
         let keys: Vec<u32> = transition
             .foreign_keys()
             .filter(|key| !null_columns::refers_to_nothing(&transition.before, table, key))

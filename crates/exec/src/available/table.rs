@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_available::merge::{Action, ColumnChange, RowStamps, Rule, Verdict};
-use meridian_catalog::{
-    Authority, CatalogSnapshot, MergeRule, Object, ObjectId, Part, Privileges, RoutineVolatility, TableDesc,
-    TableRef, permission_denied,
-};
+use meridian_catalog::{CatalogSnapshot, MergeRule, Object, RoutineVolatility, TableDesc, TableRef};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::Modify;
@@ -78,7 +75,9 @@ struct ColumnPlan {
 impl ColumnPlan {
     fn new(stmt: &Statement, table: &TableDesc, column: &MergedColumn) -> Result<ColumnPlan> {
         let desc = &table.columns[column.ordinal];
-        let plan = |rule| with_context(stmt, |ctx| plan_merge(ctx, desc, rule));
+        // No statement has checked the functions that a turn calls, and the table may have changed its owner.
+        let owner = stmt.owner_of(table);
+        let plan = |rule| with_context(stmt, |ctx| plan_merge(ctx, &owner, desc, rule));
         let is_immutable = |id| matches!(stmt.catalog.object(id), Some(Object::Routine(f)) if f.volatility == RoutineVolatility::Immutable);
         let combine = match column.rule {
             MergeRule::Using(function) if !is_immutable(function) => {
@@ -86,34 +85,11 @@ impl ColumnPlan {
                     format!("the merge function of column \"{}\" is no longer IMMUTABLE", desc.name);
                 Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message))
             }
-            MergeRule::Using(function) => may_execute(stmt, table, function).and_then(|()| plan(column.rule)),
             rule => plan(rule),
         };
         let fit = desc.ty.user_type().map(|_| plan(MergeRule::Last)).transpose()?;
-        let default = with_context(stmt, |ctx| plan_default(ctx, desc)).and_then(|default| {
-            let mut allowed = Ok(());
-            default.any(&mut |e| {
-                if let Expr::Routine { routine, .. } = e {
-                    allowed = may_execute(stmt, table, routine.desc.head.id);
-                }
-                allowed.is_err()
-            });
-            allowed.map(|()| default)
-        });
+        let default = with_context(stmt, |ctx| plan_default(ctx, &owner, desc));
         Ok(ColumnPlan { combine, fit, default })
-    }
-}
-
-/// No statement has checked the functions that a turn calls, and the table may have changed its owner.
-fn may_execute(stmt: &Statement, table: &TableDesc, function: ObjectId) -> Result<()> {
-    let owner = Authority::of(&stmt.catalog, &table.owner, stmt.session.database(), true);
-    match stmt.catalog.owned(function) {
-        Some((kind, name, _))
-            if !owner.may(&stmt.catalog, function, Part::Whole).has(Privileges::EXECUTE) =>
-        {
-            Err(permission_denied(kind, name))
-        }
-        _ => Ok(()),
     }
 }
 
@@ -161,7 +137,12 @@ impl TableMerger {
         };
         let layout = Stamping::of(table).ok_or_else(|| SqlError::internal("an ordinary table is merged"))?;
         let fit = |at: &usize| {
-            Ok((*at, with_context(stmt, |ctx| plan_merge(ctx, &table.columns[*at], MergeRule::Last))?))
+            Ok((
+                *at,
+                with_context(stmt, |ctx| {
+                    plan_merge(ctx, &stmt.owner_of(table), &table.columns[*at], MergeRule::Last)
+                })?,
+            ))
         };
         let key_fits = layout
             .key

@@ -194,7 +194,9 @@ impl Carry<'_> {
     /// Checks the values that the transaction has given to these columns, whose domains have new rules.
     async fn check_domains(&self, table: &TableDesc, columns: &[usize], changes: &[RowChange]) -> Result<()> {
         for &at in columns {
-            let check = with_context(self.statement, |ctx| plan_domain_check(ctx, &table.columns[at].ty))?;
+            let check = with_context(self.statement, |ctx| {
+                plan_domain_check(ctx, &self.statement.authority(), &table.columns[at].ty)
+            })?;
             for RowChange { before, after, .. } in changes {
                 let Some(value) = after.as_ref().map(|row| &row[at]) else { continue };
                 // A rule that is NOT VALID spares the values that were there.
@@ -216,7 +218,8 @@ impl Carry<'_> {
         for (name, text) in
             new.write_checks().into_iter().filter(|(name, _)| new.has_virtual_columns() || !is_known(name))
         {
-            let condition = with_context(self.statement, |ctx| plan_check(ctx, new, &text))?;
+            let condition =
+                with_context(self.statement, |ctx| plan_check(ctx, &self.statement.authority(), new, &text))?;
             checks.push(Check { name, condition, of_view: false });
         }
         let constraints = Constraints::new(new, &checks);

@@ -40,6 +40,8 @@ pub(crate) struct Trigger {
     pub(crate) variables: TriggerVariables,
     /// The role that writes. Since PostgreSQL 18 an AFTER trigger runs as that role, and not as the one that is current then.
     role: Option<Arc<str>>,
+    /// An error if the writing role may not call the functions of the condition.
+    may_test: OnceLock<Result<()>>,
 }
 
 impl Trigger {
@@ -107,6 +109,7 @@ impl Triggers {
                 routine,
                 variables: TriggerVariables::default(),
                 role: role.clone(),
+                may_test: OnceLock::new(),
             }))
         });
         let all: Vec<_> = all.collect();
@@ -351,6 +354,12 @@ impl Triggers {
             let gone = || SqlError::internal("the condition of a trigger can't be planned");
             planned.map(Arc::new).ok_or_else(gone)
         })?;
+        // All roles share the plan, so each statement checks its own role's privileges.
+        if !planned.needs.is_empty() {
+            let check =
+                || planned.needs.check_anew(&stmt.authority(), &stmt.catalog, stmt.session.database());
+            trigger.may_test.get_or_init(check).clone()?;
+        }
         let width = self.table.columns.len();
         let none = vec![Datum::Null; width];
         // Rows of ON CONFLICT know more than their table's columns.
@@ -390,7 +399,13 @@ impl Fired {
         let Trigger { desc, routine, role, .. } = &*self.trigger;
         // The variables have the old columns.
         let variables = TriggerVariables::default();
-        let trigger = Trigger { desc: desc.clone(), routine: routine.clone(), variables, role: role.clone() };
+        let trigger = Trigger {
+            desc: desc.clone(),
+            routine: routine.clone(),
+            variables,
+            role: role.clone(),
+            may_test: OnceLock::new(),
+        };
         Ok(Fired {
             table: table.clone(),
             trigger: Arc::new(trigger),

@@ -55,7 +55,7 @@ async fn refusal(stmt: &Statement, text: &Datum, ty: &DataType) -> Result<Option
     if ty.user_type().is_none() {
         return Ok(None);
     }
-    let check = with_context(stmt, |ctx| plan_input_check(ctx, ty))?;
+    let check = with_context(stmt, |ctx| plan_input_check(ctx, &stmt.authority(), ty))?;
     match stmt.ctx().value(&check, Row::Values(std::slice::from_ref(&value))).await {
         Ok(_) => Ok(None),
         // An error within a constraint's expression says nothing about the value.

@@ -191,7 +191,9 @@ impl<'a> Setter<'a> {
         table: &'a TableRef,
         changed: &'a [usize],
     ) -> Result<Self> {
-        let default = |o: &usize| with_context(stmt, |ctx| plan_default(ctx, &table.columns[*o]));
+        let default = |o: &usize| {
+            with_context(stmt, |ctx| plan_default(ctx, &stmt.owner_of(table), &table.columns[*o]))
+        };
         let defaults = changed.iter().filter(|_| action == KeyAction::SetDefault).map(default);
         Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()? })
     }
@@ -279,11 +281,11 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
 pub(crate) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
     let mut checks = Vec::new();
     for (name, text) in table.write_checks().into_iter().filter(|_| has_new_rows) {
-        let condition = with_context(stmt, |ctx| plan_check(ctx, table, &text))?;
+        let condition = with_context(stmt, |ctx| plan_check(ctx, &stmt.owner_of(table), table, &text))?;
         checks.push(Check { name, condition, of_view: false });
     }
     if has_new_rows && let Some(text) = stmt.catalog.partition_condition(table, Reader::Planner)? {
-        let condition = with_context(stmt, |ctx| plan_check(ctx, table, &text))?;
+        let condition = with_context(stmt, |ctx| plan_check(ctx, &stmt.owner_of(table), table, &text))?;
         checks.push(Check { name: PARTITION_CHECK.to_owned(), condition, of_view: false });
     }
     Ok(Modify {

@@ -90,6 +90,6 @@ fn update_of(stmt: &Statement, root: &TableRef, changed: &[usize]) -> Result<Mod
     let input = Plan { op: Operator::Values { rows: Vec::new() }, types: Vec::new().into(), rows: 0.0 };
     let assignments = changed.iter().map(|at| (*at, Expr::Const(Datum::Null, root.part_type(*at).clone())));
     let action = ModifyAction::Update { input, assignments: assignments.collect() };
-    let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, root))?);
+    let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, &stmt.owner_of(root), root))?);
     Ok(Modify { action, routing, ..nested(stmt, root, true)? })
 }

@@ -130,8 +130,13 @@ fn tentative_row(written: &ast::Expr, scope: &Scope<'_>) -> Option<Expr> {
 }
 
 /// The merged value of a column, over a row of the old, the new and the current value. For rules that need no SQL it is
-/// the new value. The result must fit the column's type and domain.
-pub fn plan_merge(ctx: &PlanContext<'_>, column: &ColumnDesc, rule: MergeRule) -> Result<Expr> {
+/// the new value. The result must fit the column's type and domain, and `who` must be allowed to call their functions.
+pub fn plan_merge(
+    ctx: &PlanContext<'_>,
+    who: &meridian_catalog::Authority,
+    column: &ColumnDesc,
+    rule: MergeRule,
+) -> Result<Expr> {
     let text = match rule {
         // Only the sum has to fit, and not the difference.
         MergeRule::Counter => "c::numeric + n::numeric - o::numeric".to_owned(),
@@ -144,6 +149,7 @@ pub fn plan_merge(ctx: &PlanContext<'_>, column: &ColumnDesc, rule: MergeRule) -
     let scope = row_scope(&Definition { columns, ..Definition::default() }, &cols);
     let value = binder.expr(&crate::parse::parse_expression(&text)?, &mut Cx::new(&scope, Clause::Check))?;
     let value = binder.coerce(value, &column.ty, CastContext::Assignment, 0)?;
+    binder.finish_for(who)?;
     Lowerer::new(ctx.snapshot).expr_over(&value, &cols)
 }
 

@@ -1,5 +1,6 @@
 //! The input of a type that a statement names while it runs: `pg_input_is_valid` and `to_regtypemod`.
 
+use meridian_catalog::Authority;
 use meridian_datum::{CastContext, DataType, Result};
 
 use super::Binder;
@@ -22,13 +23,14 @@ pub fn named_type(ctx: &PlanContext<'_>, name: &str) -> Result<DataType> {
 /// An expression that checks column 0 against the domains within a type: its own, its elements' and its fields'.
 ///
 /// # Errors
-/// A constraint of a domain can no longer be bound.
-pub fn plan_input_check(ctx: &PlanContext<'_>, ty: &DataType) -> Result<Expr> {
+/// A constraint of a domain can no longer be bound, or calls a function that `who` may not execute.
+pub fn plan_input_check(ctx: &PlanContext<'_>, who: &Authority, ty: &DataType) -> Result<Expr> {
     let mut binder = Binder::new(ctx, "");
     let col = binder.draft.new_col();
     let mut checked = binder.check_fields(Expr::column(col, ty.of_values()), ty)?;
     if ty.is_domain() {
         checked = binder.make_domain(checked, ty, CastContext::Assignment, 0)?;
     }
+    binder.finish_for(who)?;
     Lowerer::new(ctx.snapshot).expr_over(&checked, &[col])
 }

@@ -272,6 +272,11 @@ impl<'a> Binder<'a> {
     pub(crate) fn finish(self) -> Byproducts {
         Byproducts::new(self.resolver, self.effects, self.params, self.draft)
     }
+
+    /// Ends the binding of an expression that no statement's plan holds: 42501 unless `who` may call its functions.
+    pub(crate) fn finish_for(self, who: &meridian_catalog::Authority) -> meridian_datum::Result<()> {
+        crate::needs::Needs::from(self.effects.needs).check_anew(who, self.ctx.snapshot, self.ctx.database)
+    }
 }
 
 /// What a finished binder hands to the planner besides the bound statement.

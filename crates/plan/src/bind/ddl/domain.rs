@@ -255,7 +255,7 @@ impl DdlBinder<'_> {
         }
         let mut replace = |name: &str| (name == "value").then(|| quote_ident(&column.name));
         let text = crate::with_columns_replaced(rule, &mut replace)?.unwrap_or_else(|| rule.to_owned());
-        let condition = crate::plan_check(self.ctx, &of.table, &text)?;
+        let condition = crate::plan_check(self.ctx, &self.resolver.authority(), &of.table, &text)?;
         let name = format!("{} of column {}", domain.head().name, column.name);
         Ok(Some(AlterAction::LookAtRows { name, condition, text }))
     }
