@@ -38,6 +38,11 @@ pub(super) fn encode_type(ty: &DataType) -> Option<wire::Type> {
     (is_whole && decode_type(&sent) == Some(ty)).then_some(sent)
 }
 
+/// `true` if the remote node has the same values of a type, and so the same hashes. It reads an enum as `bytea`.
+pub(super) fn arrives_unchanged(ty: &DataType) -> bool {
+    encode_type(ty).and_then(|sent| decode_type(&sent)) == Some(ty.base())
+}
+
 pub(super) fn decode_type(ty: &wire::Type) -> Option<DataType> {
     DataType::from_oid(ty.oid, ty.modifier)
 }

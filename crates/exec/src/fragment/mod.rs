@@ -82,11 +82,14 @@ impl Shipped {
             let (column, least, greatest) = (join.column as u32, *range.start(), *range.end());
             wire::Join { column, least, greatest, factor: *factor, shift: *shift, bits: bits.clone() }
         };
+        let is_sent = |join: &&JoinFilter| {
+            join.keys.bits.len() <= JOIN_WORDS_MAX && expr::arrives_unchanged(&layout.columns[join.column].1)
+        };
         let fragment = wire::Fragment {
             version: VERSION,
             layout: Some(encode_layout(layout)?),
             conditions: sent,
-            joins: joins.iter().filter(|join| join.keys.bits.len() <= JOIN_WORDS_MAX).map(join).collect(),
+            joins: joins.iter().filter(is_sent).map(join).collect(),
             aggregate,
             lookup: None,
             postgres_version: sent_version(scope.eval),
@@ -242,4 +245,41 @@ fn decode_layout(layout: wire::Layout) -> Option<Layout> {
         has_children: layout.has_children,
         has_sketch: layout.has_sketch,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_datum::{UserKind, UserType};
+
+    use super::*;
+
+    #[test]
+    fn a_join_filter_travels_only_if_its_column_hashes_alike_at_the_other_node() {
+        let user_type = |oid, kind| {
+            let (name, sql_name) = ("t".to_owned(), "t".to_owned());
+            DataType::User(Arc::new(UserType { oid, array_oid: oid + 1, name, sql_name, kind }))
+        };
+        let label = user_type(20_000, UserKind::Enum(Vec::new()));
+        for (ty, is_sent) in [
+            (DataType::Int4, true),
+            (DataType::Bytea, true),
+            (user_type(20_002, UserKind::Domain(DataType::Text)), true),
+            (user_type(20_004, UserKind::Domain(label.clone())), false),
+            (DataType::array(label.clone()), false),
+            (label, false),
+        ] {
+            let reader = IndexReader::of(Layout {
+                prefix: Prefix::of_numbers(&[1, 0, 1, 20_010, 0]).unwrap(),
+                key: vec![(Direction::Ascending, None)],
+                suffix_from: None,
+                columns: vec![(2, ty.clone(), None)],
+                has_children: false,
+                has_sketch: false,
+            });
+            let keys = Arc::new(JoinKeys { range: i64::MIN..=i64::MAX, spread: (1, 58), bits: vec![1] });
+            let (eval, joins) = (EvalContext::default(), [JoinFilter { column: 0, keys }]);
+            let shipped = Shipped::new(Scope::of_row_in(&eval), &reader, None, &joins, None, 0).unwrap();
+            assert_eq!(Fragment::decode(&shipped.bytes).unwrap().joins.len(), usize::from(is_sent), "{ty}");
+        }
+    }
 }
