@@ -83,13 +83,18 @@ impl Run {
 }
 
 /// A request's value as that of a key column, if it can be one.
-fn as_key_value((value, from): &Value, table: &TableRef, position: usize) -> Option<Datum> {
-    let to = table.part_type(table.ordinal(table.primary.columns[position].column)).base();
-    let from = from.base();
+fn as_key_value(value: &Value, table: &TableRef, position: usize) -> Option<Datum> {
+    converted(value, table.part_type(table.ordinal(table.primary.columns[position].column)))
+}
+
+/// A value in another type. Every value of a request is tried, so it may have any type.
+fn converted((value, from): &Value, to: &DataType) -> Option<Datum> {
+    let (from, to) = (from.base(), to.base());
     if from.same_type(&to) || from.is_integer() && to.is_integer() {
         return (!value.is_null()).then(|| value.clone());
     }
-    parse_text(&EvalContext::default(), value.as_str()?, &to).ok()
+    let (Datum::Text(text) | Datum::Char(text)) = value else { return None };
+    parse_text(&EvalContext::default(), text, &to).ok()
 }
 
 /// The start of the keys whose tenant begins with these values.
@@ -241,4 +246,26 @@ pub(super) fn learn(
         Spelling::find(catalog, table_of_family(catalog, used)?, &run.values(), &directory)
     });
     client.factory.sent.tenants.note(run.kind, spelling);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_of_another_type_is_no_tenant_unless_it_is_the_text_of_one() {
+        let values = [
+            (Datum::Int(7), DataType::Int4),
+            (Datum::Bool(true), DataType::Bool),
+            (Datum::Float8(7.5), DataType::Float8),
+            (Datum::Uuid([7; 16]), DataType::Uuid),
+            (Datum::Null, DataType::Text),
+            (Datum::from("7"), DataType::Text),
+        ];
+        let fitting =
+            |to: DataType| values.iter().filter_map(|value| converted(value, &to)).collect::<Vec<_>>();
+        assert_eq!(fitting(DataType::Text), [Datum::from("7")]);
+        assert_eq!(fitting(DataType::Int8), [Datum::Int(7), Datum::Int(7)]);
+        assert_eq!(fitting(DataType::Uuid), [Datum::Uuid([7; 16])]);
+    }
 }
