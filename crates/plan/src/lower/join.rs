@@ -10,7 +10,7 @@ use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order, Rel, guards_first};
-use crate::optimize::{cost, looked_up, said_by_all_arms};
+use crate::optimize::{cost, is_harmless, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
 use crate::steering::PlanMethod;
@@ -388,6 +388,15 @@ impl Lowerer<'_> {
         if get.for_update && conds.iter().any(|cond| cond.has_subquery() || !cond.cols().is_subset(&own)) {
             return Ok(None);
         }
+        // The table's conditions may be policies. They share one AND with the join's, which must not see hidden rows.
+        let needs_guard = !conds.is_empty()
+            && self.est.guide.has_barrier()
+            && !(rest.iter().all(is_harmless) && pairs.iter().all(|(a, b)| is_harmless(a) && is_harmless(b)));
+        // Beside a volatile part, the executor makes all calls of an AND before it tests any part.
+        let sides = || pairs.iter().flat_map(|(a, b)| [a, b]);
+        if needs_guard && conds.iter().chain(rest).chain(sides()).any(Expr::calls_volatile) {
+            return Ok(None);
+        }
         // The join's condition may imply the predicate of a partial index.
         let mut known = conds.to_vec();
         known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
@@ -444,7 +453,13 @@ impl Lowerer<'_> {
             }
         }
         on.extend_from_slice(rest);
-        let on = [conds, &guards_first(on)].concat();
+        let mut of_table = conds.to_vec();
+        // AND goes on after NULL, but a policy that is NULL hides its row.
+        if needs_guard {
+            let is_true = |cond| Expr::IsBool { input: Box::new(cond), value: true, negated: false };
+            of_table = of_table.into_iter().map(is_true).collect();
+        }
+        let on = [of_table, guards_first(on)].concat();
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();

@@ -9,10 +9,9 @@ use super::access::sort_cost;
 use super::join::{Lookups, equalities};
 use super::{Lowered, Lowerer};
 use crate::PlanMethod;
-use crate::bind::is_leakproof;
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::optimize::{Input, cost, restricted, said_by_all_arms};
+use crate::optimize::{Input, cost, is_harmless, restricted, said_by_all_arms};
 use crate::physical::JoinKind;
 
 /// A run must cost less than this part of the whole inner side. Wrong estimates then cannot make the join quadratic.
@@ -93,9 +92,4 @@ impl Lowerer<'_> {
     fn is_probe(&self, inner: &Rel, on: &[Expr]) -> bool {
         matches!(inner, Rel::Get(_)) && on.len() == 1 && self.est.lookup_cost(1.0, inner, on).is_some()
     }
-}
-
-/// `true` if a condition may stand beside those of policies.
-fn is_harmless(cond: &Expr) -> bool {
-    is_leakproof(cond, &|_| false)
 }

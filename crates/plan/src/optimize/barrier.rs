@@ -51,6 +51,33 @@ pub(super) fn cross(input: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
     Rel::Join { kind: JoinKind::Inner, left, right: Box::new(rel), on: Vec::new(), lateral: true }
 }
 
+/// Prepares an optimized plan for further conditions. [`cross`] has dropped the guards that held nothing back, so any
+/// filter may be a policy. A condition can be leaky from the start, or become so when an expression replaces a column.
+pub(super) fn guarded_again(mut rel: Rel) -> Rel {
+    guard_below_expressions(&mut rel);
+    Rel::Guard { input: Box::new(rel) }
+}
+
+fn guard_below_expressions(rel: &mut Rel) {
+    rel.for_each_input_mut(&mut guard_below_expressions);
+    let (input, exprs) = match rel {
+        Rel::Project { input, exprs } => (&mut **input, &*exprs),
+        Rel::Aggregate(aggregate) => {
+            let aggregate = &mut **aggregate;
+            (&mut aggregate.input, &aggregate.keys)
+        }
+        _ => return,
+    };
+    if exprs.iter().any(|(_, e)| !is_harmless(e)) && input.reads_table() {
+        *input = Rel::Guard { input: Box::new(std::mem::replace(input, Rel::single_row())) };
+    }
+}
+
+/// `true` if an expression may be evaluated beside the conditions of policies.
+pub(crate) fn is_harmless(e: &Expr) -> bool {
+    is_leakproof(e, &|_| false)
+}
+
 /// `true` for `now() - interval '1 day'`, which stays in its condition so that estimates see its value.
 fn is_about_now(e: &Expr) -> bool {
     let is_now = |e: &Expr| matches!(e, Expr::Call { args, .. } if args.is_empty()) && !e.is_volatile();

@@ -33,6 +33,7 @@ mod unused;
 
 use crate::logical::{ColId, ColSet, Rel};
 
+pub(crate) use barrier::is_harmless;
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
 pub(crate) use join_order::said_by_all_arms;
@@ -48,7 +49,8 @@ pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>
     push_down::push_down(rel, Vec::new(), estimator)
 }
 
-/// The rows of a plan that meet further conditions.
+/// The rows of an optimized plan that meet further conditions.
 pub(crate) fn restricted(rel: Rel, conds: Vec<crate::Expr>, estimator: &Estimator<'_>) -> Rel {
+    let rel = if estimator.guide.has_barrier() { barrier::guarded_again(rel) } else { rel };
     push_down::push_down(rel, conds, estimator)
 }

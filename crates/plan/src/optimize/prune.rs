@@ -158,10 +158,12 @@ fn partitions_read(rel: &Rel) -> Option<usize> {
 /// `rows` others than to read all.
 pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_>) -> Option<Rel> {
     let partitions = partitions_read(rel)?;
-    if conds.is_empty() || rows * LOOKUP_COST * partitions as f64 > est.rows(rel) {
+    // A condition that stays above a policy narrows no read.
+    let narrows = |cond: &Expr| !est.guide.has_barrier() || super::is_harmless(cond);
+    if !conds.iter().any(narrows) || rows * LOOKUP_COST * partitions as f64 > est.rows(rel) {
         return None;
     }
-    Some(super::push_down::push_down(rel.clone(), conds.to_vec(), est))
+    Some(super::restricted(rel.clone(), conds.to_vec(), est))
 }
 
 /// The first row in an order of a column, without NULLs, where these are rows of partitions or of UNION ALL: each input finds its own
@@ -171,7 +173,7 @@ pub(crate) fn foremost(rel: &Rel, order: Order, ty: &DataType, est: &Estimator<'
         partitions_read(rel)?;
     }
     let is_known = Expr::IsNull { input: Box::new(Expr::column(order.col, ty.clone())), negated: true };
-    let input = Box::new(super::push_down::push_down(rel.clone(), vec![is_known], est));
+    let input = Box::new(super::restricted(rel.clone(), vec![is_known], est));
     let one = Expr::Const(Datum::Int(1), DataType::Int8);
     let sorted = Rel::Sort { input, keys: vec![order] };
     Some(Rel::Limit { input: Box::new(sorted), limit: Some(one), offset: None })
