@@ -309,6 +309,7 @@ impl RunContext {
             self_grant: profile.self_grant,
             rights_version: profile.rights_version,
             search_path: &profile.open_path(catalog, database),
+            unquoted_body: None,
             param_types: &[],
             eval: &self.eval(0),
             variables: &NO_VARIABLES,

@@ -112,6 +112,8 @@ pub struct PlanContext<'a> {
     pub rights_version: meridian_datum::PostgresVersion,
     /// The schemas that unqualified names are looked for in, in order.
     pub search_path: &'a [String],
+    /// Set within a routine's body without quotes, whose names do not follow the caller's search path.
+    pub unquoted_body: Option<&'a routine::BodyNames<'a>>,
     /// Parameter types that the client declared; [`DataType::Unknown`] or absent ones are inferred.
     pub param_types: &'a [DataType],
     /// For folding constants and reading literals: the time zone, and the times for literals like `'today'`.
@@ -139,6 +141,11 @@ impl<'a> PlanContext<'a> {
         self.eval.postgres_version()
     }
 
+    /// The search path outside of a body without quotes.
+    pub(crate) fn callers_path(&self) -> &'a [String] {
+        self.unquoted_body.map_or(self.search_path, |body| body.callers_path)
+    }
+
     /// A context for stored SQL, which must mean the same in every session. It has no search path, because stored SQL
     /// refers to user-defined objects by id.
     pub(crate) fn fixed(snapshot: &'a CatalogSnapshot, eval: &'a EvalContext) -> Self {
@@ -152,6 +159,7 @@ impl<'a> PlanContext<'a> {
             self_grant: role::SelfGrant::default(),
             rights_version: Default::default(),
             search_path: &[],
+            unquoted_body: None,
             param_types: &[],
             eval,
             variables: &NO_VARIABLES,

@@ -284,6 +284,7 @@ impl<'a> Conditions<'a> {
             self_grant: Default::default(),
             rights_version: Default::default(),
             search_path: &services.session.search_path(),
+            unquoted_body: None,
             param_types: &[],
             eval: &statement.eval,
             variables: &meridian_plan::NO_VARIABLES,

@@ -266,6 +266,7 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         self_grant: Default::default(),
         rights_version: Default::default(),
         search_path: &stmt.session.search_path(),
+        unquoted_body: None,
         param_types: &[],
         eval: &stmt.eval,
         variables: &meridian_plan::NO_VARIABLES,

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
-use meridian_plan::routine::Variables;
 use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
+use meridian_plan::routine::{BodyNames, Variables};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{
     Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
@@ -281,6 +281,11 @@ impl<'b> Run<'_, 'b> {
         let stmt = self.host.statement();
         let context = RunContext { profile: self.profile.clone(), clock: RunClock::of(&stmt.eval) };
         context.plan(&stmt.catalog, stmt.session.database(), |ctx| {
+            let names = self.routine.map(|routine| BodyNames::new(&routine.desc, ctx.search_path));
+            let ctx = match &names {
+                Some(names) => names.context(ctx),
+                None => ctx,
+            };
             let steering = Steering { values, ..ctx.steering };
             let planned = plan(&PlanContext { param_types: types, variables, steering, ..ctx });
             if ctx.eval.has_told_time() {
@@ -297,8 +302,7 @@ impl<'b> Run<'_, 'b> {
             return Ok(());
         }
         let stmt = self.host.statement();
-        // No session gives this number to an authority.
-        needs.check(&stmt.authority(), u64::MAX, &stmt.catalog, stmt.session.database())
+        needs.check_anew(&stmt.authority(), &stmt.catalog, stmt.session.database())
     }
 
     pub(super) fn plan_query(

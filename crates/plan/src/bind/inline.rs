@@ -12,7 +12,7 @@ use crate::PlanContext;
 use crate::expr::Expr;
 use crate::planner::only_value;
 use crate::routine::syntax::Action;
-use crate::routine::{Routine, Variable, VariableRow, Variables, parse_body};
+use crate::routine::{BodyNames, Routine, Variable, VariableRow, Variables, parse_body};
 
 /// Parts of an expression after its arguments are put in. An argument is copied for each use, so that nested calls multiply.
 const PARTS_MAX: usize = 1_000;
@@ -147,19 +147,19 @@ impl Binder<'_> {
         // Stored SQL has no search path.
         let path = match own_path(desc) {
             Some(path) => path,
-            None if self.ctx.search_path.is_empty() => vec![schema.name.clone(), "public".to_owned()],
-            None => self.ctx.search_path.to_vec(),
+            None if self.ctx.callers_path().is_empty() => vec![schema.name.clone(), "public".to_owned()],
+            None => self.ctx.callers_path().to_vec(),
         };
         let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);
         let variables = variables_of(desc, routine.collation);
         let types = variables.types();
-        let ctx = PlanContext {
+        let names = BodyNames::new(desc, &path);
+        let ctx = names.context(PlanContext {
             database: &snapshot.database_by_id(schema.database)?.name,
-            search_path: &path,
             param_types: &types,
             variables: &variables,
             ..self.ctx.clone()
-        };
+        });
         let mut inner = Binder::new(&ctx, &text);
         inner.nesting = self.nesting.for_inlined(desc.head.id);
         inner.draft.collations.in_unmarked_body = routine.has_unicode_cases;

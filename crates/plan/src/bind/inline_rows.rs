@@ -35,7 +35,13 @@ impl Binder<'_> {
         let types = variables.types();
         // The values that steer the plan are those of the statement's parameters, not of the function's.
         let steering = crate::steering::Steering { values: &[], ..self.ctx.steering };
-        let ctx = PlanContext { steering, param_types: &types, variables: &variables, ..self.ctx.clone() };
+        let names = crate::routine::BodyNames::new(&routine.desc, self.ctx.callers_path());
+        let ctx = names.context(PlanContext {
+            steering,
+            param_types: &types,
+            variables: &variables,
+            ..self.ctx.clone()
+        });
         let mut inner = Binder::for_statement(&ctx, statement);
         inner.nesting = self.nesting.for_inlined(routine.desc.head.id);
         let (first_col, ctes) = (self.draft.next_col, self.draft.ctes.len());
@@ -65,7 +71,7 @@ impl Binder<'_> {
         let is_stored = self.verbatim
             || self.only_defines
             || self.findings.is_some()
-            || self.ctx.search_path.is_empty()
+            || self.ctx.callers_path().is_empty()
             || self.acting_as.is_some();
         desc.language == Language::Sql
             && desc.returns_set

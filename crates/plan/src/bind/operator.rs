@@ -60,8 +60,12 @@ impl Resolver<'_> {
             }
             let Some(own) = snapshot.schema_by_id(operator.head.schema) else { return false };
             let is_own = |name: &str| own.name == if name == "$user" { self.ctx.user } else { name };
-            snapshot.database(self.ctx.database).is_some_and(|d| d.id == own.database)
-                && schema.map_or_else(|| self.ctx.search_path.iter().any(|s| is_own(s)), is_own)
+            let is_found = snapshot.database(self.ctx.database).is_some_and(|d| d.id == own.database)
+                && schema.map_or_else(|| self.ctx.search_path.iter().any(|s| is_own(s)), is_own);
+            match self.own_body() {
+                Some(body) => (is_found || schema.is_none()) && body.may_mean(self.ctx, operator, is_found),
+                None => is_found && (schema.is_some() || self.is_trusted(&operator.head)),
+            }
         };
         snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect()
     }

@@ -128,11 +128,9 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
     }
     let schema = ctx.snapshot.schema_by_id(desc.head.schema)?;
     let path = own_path(desc).unwrap_or_else(|| vec![schema.name.clone(), "public".to_owned()]);
-    let ctx = PlanContext {
-        database: &ctx.snapshot.database_by_id(schema.database)?.name,
-        search_path: &path,
-        ..ctx.clone()
-    };
+    let names = crate::routine::BodyNames::new(desc, &path);
+    let database = &ctx.snapshot.database_by_id(schema.database)?.name;
+    let ctx = names.context(PlanContext { database, ..ctx.clone() });
     let variables = variables_of(desc, routine.collation);
     let owner = Authority::of(ctx.snapshot, &desc.head.owner, ctx.database, true);
     let may_query =

@@ -14,33 +14,51 @@ use sqlparser::ast;
 
 use super::undefined_table;
 use crate::PlanContext;
+use crate::routine::BodyNames;
 
 /// Resolves names by the search path and the privileges of the current role.
 pub(crate) struct Resolver<'a> {
     pub(super) ctx: &'a PlanContext<'a>,
     /// In stored SQL, the objects and columns that its marks refer to.
     pub(super) stored: Option<Arc<[(ObjectId, Part)]>>,
+    /// A check or a default is being bound. Its text does not belong to the routine's body that uses it.
+    pub(super) is_in_definition: bool,
     /// The user-defined types that were resolved. The plan depends on them.
     pub(super) types_used: RefCell<Vec<ObjectId>>,
 }
 
 impl<'a> Resolver<'a> {
     pub(super) fn new(ctx: &'a PlanContext<'a>) -> Self {
-        Resolver { ctx, stored: None, types_used: RefCell::default() }
+        Resolver { ctx, stored: None, is_in_definition: false, types_used: RefCell::default() }
+    }
+
+    /// The body without quotes whose own text is being bound.
+    pub(super) fn own_body(&self) -> Option<&'a BodyNames<'a>> {
+        self.ctx.unquoted_body.filter(|_| !self.is_in_definition)
+    }
+
+    /// `false` for a function or an operator that the caller of a body without quotes may have put on the search path.
+    pub(super) fn is_trusted(&self, object: &meridian_catalog::Head) -> bool {
+        self.ctx.unquoted_body.is_none_or(|body| body.trusts(self.ctx, object))
+    }
+
+    /// The schema in which a body without quotes has found a bare name of a relation or a type.
+    fn schema_in_body(&self, name: &str) -> Option<&'a str> {
+        self.own_body()?.schema_of(self.ctx.snapshot, name)
     }
 
     /// Looks up a user-defined type.
     pub(super) fn find_type(&self, parts: &[String]) -> Result<Option<Object>> {
         let snapshot = self.ctx.snapshot;
         let (schema, name) = match parts {
-            [name] => (None, name),
-            [.., schema, name] => (Some(schema), name),
+            [name] => (self.schema_in_body(name), name),
+            [.., schema, name] => (Some(schema.as_str()), name),
             [] => return Ok(None),
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
         let Some(database) = snapshot.database(self.ctx.database) else { return Ok(None) };
         let path = self.ctx.search_path.iter().map(|s| if s == "$user" { self.ctx.user } else { s.as_str() });
-        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s.as_str()]);
+        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
         let mut schemas = schemas.into_iter().filter_map(|s| snapshot.schema(database.id, s));
         Ok(schemas.find_map(|s| snapshot.type_in(s.id, name)).cloned())
     }
@@ -54,7 +72,7 @@ impl<'a> Resolver<'a> {
         }
         let (version, name) = self.shape_named(name);
         let (schema, table) = match name {
-            [t] => (None, t),
+            [t] => (self.schema_in_body(t), t),
             [s, t] => (Some(s.as_str()), t),
             [d, s, t] => {
                 if d != self.ctx.database {

@@ -232,7 +232,8 @@ impl Binder<'_> {
                 (Some(value), _) => value,
                 (None, Some(text)) => {
                     let ast = crate::parse::parse_expression(text)?;
-                    let default = self.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default))?;
+                    let default = self
+                        .in_definition(|b| b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default)))?;
                     let to = wanted(parameter, &parameter.ty, &default).of_values();
                     self.coerce(default, &to, CastContext::Assignment, at)?
                 }
@@ -411,7 +412,7 @@ impl Resolver<'_> {
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
         let mut found = self.routines_on_path(name);
         if !found.is_empty() && dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
-            let path = self.ctx.search_path;
+            let path = self.ctx.callers_path();
             let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
             let is_earlier = |routine: &RoutineDesc| {
                 let schema = self.ctx.snapshot.schema_by_id(routine.head.schema);
@@ -451,10 +452,19 @@ impl Resolver<'_> {
             "pg_temp" if is_qualified => snapshot.schema_by_id(SchemaId::TEMPORARY),
             _ => snapshot.schema(database.id, schema),
         };
+        let mut add = |routine: &Arc<RoutineDesc>| {
+            if !found.iter().any(|other| other.signature() == routine.signature()) {
+                found.push(self.with_system_rows(routine));
+            }
+        };
+        if let Some(body) = self.own_body().filter(|_| !is_qualified) {
+            body.routines(snapshot, name).into_iter().for_each(add);
+            return found;
+        }
         for schema in schemas.into_iter().filter_map(schema_named) {
             for routine in snapshot.routines_in(schema.id, name) {
-                if !found.iter().any(|other| other.signature() == routine.signature()) {
-                    found.push(self.with_system_rows(routine));
+                if is_qualified || self.is_trusted(&routine.head) {
+                    add(routine);
                 }
             }
         }

@@ -164,7 +164,7 @@ impl Binder<'_> {
             return Err(too_complex());
         }
         let query = parsed.query().ok_or_else(|| SqlError::internal("a stored query is a query"))?;
-        let ctx = PlanContext { search_path: &[], param_types: &[], ..self.ctx.clone() };
+        let ctx = PlanContext { search_path: &[], unquoted_body: None, param_types: &[], ..self.ctx.clone() };
         let mut inner = Binder::new(&ctx, &parsed.source);
         inner.resolver.stored = Some(sql.refs.as_slice().into());
         inner.clauses = &parsed.clauses;

@@ -6,11 +6,13 @@
 mod check;
 mod fields;
 mod kept;
+mod names;
 pub mod program;
 pub mod syntax;
 
 pub(crate) use check::check_body;
 pub use fields::Fields;
+pub use names::BodyNames;
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -347,6 +347,7 @@ impl Fixture {
             self_grant: Default::default(),
             rights_version: Default::default(),
             search_path: &self.path,
+            unquoted_body: None,
             param_types: &[],
             eval: &self.eval,
             variables: &crate::NO_VARIABLES,
