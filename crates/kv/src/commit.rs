@@ -320,6 +320,7 @@ impl Core {
         wait_limits: &WaitLimits,
     ) -> Result<Timestamp, Failure> {
         self.stage(id, part, wait_limits).await?;
+        let sent = self.about_to_send(id);
         let answer = loop {
             let make = || Request::Commit {
                 txn: part.txn(id),
@@ -341,7 +342,7 @@ impl Core {
             wait_limits.note_commit_wait(*waited);
         }
         let key = part.key.as_ref().expect("a shard that commits alone was written");
-        self.committed(id, &part.shard, key, answer).await
+        self.committed(sent, &part.shard, key, answer).await
     }
 
     /// Locks and validates the read set after the leader answered `Unproven`.

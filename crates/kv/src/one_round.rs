@@ -27,6 +27,7 @@ use meridian_types::{Duration, Key, Timestamp};
 use crate::call::{Failure, Resend};
 use crate::commit::{Bounds, Part};
 use crate::limits::{DATED_AHEAD_MAX, OUTCOME_WITHIN};
+use crate::outcome::Sent;
 use crate::two_phase::{TwoPhase, prepare_request};
 
 /// A commit at an exact timestamp prepares no earlier than this before it, so that the leaders' leases reach it.
@@ -136,22 +137,23 @@ impl TwoPhase {
                 if part.shard.group() == self.coordinator.shard.group() { &participants[..] } else { &[] };
             prepare_request(self.id, part, &self.outcome_key, bounds, named)
         };
+        let sent = self.core.about_to_send(self.id);
         match self.core.prepare_all(self.id, &writers, &self.wait_limits, Resend::IfRefused, &make).await {
             Ok(window) => match window.outcome() {
                 Outcome::Committed(commit_ts) => Ok(commit_ts),
                 Outcome::Aborted => Err(Failure::GaveUp(KvError::Retry { reason: RetryReason::NoTimestamp })),
             },
-            Err(failure) if is_doubtful(&failure) => self.withdraw().await,
+            Err(failure) if is_doubtful(&failure) => self.withdraw(sent).await,
             Err(failure) => Err(failure),
         }
     }
 
     /// Asks the coordinator to log an abort, and returns the outcome on record, since recovery may have been first.
     /// This is safe while a vote is missing: only this gateway could report a commit that is not on record.
-    async fn withdraw(&self) -> Result<Timestamp, Failure> {
+    async fn withdraw(&self, sent: Sent) -> Result<Timestamp, Failure> {
         let outcome = async {
             if self.core.resolve(self.id, Outcome::Aborted, &self.coordinator).await {
-                self.core.learn_outcome(self.id, &self.coordinator.shard, &self.outcome_key).await
+                self.core.learn_outcome(sent, &self.coordinator.shard, &self.outcome_key).await
             } else {
                 Err(Failure::GaveUp(KvError::Ambiguous))
             }

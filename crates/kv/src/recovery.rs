@@ -80,7 +80,7 @@ impl Gateway {
     /// Asks the shard of a key how a transaction ends. A shard that is lost for good will never commit its part, and the
     /// other parts would block their rows for ever.
     async fn query_outcome(&self, id: TxnId, key: &Key) -> Result<Response, Failure> {
-        let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
+        let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true, sent: None };
         match self.core.ask_key(key, &mut Tries::new(), Resend::Always, &make).await {
             Err(_) if self.is_lost(key).await == Ok(true) => {
                 tracing::warn!(txn = %id, "a transaction is aborted, because one of its shards is lost");

@@ -4,6 +4,7 @@ mod admin;
 mod batching;
 mod changes;
 mod commit;
+mod expiry;
 mod fake;
 mod fill;
 mod load;

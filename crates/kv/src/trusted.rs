@@ -30,9 +30,6 @@ const STORE_EVERY: Duration = Duration::from_secs(30);
 
 const ADVANCE_EVERY: StdDuration = StdDuration::from_secs(1);
 
-/// A commit whose answer was lost before a leap has been given up after this long.
-const LEAP_IS_RECENT: StdDuration = StdDuration::from_secs(60);
-
 /// A node's trusted time at one moment of its running time.
 #[derive(Clone, Copy, Debug)]
 struct Anchor {
@@ -42,8 +39,6 @@ struct Anchor {
     taken: Instant,
     /// The value of the stored record, as far as the node knows.
     stored: Timestamp,
-    /// When the clock last leapt while this node was running.
-    leapt: Option<Instant>,
 }
 
 impl Anchor {
@@ -57,18 +52,11 @@ impl Anchor {
         if now <= bound + GRACE { now } else { bound }
     }
 
-    fn is_leap(&self, now: Timestamp) -> bool {
-        now > self.clock + self.taken.elapsed().into() + GRACE
-    }
-
     /// The anchor of the present. Without a clock the trusted time gains nothing, since it may not be lagging.
     fn advanced(&self, now: Option<Timestamp>) -> Anchor {
         let (taken, elapsed) = (Instant::now(), Duration::from(self.taken.elapsed()));
         match now {
-            Some(now) => {
-                let leapt = self.is_leap(now).then_some(taken).or(self.leapt);
-                Anchor { trusted: self.at(now), clock: now, taken, leapt, ..*self }
-            }
+            Some(now) => Anchor { trusted: self.at(now), clock: now, taken, ..*self },
             None => Anchor { trusted: self.trusted + elapsed, clock: self.clock + elapsed, taken, ..*self },
         }
     }
@@ -86,14 +74,6 @@ impl TrustedTime {
     /// The trusted time when the clock's is `now`.
     pub(crate) fn at(&self, now: Timestamp) -> Timestamp {
         self.anchor.lock().map_or(Timestamp::ZERO, |anchor| anchor.at(now))
-    }
-
-    /// True for a minute after the clock has leapt.
-    pub(crate) fn has_just_leapt(&self, now: Option<TtInterval>) -> bool {
-        self.anchor.lock().is_some_and(|anchor| {
-            now.is_some_and(|now| anchor.is_leap(now.earliest()))
-                || anchor.leapt.is_some_and(|leapt| leapt.elapsed() < LEAP_IS_RECENT)
-        })
     }
 
     fn change(&self, change: impl FnOnce(&mut Anchor)) -> Option<Anchor> {
@@ -138,7 +118,6 @@ impl Gateway {
                 clock,
                 taken: Instant::now(),
                 stored: stored.unwrap_or_default(),
-                leapt: None,
             });
             Ok(())
         })
@@ -231,12 +210,11 @@ mod tests {
     async fn it_follows_small_steps_and_gains_on_a_leap_at_its_rate() {
         let pass = |seconds| tokio::time::advance(StdDuration::from_secs(seconds));
         let start = at(1_000);
-        let mut anchor =
-            Anchor { trusted: start, clock: start, taken: Instant::now(), stored: start, leapt: None };
+        let mut anchor = Anchor { trusted: start, clock: start, taken: Instant::now(), stored: start };
         assert_eq!([1_060, 1_061].map(|now| anchor.at(at(now))), [at(1_060), start]);
         pass(100).await;
         anchor = anchor.advanced(None);
-        assert_eq!((anchor.trusted, anchor.leapt), (at(1_100), None), "an unsure clock earns no credit");
+        assert_eq!(anchor.trusted, at(1_100), "an unsure clock earns no credit");
         let mut lags = Vec::new();
         for step in 0..5 {
             anchor = anchor.advanced(Some(at(4_700 + 100 * step)));
@@ -244,6 +222,5 @@ mod tests {
             pass(100).await;
         }
         assert_eq!(lags, [3_600, 2_700, 1_800, 900, 0]);
-        assert_eq!(anchor.leapt.map(|leapt| leapt.elapsed().as_secs()), Some(500));
     }
 }

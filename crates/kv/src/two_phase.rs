@@ -155,6 +155,7 @@ impl TwoPhase {
             window,
             participants: participants.clone(),
         };
+        let sent = self.core.about_to_send(self.id);
         let answer = self
             .core
             .ask_with_checks(self.id, (&self.coordinator, None), &self.wait_limits, Resend::IfRefused, &make)
@@ -162,8 +163,7 @@ impl TwoPhase {
         if let Ok(Response::Committed { waited, .. }) = &answer {
             self.wait_limits.note_commit_wait(*waited);
         }
-        let commit_ts =
-            self.core.committed(self.id, &self.coordinator.shard, &self.outcome_key, answer).await?;
+        let commit_ts = self.core.committed(sent, &self.coordinator.shard, &self.outcome_key, answer).await?;
         assert!(
             window.prepare_ts <= commit_ts && commit_ts <= window.max_ts,
             "the coordinator chose {commit_ts} outside of [{}, {}]",

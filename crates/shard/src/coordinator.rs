@@ -68,13 +68,23 @@ impl Replica {
         txn: TxnId,
         key: &Key,
         abort_unknown: bool,
+        sent: Option<Timestamp>,
         cx: &mut Step<'_>,
     ) {
         if !self.state.descriptor.span.contains(key.as_bytes()) {
             let descriptor = self.state.descriptor.clone();
             return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
         }
-        let request = || Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown };
+        let request = || Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown, sent };
+        let horizon = self.state.outcome_horizon();
+        if let Some(at) = sent.filter(|sent| *sent < horizon) {
+            // A record of an abort proves nothing either: it may have been logged after that of the commit was dropped.
+            return match self.state.known_outcome(cx.reader, &txn) {
+                Ok(known @ Some(Outcome::Committed(_))) => cx.reply(id, Ok(Response::Outcome(known))),
+                Ok(_) => cx.reply(id, Err(ShardError::BelowHorizon { at, horizon })),
+                Err(missed) => self.await_fetch(id, request(), missed, cx),
+            };
+        }
         if let Some(slot) = self.preparing_beside(&txn, key) {
             return self.wait_for_slot(slot, id, request(), cx);
         }

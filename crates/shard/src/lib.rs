@@ -112,6 +112,7 @@ pub use holds::HeldLocks;
 pub use membership::Stranger;
 pub use meridian_paxos::Now;
 pub use message::*;
+pub use outcomes::OUTCOME_KEPT;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use reads::serve;

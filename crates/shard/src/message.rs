@@ -328,6 +328,10 @@ pub enum Request {
         key: Key,
         /// Decide it if undecided.
         abort_unknown: bool,
+        /// A time before the commit was sent. A shard that has no record of a commit, and may have dropped records of
+        /// that time, answers [`ShardError::BelowHorizon`]. Recovery passes `None`: a commit's record stays while a part
+        /// is prepared (I-9).
+        sent: Option<Timestamp>,
     },
     /// A follower asks the leader to close `at`: no commit at or below it will be proposed after the slot answered.
     CloseTimestamp {

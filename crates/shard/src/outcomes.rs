@@ -7,6 +7,10 @@
 //! | a finished commit | its gateway, after a lost answer | in the left half |
 //!
 //! A busy shard has millions of finished commits. The other two kinds are few, and are also listed in memory.
+//!
+//! Records expire, so two rules keep a missing one from being misread:
+//! - a missing commit counts as an abort only if it was sent at or after [`State::outcome_horizon`];
+//! - a vote ends after [`OUTCOME_KEPT`], before any record of an abort that has overruled it is dropped.
 
 use bytes::Bytes;
 use meridian_keys::local;
@@ -17,10 +21,17 @@ use crate::Outcome;
 use crate::command::OutcomeRecord;
 use crate::fetch::{Missed, Values, Wanted};
 use crate::state::{self, State};
+use crate::timestamp::DONE_BEFORE_MAX;
 
 /// Outcomes are dropped a whole epoch at a time, by one span deletion: they live for one to two epochs. A gateway asks
 /// for a lost answer within seconds.
 pub(crate) const OUTCOME_EPOCH: Duration = Duration::from_secs(600);
+
+/// An outcome record lives at least this long. The rest of an epoch allows for timestamps that are backdated, or lie
+/// ahead of the clock.
+pub const OUTCOME_KEPT: Duration = Duration::from_secs(540);
+
+const _: () = assert!(OUTCOME_KEPT.as_nanos() < OUTCOME_EPOCH.as_nanos());
 
 fn epoch_start(t: Timestamp) -> Timestamp {
     let epoch = OUTCOME_EPOCH.as_nanos();
@@ -89,6 +100,15 @@ pub(crate) struct Moved {
 }
 
 impl State {
+    /// No record was dropped of a commit that was sent at or after this time. Splits, merges and snapshots pass
+    /// `decided` on with the records.
+    pub(crate) fn outcome_horizon(&self) -> Timestamp {
+        match live_classes(self.decided) {
+            [_, Timestamp::ZERO] => Timestamp::ZERO,
+            [_, oldest] => oldest + DONE_BEFORE_MAX,
+        }
+    }
+
     /// How a transaction ended, as far as the data engine knows.
     pub(crate) fn known_outcome(&self, reader: &dyn Reader, txn: &TxnId) -> Result<Option<Outcome>, Missed> {
         if let Some(record) = self.awaiting.get(txn) {

@@ -22,6 +22,7 @@ use meridian_types::{Key, Span, Timestamp, TxnId};
 
 use crate::command::{Command, PrepareRecord};
 use crate::leader::{Await, InFlight, Phase, Timer, Work};
+use crate::outcomes::OUTCOME_KEPT;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::Unassignable;
@@ -79,7 +80,8 @@ impl Replica {
                 let spans = self.staged_spans(&txn.id);
                 let flight = InFlight::new(assigned, writes.clone(), spans);
                 let txn = txn.id;
-                let max_ts = self.bound_by_read_locks(&txn, max_ts, cx);
+                // Recovery may abort this part, and the record of that refuses a late request only until it expires.
+                let max_ts = self.bound_by_read_locks(&txn, max_ts.min(prepare_ts + OUTCOME_KEPT), cx);
                 assert!(prepare_ts <= max_ts, "{txn} is prepared above the bound of its own vote");
                 let record = PrepareRecord {
                     txn,

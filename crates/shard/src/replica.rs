@@ -561,8 +561,8 @@ impl Replica {
             Request::EndReads { txn } => self.end_reads(id, txn, cx),
             Request::Heartbeat { ids } => self.heartbeat(id, &ids, cx),
             Request::FollowLocks { id: txn, known } => cx.reply(id, self.follow_locks(txn, known, cx.now)),
-            Request::QueryOutcome { id: txn, key, abort_unknown } => {
-                self.query_outcome(id, txn, &key, abort_unknown, cx);
+            Request::QueryOutcome { id: txn, key, abort_unknown, sent } => {
+                self.query_outcome(id, txn, &key, abort_unknown, sent, cx);
             }
             Request::CloseTimestamp { at } => self.close_for_reader(id, at, cx),
             Request::Split { at, new_group, generation, is_lean } => {

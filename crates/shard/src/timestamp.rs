@@ -20,7 +20,7 @@ use crate::{ClosedTimestamp, Now};
 pub(crate) const FUTURE_MAX: Duration = Duration::from_millis(1_000);
 
 /// Limit on backdating a commit, because outcome records expire by their timestamps.
-const DONE_BEFORE_MAX: Duration = Duration::from_millis(1_000);
+pub(crate) const DONE_BEFORE_MAX: Duration = Duration::from_millis(1_000);
 
 /// Limit on closing timestamps ahead of the clock. It is below the renewal margin, so they stay inside the lease.
 pub(crate) const AHEAD_MAX: Duration = Duration::from_millis(1_000);

@@ -689,7 +689,7 @@ impl State {
                 let names: Vec<String> = ids.iter().map(|id| self.name(*id)).collect();
                 format!("Heartbeat [{}]", names.join(" "))
             }
-            Request::QueryOutcome { id, key, abort_unknown } => {
+            Request::QueryOutcome { id, key, abort_unknown, .. } => {
                 format!("QueryOutcome {} at {} abort={abort_unknown}", self.name(*id), text(key))
             }
             Request::CloseTimestamp { at } => format!("CloseTimestamp {at}"),

@@ -221,9 +221,12 @@ impl From<Request> for proto::Request {
             Request::CancelWaits { id } => K::CancelWaits(id.into()),
             Request::EndReads { txn } => K::EndReads(txn.into()),
             Request::Heartbeat { ids } => K::Heartbeat(q::Heartbeat { ids: each(ids) }),
-            Request::QueryOutcome { id, key, abort_unknown } => {
-                K::QueryOutcome(q::QueryOutcome { id: Some(id.into()), key: key.into_bytes(), abort_unknown })
-            }
+            Request::QueryOutcome { id, key, abort_unknown, sent } => K::QueryOutcome(q::QueryOutcome {
+                id: Some(id.into()),
+                key: key.into_bytes(),
+                abort_unknown,
+                sent: sent.map(Timestamp::as_nanos),
+            }),
             Request::VoteClosed { spans } => K::VoteClosed(q::VoteClosed { spans: each(spans) }),
             Request::Describe => K::Describe(proto::Empty {}),
             Request::CloseTimestamp { at } => K::CloseTimestamp(q::CloseTimestamp { at: at.as_nanos() }),
@@ -383,6 +386,7 @@ impl TryFrom<proto::Request> for Request {
                 id: need(m.id, "query_outcome.id")?.into(),
                 key: Key::new(m.key),
                 abort_unknown: m.abort_unknown,
+                sent: m.sent.map(ts),
             },
             K::VoteClosed(m) => Request::VoteClosed { spans: each(m.spans) },
             K::Describe(_) => Request::Describe,

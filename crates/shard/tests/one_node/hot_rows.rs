@@ -190,7 +190,7 @@ fn behind_a_filled_hole_nothing_of_the_earlier_leader_counts() {
     let mut second = Shard::restarted(engine, recovered);
     assert_eq!(second.strong("a").0.as_deref(), Some(&b"1"[..]), "what came before the hole stands");
     assert_eq!(second.strong("b").0, None, "it had read what was lost");
-    let query = Request::QueryOutcome { id: txn(3), key: key("b"), abort_unknown: true };
+    let query = Request::QueryOutcome { id: txn(3), key: key("b"), abort_unknown: true, sent: None };
     assert_eq!(second.call(query), Ok(Response::Outcome(Some(Outcome::Aborted))));
     assert!(second.commit(blind(4), vec![put("b", "3")]).is_ok(), "the next leader's epoch is its own");
 }

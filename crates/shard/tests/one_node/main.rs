@@ -6,6 +6,7 @@
 mod abandoned;
 mod checks;
 mod done_before;
+mod expiry;
 mod hot_rows;
 mod loads;
 mod member_reads;
@@ -396,7 +397,7 @@ fn two_phase_commit_at_a_participant() {
     let mut shard = Shard::new();
     shard.commit(blind(1), vec![put("a", "0")]).unwrap();
     let vote = shard.prepare(blind(10), vec![put("a", "1")]).unwrap();
-    assert_eq!(vote.max_ts, Timestamp::MAX);
+    assert_eq!(vote.max_ts, vote.prepare_ts + OUTCOME_KEPT);
     // A strong read must not guess.
     let strong = shard.ask(Request::Read { mode: ReadMode::Strong, ops: get("a") });
     shard.pass(Duration::from_millis(20));
@@ -460,7 +461,7 @@ fn a_decision_lies_above_every_vote_and_is_kept_until_forgotten() {
     };
     assert!(commit_ts >= prepare_ts);
     let outcome = Outcome::Committed(commit_ts);
-    let query = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: true };
+    let query = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: true, sent: None };
     assert_eq!(shard.call(query.clone()), Ok(Response::Outcome(Some(outcome))));
     shard.pass(Duration::from_millis(1_500));
     let here = Key::MIN;
@@ -476,7 +477,7 @@ fn a_decision_lies_above_every_vote_and_is_kept_until_forgotten() {
 #[test]
 fn an_abort_by_recovery_beats_a_late_decision() {
     let mut shard = Shard::new();
-    let query = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: true };
+    let query = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: true, sent: None };
     assert_eq!(shard.call(query), Ok(Response::Outcome(Some(Outcome::Aborted))));
     let late = shard.call(decide(10, Timestamp::ZERO));
     assert_eq!(late, Err(ShardError::AlreadyDecided { outcome: Outcome::Aborted }));

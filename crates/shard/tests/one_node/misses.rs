@@ -28,7 +28,7 @@ impl Shard {
 }
 
 fn query(age: u64) -> Request {
-    Request::QueryOutcome { id: txn(age), key: key("a"), abort_unknown: true }
+    Request::QueryOutcome { id: txn(age), key: key("a"), abort_unknown: true, sent: None }
 }
 
 #[test]

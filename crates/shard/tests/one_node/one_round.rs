@@ -29,7 +29,7 @@ fn part(txn: TxnRef) -> Request {
 }
 
 fn ask(age: u64, k: &str) -> Request {
-    Request::QueryOutcome { id: txn(age), key: key(k), abort_unknown: true }
+    Request::QueryOutcome { id: txn(age), key: key(k), abort_unknown: true, sent: None }
 }
 
 fn resolve(age: u64, outcome: Outcome) -> Request {
@@ -47,7 +47,7 @@ fn voted(answer: Result<Response, ShardError>) -> Vote {
 fn a_staged_decision_is_no_outcome_until_it_is_explicit() {
     let mut shard = Shard::new();
     let own = voted(shard.call(decision(10)));
-    let peek = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: false };
+    let peek = Request::QueryOutcome { id: txn(10), key: key("c"), abort_unknown: false, sent: None };
     assert_eq!(shard.call(peek), Ok(Response::Outcome(None)));
     let strong = shard.ask(Request::Read { mode: ReadMode::Strong, ops: get("c") });
     assert_eq!(shard.recovery, vec![]);

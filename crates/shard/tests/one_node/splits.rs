@@ -119,7 +119,8 @@ fn a_lean_split_copies_aborts_and_no_finished_commits() {
         for age in 1..=50 {
             shard.commit(blind(age), vec![put("x", "1")]).unwrap();
         }
-        let ask = |age, at| Request::QueryOutcome { id: txn(age), key: key(at), abort_unknown: true };
+        let ask =
+            |age, at| Request::QueryOutcome { id: txn(age), key: key(at), abort_unknown: true, sent: None };
         assert_eq!(shard.call(ask(60, "x")), Ok(Response::Outcome(Some(Outcome::Aborted))));
         shard.call(Request::Split { at: key("m"), new_group: right, generation: None, is_lean }).unwrap();
         assert!(matches!(shard.call(ask(50, "a")), Ok(Response::Outcome(Some(Outcome::Committed(_))))));

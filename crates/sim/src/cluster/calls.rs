@@ -36,14 +36,15 @@ impl Cluster {
         match recovery {
             Recovery::AskOutcome { id: txn, coordinator, here } => {
                 let group = self.group_of(&coordinator);
-                let request = Request::QueryOutcome { id: txn, key: coordinator, abort_unknown: true };
+                let request =
+                    Request::QueryOutcome { id: txn, key: coordinator, abort_unknown: true, sent: None };
                 self.node_call(id, group, request, NodeCall::Ask { txn, here });
             }
             Recovery::CollectVotes { id: txn, own, participants, here } => {
                 let mut open = BTreeSet::new();
                 for key in participants {
                     let group = self.group_of(&key);
-                    let request = Request::QueryOutcome { id: txn, key, abort_unknown: true };
+                    let request = Request::QueryOutcome { id: txn, key, abort_unknown: true, sent: None };
                     open.insert(self.node_call(id, group, request, NodeCall::Vote { txn }));
                 }
                 self.votes.insert((id, txn), Votes { common: own, open, here });

@@ -239,7 +239,7 @@ impl Client {
         let txn = self.txn();
         txn.stage = Stage::Asking;
         let (_, key, _) = txn.coordinator.clone().expect("it was chosen before the commit");
-        let request = Request::QueryOutcome { id: txn.id, key: key.clone(), abort_unknown: true };
+        let request = Request::QueryOutcome { id: txn.id, key: key.clone(), abort_unknown: true, sent: None };
         self.call(&key, request, Route::Leader, w);
     }
 
@@ -322,7 +322,7 @@ impl Client {
             (Ok(Response::Outcome(Some(_))), Some(key)) if is_first => {
                 self.call(
                     &key,
-                    Request::QueryOutcome { id, key: key.clone(), abort_unknown: false },
+                    Request::QueryOutcome { id, key: key.clone(), abort_unknown: false, sent: None },
                     Route::Leader,
                     w,
                 );
