@@ -413,6 +413,11 @@ impl Command {
 /// Answers operators, joining nodes and gateways. Implemented by whoever assembles a node.
 #[async_trait]
 pub trait AdminHandler: Send + Sync + 'static {
+    /// The member that this node is. Without one, it refuses every call that names a member.
+    fn addressee(&self) -> Option<crate::Addressee> {
+        None
+    }
+
     /// Writes a command to the audit log before it runs. After an error it does not run.
     async fn audit(&self, _command: &Command) -> Result<(), AdminError> {
         Ok(())

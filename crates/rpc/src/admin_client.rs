@@ -6,11 +6,13 @@ use std::time::Duration;
 use async_trait::boxed;
 use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
-use meridian_types::{Key, NodeId, Span, TxnId};
+use meridian_types::{ClusterId, Key, NodeId, Span, TxnId};
 use parking_lot::Mutex;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+use crate::addressee::{self, Addressee, Addressing};
 use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, DrainOptions, Drained, InitReply, JoinReply,
     JoinRequest, NodeAddress, NodeStatus, RecoverOptions, SessionStatus, Signal, TransactionStatus,
@@ -30,19 +32,21 @@ pub struct AdminClient {
     timeout: Duration,
 }
 
+type Client = WireClient<InterceptedService<Channel, Addressing>>;
+
 /// Finds the detour to a node, if it has one.
 type FindDetour = Arc<dyn Fn() -> Option<Detour> + Send + Sync>;
 
 /// A client that takes the same way as the stream to its node. Requests under way end on their old connection.
 struct Routed {
-    client: Arc<OnDemand<WireClient<Channel>>>,
+    client: Arc<OnDemand<Client>>,
     detour: FindDetour,
     /// The third node at the last request.
     via: Mutex<Option<NodeId>>,
 }
 
 impl Routed {
-    fn get(&self) -> WireClient<Channel> {
+    fn get(&self) -> Client {
         let mut before = self.via.lock();
         let via = (self.detour)().map(|detour| detour.via);
         if std::mem::replace(&mut *before, via) != via {
@@ -85,7 +89,19 @@ impl AdminClient {
     /// # Panics
     /// Outside of a tokio runtime.
     pub fn new(address: &str, security: &Security, timeout: Duration) -> Result<Self, AdminError> {
-        Self::routed(address, security, timeout, Arc::new(|| None))
+        Self::routed(address, security, timeout, Addressing::Anyone, Arc::new(|| None))
+    }
+
+    /// The same for a member of a cluster. Any other node at its address refuses the requests.
+    pub fn of_member(
+        cluster: ClusterId,
+        member: &NodeAddress,
+        security: &Security,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
+        let addressee = Addressee { cluster, node: member.node };
+        let addressing = Addressing::To(Arc::new(move || Some(addressee)));
+        Self::routed(&member.address, security, timeout, addressing, Arc::new(|| None))
     }
 
     /// The same for a node's client of another member, which follows the detours of that node's transport.
@@ -95,14 +111,16 @@ impl AdminClient {
         security: &Security,
         timeout: Duration,
     ) -> Result<Self, AdminError> {
-        let node = peer.node;
-        Self::routed(&peer.address, security, timeout, Arc::new(move || own.detour_to(node)))
+        let (node, caller) = (peer.node, own.clone());
+        let addressing = Addressing::To(Arc::new(move || Some(Addressee { node, ..caller.identity()? })));
+        Self::routed(&peer.address, security, timeout, addressing, Arc::new(move || own.detour_to(node)))
     }
 
     fn routed(
         address: &str,
         security: &Security,
         timeout: Duration,
+        addressing: Addressing,
         detour: FindDetour,
     ) -> Result<Self, AdminError> {
         let endpoint = endpoint(address, security).map_err(|error| AdminError::Unreachable {
@@ -115,7 +133,8 @@ impl AdminClient {
         let client = OnDemand::new(move || {
             let channel = endpoint.connect_with_connector_lazy(Connector::new(&security, find()));
             // A node's status grows with its replicas, and locks with their keys.
-            WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+            WireClient::with_interceptor(channel, addressing.clone())
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
         });
         let client = Arc::new(Routed { client, detour, via: Mutex::default() });
         Ok(AdminClient { address: address.to_owned(), client, timeout })
@@ -137,6 +156,11 @@ impl AdminClient {
         match tokio::time::timeout(self.timeout, answer).await {
             Err(_) => Err(unreachable("timed out")),
             Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Err(status)) if addressee::is_refusal(status.metadata()) => {
+                // The connection would stay with the wrong node. A new one looks the name up again.
+                self.client.client.renew();
+                Err(unreachable(status.message()))
+            }
             Ok(Err(status)) if error_of(&status).is_some() => Err(error_of(&status).expect("it has one")),
             Ok(Err(status)) => Err(match status.code() {
                 Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown => {

@@ -36,6 +36,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use self::links::{PeerTurns, Socket, TcpLinks};
 use self::probing::{Probing, StreamSocket};
 use self::tunnels::{Connector, Detour, TUNNELS_MAX};
+use crate::addressee::Addressee;
 use crate::admin::NodeAddress;
 use crate::latency::LatencyTable;
 use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
@@ -534,6 +535,12 @@ impl PeerEndpoint {
     /// Streams are accepted from here on.
     pub fn set(&self, transport: Arc<GrpcTransport>) {
         assert!(self.transport.set(transport).is_ok(), "an endpoint has one transport");
+    }
+
+    /// This node, once it is a member.
+    pub(crate) fn identity(&self) -> Option<Addressee> {
+        let config = &self.transport.get()?.config;
+        Some(Addressee { cluster: config.cluster, node: config.node })
     }
 
     /// The detour that this node's connections to a peer take at present.

@@ -1,4 +1,5 @@
-//! The entrance of a node's services: it checks the caller's certificate, and reports operators' calls to the audit log.
+//! The entrance of a node's services: it checks the caller's certificate and the call's addressee, and reports
+//! operators' calls to the audit log.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 use tonic::{Request, Status};
 
+use crate::addressee;
 use crate::admin::{AdminHandler, Command};
 use crate::caller::Caller;
 use crate::security::{COMMAND_AGENT, Gate, OPERATOR};
@@ -59,6 +61,11 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let caller = request.extensions().get::<Caller>();
         let admitted = self.gate.admit(caller);
+        if admitted.is_ok()
+            && let Some(refusal) = addressee::refusal(request.headers(), self.admin.addressee())
+        {
+            return Box::pin(async move { Ok(refusal.into_http::<Body>()) });
+        }
         if let (Ok(()), Some(caller)) = (&admitted, caller) {
             caller.pass.settle();
         }

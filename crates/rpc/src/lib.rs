@@ -15,6 +15,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod addressee;
 pub mod admin;
 mod admin_client;
 mod caller;
@@ -36,6 +37,7 @@ mod site_grpc;
 mod time;
 mod wire;
 
+pub use addressee::Addressee;
 pub use admin_client::AdminClient;
 pub use client::{Call, CallError, ShardClient, SortedFile};
 pub use copy::CopyMessage;

@@ -53,10 +53,13 @@ impl PeerHandler for Recorder {
     }
 }
 
-struct NoAdmin;
+struct NoAdmin(Addressee);
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
+    fn addressee(&self) -> Option<Addressee> {
+        Some(self.0)
+    }
     async fn recover(&self, _: Vec<NodeId>, _: RecoverOptions) -> Result<Vec<String>, AdminError> {
         Err(AdminError::NotInitialised)
     }
@@ -144,7 +147,8 @@ async fn start(node: u32, cluster: u128) -> Node {
     endpoint.set(transport.clone());
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let time: Arc<dyn TimeService> = Arc::new(FixedTime);
-    let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: Some(time) };
+    let admin = Arc::new(NoAdmin(Addressee { cluster: ClusterId::new(cluster), node: NodeId::new(node) }));
+    let services = NodeServices { peers: endpoint, admin, site: None, time: Some(time) };
     tokio::spawn(async move {
         let stop = async move { drop(stopped.await) };
         let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
@@ -228,6 +232,31 @@ async fn a_node_of_another_cluster_is_refused() {
     send(&a, 2, message(1)).await;
     assert_eq!(a.events.recv().await, Some(Event::Disconnected(NodeId::new(2))));
     assert!(b.events.try_recv().is_err(), "nothing may arrive from another cluster");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_for_another_node_or_cluster_is_refused() {
+    let (callee, patience) = (start(2, 5).await, Duration::from_secs(10));
+    for (cluster, node, is_meant) in [(5, 2, true), (5, 3, false), (6, 2, false)] {
+        let (caller, own) = (start(1, cluster).await, Arc::new(PeerEndpoint::default()));
+        own.set(caller.transport.clone());
+        let meant = NodeAddress { node: NodeId::new(node), ..callee.address.clone() };
+        let of_node = AdminClient::of_peer(&meant, own, &Security::none(), patience);
+        let of_operator =
+            AdminClient::of_member(ClusterId::new(cluster), &meant, &Security::none(), patience);
+        for client in [of_node.unwrap(), of_operator.unwrap()] {
+            // The second call follows the new dial.
+            for _ in 0..2 {
+                match client.decommission(None).await {
+                    Ok(_) => assert!(is_meant, "node {node} of cluster {cluster} has answered"),
+                    Err(AdminError::Unreachable { detail, .. }) => {
+                        assert!(!is_meant && detail.contains("another node"), "{detail}");
+                    }
+                    Err(error) => panic!("{error}"),
+                }
+            }
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

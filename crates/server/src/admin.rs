@@ -260,6 +260,11 @@ fn failed(error: ServerError) -> AdminError {
 
 #[async_trait]
 impl AdminHandler for Admin {
+    fn addressee(&self) -> Option<meridian_rpc::Addressee> {
+        let identity = self.membership.borrow().as_ref()?.identity;
+        Some(meridian_rpc::Addressee { cluster: identity.cluster, node: identity.node })
+    }
+
     async fn audit(&self, command: &Command) -> Result<(), AdminError> {
         let command = OperatorCommand {
             port: "node",

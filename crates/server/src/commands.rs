@@ -291,14 +291,12 @@ pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let security = certificates::of_operator(target.certs.as_deref())?;
     let first = AdminClient::new(&target.host, &security, STATUS_TIMEOUT)?;
     let status = first.node_status(NO_REPLICAS).await?;
-    if status.cluster.is_none() {
-        return Err(AdminError::NotInitialised.into());
-    }
+    let cluster = status.cluster.ok_or(AdminError::NotInitialised)?;
     let request = meridian_rpc::admin::JoinRequest { node: status.node.clone(), cluster: status.cluster };
     let nodes = first.join(request).await?.nodes;
     let security = &security;
     let ask = nodes.into_iter().map(|address| async move {
-        let status = match AdminClient::new(&address.address, security, LONG_STATUS_TIMEOUT) {
+        let status = match AdminClient::of_member(cluster, &address, security, LONG_STATUS_TIMEOUT) {
             Ok(client) => {
                 let (asked, probe) = (client.node_status(Span::ALL), client.node_status(NO_REPLICAS));
                 await_status(address.node, STATUS_TIMEOUT, asked, probe).await

@@ -92,8 +92,8 @@ impl Peers {
     /// Adds a node or corrects its address. An address that can't be dialled is left out.
     ///
     /// Nodes are known by their ids, and an address may have belonged to another node before: machines are given
-    /// addresses of those that are switched off. So two nodes may stand in the book with one address. Whoever is
-    /// dialled says who it is.
+    /// addresses of those that are switched off. So two nodes may stand in the book with one address. Each call
+    /// names its node, and any other refuses it.
     pub(crate) fn put(&self, address: NodeAddress, local: Option<Weak<dyn AdminHandler>>) {
         let node = address.node;
         if let Some((known, at)) = self.nodes.read().get(&node) {
