@@ -112,12 +112,15 @@ tests:
       - {series: 'meridian_blocks_restored_total{instance="repaired"}', values: 0x62}
       - {series: 'meridian_damaged_ranges{instance="lost"}', values: 1x60}
       - {series: 'meridian_damaged_replicas{instance="lost"}', values: 0x60}
+      - {series: 'meridian_odd_copies{instance="repaired"}', values: 0x60}
+      - {series: 'meridian_odd_copies{instance="odd"}', values: 0 1x60}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - {labels: '{alertname="MeridianBadBlocks", instance="repaired"}', value: 1}
           - {labels: '{alertname="MeridianDataDamaged", instance="lost"}', value: 1}
+          - {labels: '{alertname="MeridianOddRows", instance="odd"}', value: 1}
   # Two nodes report each fault of the cluster, and it pages once.
   - interval: 1m
     input_series:

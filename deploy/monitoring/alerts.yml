@@ -114,6 +114,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has returned bad blocks"
           action: The node mends them by itself. Replace the disk if more follow.
+      - alert: MeridianOddRows
+        expr: meridian_odd_copies > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica on {{ $labels.instance }} has differed from the others, and its rows are kept"
+          action: >-
+            The majority may be wrong. Once the replica is rebuilt, stop the node, compare the output of
+            `meridian salvage --odd-rows print` with the tables, and end with `--odd-rows drop`.
       - alert: MeridianDiskFills
         expr: meridian_disk_used_bytes / meridian_disk_total_bytes > 0.8
         for: 5m

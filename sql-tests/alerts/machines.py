@@ -1,5 +1,6 @@
 """Faults of nodes, disks, links and clocks."""
 
+import json
 import os
 import shutil
 import socket
@@ -188,6 +189,44 @@ def small_disk(drill: Run) -> None:
         largest.write_bytes(content)
         node.process.start()
         drill.keep_running(node, "SELECT sum(length(body)) FROM t")
+
+
+@provokes("OddRows")
+def odd_replica(drill: Run) -> None:
+    """One node gives a bad block up while the others are down. A scrub rebuilds it, and an operator reads its rows."""
+    cluster = drill.cluster(3)
+    first, odd = cluster.nodes[0], cluster.nodes[2]
+    fill(first, "t", 2000)
+    victim = first.sql("SELECT md5('1000')")[0]
+    await_that("all replicas have the rows", lambda: first.sql("SELECT meridian.scrub()") == ["t"])
+    # A start writes the rows into table files.
+    odd.restart()
+    for node in cluster.nodes:
+        node.process.kill()
+    for file in (odd.data / "data").glob("*.sst"):
+        file.write_bytes(file.read_bytes().replace(victim[8:24].encode(), bytes(16)))
+    odd.process.start()
+    await_that("the block is found", lambda: "the data is damaged" in odd.process.log.read_text())
+    odd.process.kill()
+
+    def salvage(*flags: str) -> str:
+        return run(drill.site.binary, "salvage", "--yes", "--data", odd.data, *flags)
+
+    salvage()
+    for node in cluster.nodes:
+        node.process.start()
+    for node in cluster.nodes:
+        node.await_ready()
+    with drill.provoking(cluster, "OddRows"):
+        await_that("the replicas are equal", lambda: first.sql("SELECT meridian.scrub()") == ["t"])
+    drill.status_says(cluster, "one of its replicas differed")
+    odd.process.kill()
+    kept = [json.loads(line)["columns"] for line in salvage("--odd-rows", "print").splitlines()]
+    assert {"2": first.sql("SELECT body FROM t WHERE id = 1")[0]} in kept, kept[-3:]
+    assert victim not in str(kept), "the copy has the majority's rows"
+    salvage("--odd-rows", "drop")
+    odd.restart()
+    drill.await_silence(cluster, "OddRows")
 
 
 @provokes("PortFull RisingKeys MemoryShort")

@@ -443,9 +443,29 @@ pub(crate) struct SalvageArgs {
     /// Only print the node's tentative writes of available tables, as JSON.
     #[arg(long)]
     pub(crate) tentative_writes: bool,
+    /// Only deal with the rows of replicas that a scrub has found odd: print them as JSON, delete them, or serve them again.
+    #[arg(long, value_name = "ACTION", conflicts_with = "tentative_writes")]
+    pub(crate) odd_rows: Option<OddRowsAction>,
     /// Do not ask.
     #[arg(long)]
     pub(crate) yes: bool,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+pub(crate) enum OddRowsAction {
+    Print,
+    Drop,
+    Trust,
+}
+
+impl From<OddRowsAction> for meridian_server::OddRows {
+    fn from(action: OddRowsAction) -> Self {
+        match action {
+            OddRowsAction::Print => Self::Print,
+            OddRowsAction::Drop => Self::Drop,
+            OddRowsAction::Trust => Self::Trust,
+        }
+    }
 }
 
 #[derive(Args, Debug)]

@@ -188,7 +188,13 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Salvage(args) if args.tentative_writes => {
             meridian_server::print_tentative_writes(&args.data, &args.keys.into()).await
         }
-        Command::Salvage(args) => meridian_server::salvage(&args.data, &args.keys.into(), args.yes).await,
+        Command::Salvage(args) => match args.odd_rows {
+            Some(action) => {
+                meridian_server::salvage_odd_rows(&args.data, &args.keys.into(), action.into(), args.yes)
+                    .await
+            }
+            None => meridian_server::salvage(&args.data, &args.keys.into(), args.yes).await,
+        },
         Command::Clock(ClockCommand::ShiftBack(args)) => {
             meridian_server::clock_shift_back(&args.target.into(), args.yes).await
         }

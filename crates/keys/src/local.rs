@@ -21,6 +21,7 @@
 //! | State | `group 09` | [`dataless`]: the replica applies no data: a witness | when it is created |
 //! | State | `group 0a` | [`seal`]: the shard waits to be merged into its left neighbour | when applied |
 //! | State | `group 0b` | [`border`]: since which generation a shard that came of a merge ends where it does | when applied |
+//! | State | `group 0c` | [`odd`]: a scrub has found that this node's replica differs | synced, until a snapshot |
 //! | State | `group 10 txn` | [`prepared`]: a prepare record | when applied |
 //! | State | `group 11 txn` | [`outcome`]: how a transaction ended | when applied |
 //! | State | `group 12 at span` | [`abandoned`]: keys that nobody reaches at or above a timestamp | when applied |
@@ -44,6 +45,8 @@
 //! | Node | `10 group` | [`node_replica`]: a replica lives here | when it is created |
 //! | Node | `11 group chunk` | [`snapshot_chunk`]: a part of a snapshot that is being received | as it comes |
 //! | Node | `12 group` | [`snapshot_complete`]: all chunks are here, to be put in place | until they are |
+//! | Node | `13 group found` | [`odd_copy`]: the rows of an odd replica are kept, or will be | until an operator drops them |
+//! | Node | `14 group found chunk` | [`odd_chunk`]: a part of those rows | before a snapshot or a removal |
 //! | Node | `20` | [`NODE_SHIFT`]: the total of the time shifts that this folder has made | when one is complete |
 //! | Node | `21` | [`NODE_SHIFT_ORDERED`]: the total that it has to reach at the next start | synced, with the log |
 //! | Node | `22` | [`NODE_SHIFT_PROGRESS`]: how far an engine has been rewritten | with each batch of a shift |
@@ -72,6 +75,7 @@ const STATE_SCHEMA_BARRIER: u8 = 0x08;
 const STATE_DATALESS: u8 = 0x09;
 const STATE_SEAL: u8 = 0x0a;
 const STATE_BORDER: u8 = 0x0b;
+const STATE_ODD: u8 = 0x0c;
 const STATE_PREPARED: u8 = 0x10;
 const STATE_OUTCOME: u8 = 0x11;
 const STATE_ABANDONED: u8 = 0x12;
@@ -107,6 +111,8 @@ pub const NODE_CLOCK: &[u8] = &[0x0d];
 const NODE_REPLICA: u8 = 0x10;
 const NODE_SNAPSHOT_CHUNK: u8 = 0x11;
 const NODE_SNAPSHOT_COMPLETE: u8 = 0x12;
+const NODE_ODD_COPY: u8 = 0x13;
+const NODE_ODD_CHUNK: u8 = 0x14;
 /// Node: the total of the time shifts that this folder has made.
 pub const NODE_SHIFT: &[u8] = &[0x20];
 /// Node: the total that the folder has to reach at the next start.
@@ -259,6 +265,11 @@ pub fn seal(group: GroupId) -> Bytes {
 /// State: the generation at which a shard got its end.
 pub fn border(group: GroupId) -> Bytes {
     group_kind(group, STATE_BORDER, 0).into()
+}
+
+/// State: the mark of a replica that a scrub has found odd.
+pub fn odd(group: GroupId) -> Bytes {
+    group_kind(group, STATE_ODD, 0).into()
 }
 
 /// State: a table's schema barrier.
@@ -535,6 +546,39 @@ pub fn decode_node_replica(key: &[u8]) -> Result<GroupId, KeyError> {
     let group = GroupId::new(read_u64(&mut r)?);
     r.expect_end()?;
     Ok(group)
+}
+
+fn odd_key(kind: u8, group: GroupId, found: Timestamp) -> Vec<u8> {
+    [&[kind][..], &group.get().to_be_bytes()[..], &found.as_nanos().to_be_bytes()[..]].concat()
+}
+
+/// Node: describes the kept rows of a replica that was found odd at `found`.
+pub fn odd_copy(group: GroupId, found: Timestamp) -> Bytes {
+    odd_key(NODE_ODD_COPY, group, found).into()
+}
+
+/// Node: all records of [`odd_copy`].
+pub fn odd_copies() -> Span {
+    Span::prefix(&Key::copy_from(&[NODE_ODD_COPY]))
+}
+
+/// The group and the time of [`odd_copy`].
+pub fn decode_odd_copy(key: &[u8]) -> Result<(GroupId, Timestamp), KeyError> {
+    let mut r = KeyReader::new(key);
+    expect_kind(&mut r, NODE_ODD_COPY)?;
+    let (group, found) = (GroupId::new(read_u64(&mut r)?), Timestamp::from_nanos(read_u64(&mut r)?));
+    r.expect_end()?;
+    Ok((group, found))
+}
+
+/// Node: a part of the rows of an [`odd_copy`].
+pub fn odd_chunk(group: GroupId, found: Timestamp, chunk: u32) -> Bytes {
+    [&odd_key(NODE_ODD_CHUNK, group, found)[..], &chunk.to_be_bytes()[..]].concat().into()
+}
+
+/// Node: all parts of an [`odd_copy`], in order.
+pub fn odd_chunks(group: GroupId, found: Timestamp) -> Span {
+    Span::prefix(&Key::new(odd_key(NODE_ODD_CHUNK, group, found)))
 }
 
 /// Node: a part of a snapshot that is being received.

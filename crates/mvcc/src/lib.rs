@@ -315,7 +315,7 @@ fn shown_since(mark: Option<Timestamp>, commit: Timestamp, marks: Option<&Marks>
 }
 
 /// Splits a stored version into its mark and its value, which is `None` for a tombstone. `key` is for error messages.
-fn split_stored<'a>(
+pub fn split_stored<'a>(
     stored: &'a [u8],
     key: &[u8],
 ) -> Result<(Option<Timestamp>, Option<&'a [u8]>), StorageError> {

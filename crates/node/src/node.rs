@@ -123,6 +123,7 @@ impl Node {
     fn recover(inner: &Arc<Inner>) -> Result<(), StorageError> {
         inner.repairs.prepare()?;
         inner.disk.recover_chunks()?;
+        inner.disk.load_odd_copies()?;
         for group in inner.disk.stored_groups()? {
             let loaded = inner.replicas.load(group);
             // Records without a descriptor are the rest of a snapshot that was dropped.
@@ -242,6 +243,11 @@ impl Node {
     /// The damage of the data that is not repaired yet.
     pub fn damage(&self) -> crate::Damage {
         self.inner.repairs.damage()
+    }
+
+    /// The number of replicas that scrubs have found odd here, and whose rows no operator has dropped yet.
+    pub fn odd_copies(&self) -> u64 {
+        self.inner.disk.odd_copies() as u64
     }
 
     /// Tells the node the version of its folder, once, and where it finds the cluster's. Until then it repairs nothing.

@@ -68,6 +68,8 @@ pub enum Input {
     GiveWay(bool),
     /// The connection to a node has broken, so it may be dead.
     Suspect(NodeId),
+    /// The driver has met damage that only a snapshot mends: as [`Request::Rebuild`], without an answer.
+    Distrust,
     /// A log write failed: no votes and no leading any more.
     StorageFailed,
 }

@@ -159,6 +159,8 @@ impl Replica {
                 assert!(self.state.awaits.take().is_some(), "a neighbour was stopped that nobody waits for");
                 self.state.is_neighbour_stopped = true;
             }
+            // The only voter refuses, and goes on with the rows that it can read.
+            Input::Distrust => self.distrust(&mut cx).unwrap_or_default(),
             Input::Resign => self.paxos(paxos::Input::Resign, &mut cx),
             Input::GiveWay(gives_way) => self.paxos(paxos::Input::GiveWay(gives_way), &mut cx),
             Input::Suspect(node) => self.paxos(paxos::Input::Suspect(node), &mut cx),
@@ -434,7 +436,10 @@ impl Replica {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
         match request {
-            Request::Rebuild => return self.distrust(id, cx),
+            Request::Rebuild => {
+                let answer = self.distrust(cx).map(|()| Response::Done);
+                return cx.reply(id, answer);
+            }
             _ if self.is_distrusted => return cx.reply(id, Err(self.not_leader())),
             Request::VoteClosed { ref spans } => return cx.reply(id, self.vote_closed(spans)),
             Request::Describe => return cx.reply(id, Ok(Response::Described(self.describe(cx.now)))),

@@ -32,6 +32,7 @@ impl Input {
             | Input::NeighbourSealed
             | Input::NeighbourStopped
             | Input::Collect(_)
+            | Input::Distrust
             | Input::Resign
             | Input::GiveWay(_)
             | Input::Suspect(_)

@@ -4,8 +4,8 @@
 //!   Rebuild --> distrusted: it applies nothing, serves nothing, leads nothing and gives no snapshots
 //!           --> asks the other voters for a snapshot --> installed: as any other replica
 //! ```
-//! A distrusted replica goes on promising and accepting, since its log is not in doubt. The mark is volatile: a replica that
-//! restarts is found by the next scrub, which stays due until the replicas are proved equal.
+//! A distrusted replica goes on promising and accepting, since its log is not in doubt. The driver stores a scrub's
+//! verdict, and repeats it after a restart by [`Replica::distrust_again`].
 
 use meridian_mvcc::{Marks, ScanOptions};
 use meridian_paxos::{self as paxos, MemberKind};
@@ -14,7 +14,7 @@ use meridian_types::{Key, Slot, Span, Timestamp, limits};
 
 use crate::fetch::{Purpose, Values, Wanted};
 use crate::replica::{Replica, Step};
-use crate::{Digest, ReadOp, RequestId, Response, ShardError};
+use crate::{Digest, ReadOp, ShardError};
 
 /// The first rows of a span at a timestamp: so many that they have `limit_bytes`, and at least one. Where the digest ends
 /// depends on the visible rows alone, so that equal replicas give equal answers.
@@ -65,19 +65,24 @@ impl Replica {
         Some(self.fetches.get(Purpose::Scrub, self.state.confirmed, files, cx)? == Values::HasFiles(true))
     }
 
-    pub(crate) fn distrust(&mut self, id: RequestId, cx: &mut Step<'_>) {
+    pub(crate) fn distrust(&mut self, cx: &mut Step<'_>) -> Result<(), ShardError> {
         let me = self.config.paxos.node;
         let is_source = |(node, kind): &(_, MemberKind)| *node != me && *kind == MemberKind::Voter;
         if !self.state.holds_data || !self.state.descriptor.replicas.iter().any(is_source) {
-            return cx.reply(id, Err(ShardError::UnsoundChange));
+            return Err(ShardError::UnsoundChange);
         }
-        self.is_distrusted = true;
-        self.paxos.set_holds_data(false);
+        self.distrust_again();
         self.paxos(paxos::Input::Resign, cx);
         for read in std::mem::take(&mut self.reads) {
             cx.reply(read.id, Err(self.not_leader()));
         }
-        cx.reply(id, Ok(Response::Done));
+        Ok(())
+    }
+
+    /// Restores the verdict of a scrub. It precedes the replica's first step.
+    pub fn distrust_again(&mut self) {
+        self.is_distrusted = true;
+        self.paxos.set_holds_data(false);
     }
 
     /// Emits no entry beyond `limit`, so that the driver can put another replica's keys of that slot in the place of

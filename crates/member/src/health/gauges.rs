@@ -40,6 +40,11 @@ const LIMITS: &[(&str, Limit, &str)] = &[
     ),
     ("login_services_silent", Limit::Above(0), "a directory or an issuer of tokens does not answer it"),
     ("login_rules_stale", Limit::Above(0), "its rules for clients are invalid, and the earlier ones apply"),
+    (
+        "odd_copies",
+        Limit::Above(0),
+        "a scrub has found that one of its replicas differed, and it keeps those rows until an operator drops them",
+    ),
     ("overloaded", Limit::Above(0), "it is overloaded, and refuses statements"),
 ];
 

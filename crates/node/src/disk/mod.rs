@@ -8,6 +8,7 @@ pub(crate) mod damage;
 pub(crate) mod health;
 pub(crate) mod log_store;
 pub(crate) mod no_wait;
+pub mod odd_rows;
 pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
@@ -35,6 +36,7 @@ use self::damage::Fenced;
 use self::health::{DiskHealth, Health, Side};
 use self::log_store::LogState;
 use self::no_wait::assert_may_wait;
+use self::odd_rows::OddCopies;
 use self::room::Rooms;
 use self::row_cache::RowCache;
 use self::timing::{Operation, Throttled, Timed, Timings};
@@ -56,6 +58,7 @@ pub(crate) struct Disk {
     counters: Arc<Counters>,
     log: Arc<dyn Engine>,
     rooms: Rooms,
+    odd: OddCopies,
     tombstones: Tombstones,
     timings: Timings,
     health: Health,
@@ -81,6 +84,7 @@ impl Disk {
             counters: counters.clone(),
             log,
             rooms: Rooms::default(),
+            odd: OddCopies::default(),
             tombstones: Tombstones::default(),
             timings: Timings::new(clock, counters),
             health: Health::default(),

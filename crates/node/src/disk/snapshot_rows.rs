@@ -77,6 +77,12 @@ impl<'a> Chunks<'a> {
         chunks
     }
 
+    /// Only the versions of a span.
+    pub(super) fn of_versions(reader: &'a dyn Reader, span: &Span) -> Self {
+        let parts = vec![(Family::Data, version::versions_in(span))];
+        Chunks { reader, parts, given: Vec::new(), at: Place::default() }
+    }
+
     /// The next one, and whether it is the last, which may be empty; `None` after that.
     pub(crate) fn next(&mut self) -> Result<Option<(Vec<SnapshotRow>, bool)>, StorageError> {
         if self.at.part > self.parts.len() {
@@ -146,7 +152,7 @@ pub(crate) fn count_chunks(engine: &dyn Engine, group: GroupId) -> Result<Option
 }
 
 /// What makes room for a snapshot: all that a group has in a span. Its mark keeps one row for each.
-fn erasure_row((group, span): &(GroupId, Span)) -> SnapshotRow {
+pub(super) fn erasure_row((group, span): &(GroupId, Span)) -> SnapshotRow {
     let mut key = group.get().to_be_bytes().to_vec();
     key.extend_from_slice(span.start.as_bytes());
     SnapshotRow {
@@ -156,7 +162,7 @@ fn erasure_row((group, span): &(GroupId, Span)) -> SnapshotRow {
     }
 }
 
-fn erasure_of(row: SnapshotRow) -> Option<(GroupId, Span)> {
+pub(super) fn erasure_of(row: SnapshotRow) -> Option<(GroupId, Span)> {
     let (group, start) = row.key.split_first_chunk::<8>()?;
     let span = Span::new(Key::copy_from(start), (row.family == 1).then(|| Key::new(row.value)));
     Some((GroupId::new(u64::from_be_bytes(*group)), span))
@@ -313,7 +319,7 @@ fn corrupt(key: &[u8]) -> StorageError {
 }
 
 /// `crc32c` of the rest, then per row: family, lengths, key, value. Little-endian.
-fn encode_rows(rows: &[SnapshotRow]) -> Bytes {
+pub(super) fn encode_rows(rows: &[SnapshotRow]) -> Bytes {
     let size = rows.iter().map(|r| 9 + r.key.len() + r.value.len()).sum::<usize>();
     let mut out = Vec::with_capacity(4 + size);
     out.put_u32_le(0);
@@ -335,7 +341,7 @@ fn checked(bytes: &[u8]) -> Option<&[u8]> {
     (u32::from_le_bytes(*sum) == crc32c::crc32c(body)).then_some(body)
 }
 
-fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
+pub(super) fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
     let mut rest = Bytes::copy_from_slice(checked(bytes)?);
     let mut rows = Vec::new();
     while rest.has_remaining() {

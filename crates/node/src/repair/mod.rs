@@ -307,6 +307,8 @@ impl Repairs {
 }
 
 /// Has a snapshot replace the whole replica, which serves nothing until then. It refuses if it is the only voter.
+///
+/// Unlike a scrub's verdict, this is not stored. All replicas may have the same damage, and it is found again anyway.
 fn rebuild(host: &dyn Host, cell: &Arc<Cell>) {
-    host.request(cell, Request::Rebuild, oneshot::channel().0);
+    host.step(cell, Input::Distrust);
 }

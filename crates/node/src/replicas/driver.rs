@@ -195,8 +195,17 @@ impl Replicas {
                 waiter,
             );
         }
+        let is_verdict = matches!(request, Request::Rebuild);
         self.drive(host, cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
         let own = effects.own.take();
+        if is_verdict && matches!(own, Some(Ok(_))) {
+            // Ends the reads under way, and an installation that has not kept the rows.
+            cell.end_rows_epoch();
+            core.applies_queued += 1;
+            self.unlock_and_finish(host, cell, core, effects);
+            self.store_verdict(host, cell, waiter());
+            return RequestState::Waiting(id);
+        }
         let own_read = match effects.reads.iter().position(|(waiter, _)| waiter.is_none()) {
             Some(at) => Some(effects.reads.remove(at).1),
             None => None,

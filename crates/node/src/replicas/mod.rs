@@ -9,6 +9,7 @@ mod early;
 mod elections;
 pub(crate) mod giving_way;
 pub(crate) mod merges;
+mod odd;
 mod recalls;
 mod removal;
 pub(crate) mod resting;
@@ -165,6 +166,9 @@ impl Replicas {
         }
         let mut replica = Replica::new(config, recovered, self.clock.now());
         replica.recover_archive(log.archive);
+        if crate::odd_rows::is_marked(self.disk.reader(), group, self.node)? {
+            replica.distrust_again();
+        }
         Ok(Some(Arc::new(Cell::new(group, replica, applied))))
     }
 

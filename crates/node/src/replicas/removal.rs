@@ -97,7 +97,7 @@ impl Replicas {
             host.until(|| cell.core.lock().applies_queued == 0).await;
             // A queued write would bring entries back after the log is forgotten.
             host.until(|| !cell.is_writing() || replicas.disk.has_failed()).await;
-            if host.is_stopped() || cell.is_writing() {
+            if host.is_stopped() || cell.is_writing() || !replicas.until_kept(&*host, &cell).await {
                 return;
             }
             match replicas.erase(cell.group, &span, generation) {

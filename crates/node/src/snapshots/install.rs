@@ -57,6 +57,10 @@ impl Snapshots {
         }
         // Remove absorbed replicas only now that all rows are here: they may be among the last copies.
         self.remove_outlived(host, &snapshot.main.descriptor).await;
+        let Some(epoch) = self.keep_odd_rows(host, group).await else {
+            self.disk.discard_chunks(group)?;
+            return Ok(false);
+        };
         // A concurrent split may create this replica, so look up its cell after checking the span.
         let is_free = self.is_free(host, &snapshot.main, group);
         let existing = host.cells().get(group);
@@ -65,7 +69,7 @@ impl Snapshots {
             // After a merge the snapshot's span is wider than the replica's.
             let span = &snapshot.main.descriptor.span;
             let is_free = is_free && !host.cells().is_erasing_within(span);
-            let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
+            let Some(span) = is_free.then(|| self.close_for(cell, snapshot, epoch)).flatten() else {
                 self.disk.discard_chunks(group)?;
                 return Ok(false);
             };
@@ -98,6 +102,19 @@ impl Snapshots {
         Ok(true)
     }
 
+    /// Copies the rows of a replica that a scrub has found odd. Returns its rows epoch from before that, which a later
+    /// verdict ends, or `None` if the rows must not be erased yet.
+    async fn keep_odd_rows(&self, host: &dyn Host, group: GroupId) -> Option<u64> {
+        let cell = host.cells().get(group);
+        let epoch = cell.as_deref().map_or(0, Cell::rows_epoch);
+        let is_steady = |cell: &Cell| {
+            let core = cell.core.lock();
+            !core.replica.is_distrusted() || core.applies_queued == 0
+        };
+        let is_running = host.until(|| cell.as_deref().is_none_or(is_steady)).await;
+        (is_running && host.replicas().keep_odd_rows(host, group, cell.as_ref())).then_some(epoch)
+    }
+
     /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
     async fn remove_outlived(&self, host: &dyn Host, by: &ShardDescriptor) {
         for cell in host.cells().all() {
@@ -121,13 +138,14 @@ impl Snapshots {
 
     /// Stops a replica from serving during the installation, and returns its span. `None` if the snapshot no longer
     /// applies, or the replica is not serving.
-    fn close_for(&self, cell: &Cell, snapshot: &Receiving) -> Option<Span> {
+    fn close_for(&self, cell: &Cell, snapshot: &Receiving, epoch: u64) -> Option<Span> {
         let mut core = cell.core.lock();
         let has_it = !core.replica.wants_snapshot(&snapshot.main.descriptor, snapshot.main.applied);
         let span = core.replica.descriptor().span.clone();
         // A split applied since the offer has already created the replicas that the snapshot carries.
         let has_split = snapshot.had.as_ref() != Some(&span);
-        if core.phase != Phase::Serving || has_it || has_split {
+        let has_new_verdict = core.replica.is_distrusted() && cell.rows_epoch() != epoch;
+        if core.phase != Phase::Serving || has_it || has_split || has_new_verdict {
             return None;
         }
         cell.end_rows_epoch();

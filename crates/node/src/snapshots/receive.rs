@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
 use meridian_shard::Replica;
 use meridian_storage::{Room, StorageError};
-use meridian_types::{GroupId, NodeId};
+use meridian_types::{Duration, GroupId, NodeId};
 
 use super::{Arrival, Receiving, STREAM_TIMEOUT, Snapshots};
 use crate::background::Hurry;
@@ -19,6 +19,10 @@ use crate::replicas::merges::ABSORBED;
 
 /// Least time between two reports of the same unknown group.
 const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
+
+/// A stream that was heard within this time is not replaced by another node's. A replica without data asks all voters
+/// each second, and their offers would otherwise end each other's streams for ever.
+const STREAM_IS_LIVE: Duration = Duration::from_secs(5);
 
 /// Most groups whose last report is remembered.
 const REPORTS_MAX: usize = 4_096;
@@ -145,7 +149,14 @@ impl Snapshots {
             stream.last_heard = last_heard;
             return self.reply(host, from, id, SnapshotVerdict::Received(stream.next));
         }
-        if !self.disk.rooms().holds_snapshot(bytes) {
+        let rival = self.receiving.lock().get(&group).map(|stream| (stream.from, stream.last_heard));
+        let is_live = |node, heard| last_heard.since(heard) < STREAM_IS_LIVE && host.is_live(node);
+        if rival.is_some_and(|(node, heard)| node != from && is_live(node, heard)) {
+            return self.refuse(host, from, id);
+        }
+        // A snapshot needs its size twice. The copy of an odd replica's rows needs it a third time.
+        let is_odd = host.cells().get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted());
+        if !self.disk.rooms().holds_snapshot(if is_odd { bytes.saturating_add(bytes / 2) } else { bytes }) {
             tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
             return self.refuse(host, from, id);
         }

@@ -50,6 +50,8 @@ enum StreamError {
     Busy,
     #[error("the replica here has no data")]
     NoData,
+    #[error("a scrub has found the replica here odd")]
+    Odd,
     #[error("voters lack what the witness would drop")]
     Unsettled,
 }
@@ -141,7 +143,7 @@ impl Snapshots {
             (self.disk.snapshot(), installing.is_empty())
         };
         let main = part_of(&*snapshot, group)?.ok_or(StreamError::NoReplica)?;
-        let mut parts = vec![Contents::of(&*snapshot, &main, to)?];
+        let mut parts = vec![Contents::of(&*snapshot, &main, self.node, to)?];
         self.until_settled(host, &main, to).await?;
         let mut beside = None;
         let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&self.disk)).sum();
@@ -155,7 +157,7 @@ impl Snapshots {
             StreamEvent::Reply(SnapshotVerdict::Narrows(span)) => {
                 let heirs = heirs(&*snapshot, group, &span, to)?;
                 for heir in &heirs {
-                    parts.push(Contents::of(&*snapshot, heir, to)?);
+                    parts.push(Contents::of(&*snapshot, heir, self.node, to)?);
                 }
                 beside = Some(SnapshotBeside { span, parts: heirs });
                 size = bytes(&parts);
@@ -296,9 +298,17 @@ impl Contents {
     }
 
     /// The contents to send to `to`: the group's rows, or only its position if `to` holds no data. Fails if the local
-    /// replica has no data.
-    fn of(reader: &dyn Reader, part: &SnapshotPart, to: NodeId) -> Result<Contents, StreamError> {
+    /// replica has no data, or is odd.
+    fn of(
+        reader: &dyn Reader,
+        part: &SnapshotPart,
+        from: NodeId,
+        to: NodeId,
+    ) -> Result<Contents, StreamError> {
         let (group, span) = place_of(part);
+        if crate::odd_rows::is_marked(reader, group, from)? {
+            return Err(StreamError::Odd);
+        }
         let has_data = |(node, kind): &(NodeId, MemberKind)| *node == to && kind.holds_data();
         let recovered = meridian_shard::recover(reader, group)?;
         match (part.descriptor.replicas.iter().any(has_data), recovered.is_some_and(|r| r.holds_data)) {

@@ -11,6 +11,7 @@ mod files;
 mod log;
 mod marks;
 mod membership;
+mod odd;
 mod resting;
 mod room;
 mod standby;
