@@ -270,7 +270,7 @@ mod tests {
         ] {
             let reader = IndexReader::of(Layout {
                 prefix: Prefix::of_numbers(&[1, 0, 1, 20_010, 0]).unwrap(),
-                key: vec![(Direction::Ascending, None)],
+                key: vec![(Direction::Ascending, None)].into(),
                 suffix_from: None,
                 columns: vec![(2, ty.clone(), None)],
                 has_children: false,
