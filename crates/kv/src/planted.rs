@@ -66,6 +66,8 @@ pub enum Planted {
     StampIsLowerBound,
     /// Rows have the commit timestamp without its nanoseconds (breaks O-3: a read at a row's value lacks the row).
     StampRoundedLater,
+    /// A read groups a span under its shard's route from before a merge (the scan resumes before the span).
+    GroupUnderOlderRoute,
 }
 
 impl Core {

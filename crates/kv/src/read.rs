@@ -13,7 +13,8 @@ use meridian_types::{Key, Span, Timestamp, limits};
 
 use crate::call::{Failure, Tries, unexpected};
 use crate::gateway::Core;
-use crate::router::Shard;
+use crate::planted::Planted;
+use crate::router::{Route, Shard};
 
 /// How a transaction reads from one shard.
 pub(crate) trait Reader: Sync {
@@ -33,8 +34,11 @@ pub(crate) trait Reader: Sync {
 }
 
 /// The keys of one operation that lie in one shard, by their position in it.
+///
+/// Invariant: `route.span` has all of them. The cache may learn of a merge between two keys, so the same shard can have
+/// a second, wider route.
 struct Group {
-    shard: Arc<Shard>,
+    route: Route,
     positions: Vec<usize>,
 }
 
@@ -48,7 +52,7 @@ pub(crate) async fn points<R: Reader>(reader: &R, keys: &[Key]) -> Result<Vec<Op
         reader.before_round(groups.len() == 1 && missing.len() == keys.len())?;
         let asks = groups.iter().map(|group| async {
             let ops = group.positions.iter().map(|&i| ReadOp::Get(keys[i].clone())).collect();
-            reader.read_shard(&group.shard, ops, true, &mut Tries::new()).await
+            reader.read_shard(&group.route.shard, ops, true, &mut Tries::new()).await
         });
         let answers = join_all(asks).await;
         missing.clear();
@@ -74,19 +78,23 @@ async fn group<'k>(
 ) -> Result<Vec<Group>, KvError> {
     let mut groups: Vec<Group> = Vec::new();
     for &i in wanted {
+        let has_key = |group: &Group| group.route.span.contains(key(i).as_bytes());
         // Lists are mostly sorted: the shard of the key before is the likeliest.
-        if let Some(last) = groups.last_mut().filter(|g| g.shard.descriptor.span.contains(key(i).as_bytes()))
-        {
+        if let Some(last) = groups.last_mut().filter(|last| has_key(last)) {
             last.positions.push(i);
             continue;
         }
-        let shard = match core.router.shard(key(i)) {
-            Some(shard) => shard,
-            None => core.route(key(i), tries).await?.shard,
+        let route = match core.router.route(key(i)) {
+            Some(route) => route,
+            None => core.route(key(i), tries).await?,
         };
-        match groups.iter_mut().rev().find(|g| g.shard.group() == shard.group()) {
+        let fits = |group: &Group| {
+            group.route.shard.group() == route.shard.group()
+                && (has_key(group) || core.has(Planted::GroupUnderOlderRoute))
+        };
+        match groups.iter_mut().rev().find(|group| fits(group)) {
             Some(group) => group.positions.push(i),
-            None => groups.push(Group { shard, positions: vec![i] }),
+            None => groups.push(Group { route, positions: vec![i] }),
         }
     }
     Ok(groups)
@@ -156,7 +164,10 @@ pub(crate) async fn cut_by_shard(
             assert!(!part.is_empty(), "a shard was found for a span that it does not touch");
             let beyond = part.end.clone();
             match parts.iter_mut().rev().find(|(shard, _)| shard.group() == route.shard.group()) {
-                Some((_, parts)) => parts.push(part),
+                Some((shard, parts)) => {
+                    Shard::widen(shard, &route.shard);
+                    parts.push(part);
+                }
                 None => parts.push((route.shard, vec![part])),
             }
             match beyond {
@@ -224,12 +235,24 @@ pub(crate) async fn pages<R: Reader>(
     while !missing.is_empty() {
         let groups = group(reader.core(), |at| &spans[at].start, &missing, &mut tries).await?;
         reader.before_round(false)?;
-        let part = |group: &Group, at: usize| spans[at].intersect(&group.shard.descriptor.span);
+        let part = |group: &Group, at: usize| {
+            let part = spans[at].intersect(&group.route.span);
+            assert!(
+                !part.is_empty() || reader.core().has(Planted::GroupUnderOlderRoute),
+                "a shard was found for a span that it does not touch"
+            );
+            part
+        };
         let asks = groups.iter().map(|group| async move {
             let limit_rows = limit.min(limits::SCAN_PAGE_ROWS);
             let op = |at: &usize| ReadOp::Scan { span: part(group, *at), reverse, limit_rows, limit_bytes };
             reader
-                .read_shard(&group.shard, group.positions.iter().map(op).collect(), false, &mut Tries::new())
+                .read_shard(
+                    &group.route.shard,
+                    group.positions.iter().map(op).collect(),
+                    false,
+                    &mut Tries::new(),
+                )
                 .await
         });
         let answers = join_all(asks).await;

@@ -166,6 +166,10 @@ impl ClusterAdmin {
             if shard.descriptor.span.start == *key {
                 if allocated == Some(shard.group()) {
                     self.gateway.publish_later(Vec::from_iter(ShardUpdate::of_cached(&shard)), allocated);
+                } else if self.ask_leader(key).await?.descriptor().span.start != *key {
+                    // A merge has removed the cached border.
+                    tries.pause(core, "a shard can't be split").await?;
+                    continue;
                 }
                 return Ok(());
             }

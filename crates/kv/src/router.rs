@@ -42,6 +42,15 @@ impl Shard {
         self.descriptor.group
     }
 
+    /// Replaces `known` if `newer` shows that its group has absorbed a neighbour since.
+    pub(crate) fn widen(known: &mut Arc<Shard>, newer: &Arc<Shard>) {
+        let (old, new) = (&known.descriptor, &newer.descriptor);
+        assert!(old.group == new.group, "{new:?} is no later form of {old:?}");
+        if new.generation > old.generation && !old.span.contains_span(&new.span) {
+            *known = Arc::clone(newer);
+        }
+    }
+
     pub(crate) fn leader(&self) -> Option<NodeId> {
         match self.leader.load(Ordering::Relaxed) {
             0 => None,

@@ -107,8 +107,12 @@ impl TxnState {
 
     /// Records a shard before a request to it. Returns the known registration there.
     fn touch(&mut self, shard: &Arc<Shard>) -> Option<Registration> {
-        match self.touched.iter().find(|touched| touched.shard.group() == shard.group()) {
-            Some(touched) => touched.registration,
+        match self.touched.iter_mut().find(|touched| touched.shard.group() == shard.group()) {
+            Some(touched) => {
+                // PREPARE TRANSACTION takes the recorded span for the reach of the locks.
+                Shard::widen(&mut touched.shard, shard);
+                touched.registration
+            }
             None => {
                 self.touched.push(Touched { shard: Arc::clone(shard), registration: None });
                 None
