@@ -1,7 +1,8 @@
 //! Two-phase commit, driven by the gateway (Spanner, section 4.2.1).
 //!
 //! Most multi-shard transactions commit in one round of replication; see `one_round`. This module handles the rest: one
-//! written shard with read-only participants, writes staged in chunks, and commits with a minimum timestamp.
+//! written shard with read-only participants, writes staged in chunks, commits with a minimum timestamp, and parts whose
+//! names recovery could mistake.
 //!
 //! ```text
 //!   (Stage*) Prepare --every participant at once--> votes --> window
@@ -26,7 +27,8 @@ use std::sync::atomic::Ordering;
 use futures::future::{join_all, try_join_all};
 use meridian_kv_api::{KvError, RetryReason};
 use meridian_shard::{Outcome, Request, Response, ShardError, Vote};
-use meridian_types::{Key, Timestamp, TxnId};
+use meridian_types::{Gate, Key, Timestamp, TxnId};
+use smallvec::SmallVec;
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::commit::{Bounds, Part};
@@ -68,6 +70,21 @@ pub(crate) struct TwoPhase {
     pub(crate) others: Vec<Part>,
     pub(crate) bounds: Bounds,
     pub(crate) wait_limits: WaitLimits,
+    /// See [`overlap`].
+    is_misrouted: bool,
+}
+
+/// True if a written part begins among the keys of another, so that one of their routes is stale. The name of the one
+/// may then pass for the other's, and recovery would count one vote twice.
+fn overlap(parts: &[Part]) -> bool {
+    let mut reaches: SmallVec<[(&Key, &Key); 4]> = SmallVec::new();
+    for part in parts {
+        let Some(key) = &part.key else { continue };
+        let last = part.writes.last().map_or(key, |write| key.max(&write.key));
+        reaches.push((&part.shard.descriptor.span.start, last));
+    }
+    reaches.sort_unstable();
+    !reaches.is_sorted_by(|(_, last), (start, _)| last < start)
 }
 
 impl TwoPhase {
@@ -84,12 +101,24 @@ impl TwoPhase {
             && (bounds.is_prompt || !bounds.is_exact)
             && !parts.iter().any(Part::is_big)
             && core.latest().as_nanos() >= core.slow_until.load(Ordering::Relaxed);
+        let is_misrouted = overlap(&parts);
         core.name_by_borders(&mut parts);
         let rank = |part: &Part| (part.key.is_some(), part.shard.leader() == Some(core.node), part.bytes);
         let best = (0..parts.len()).rev().max_by_key(|i| rank(&parts[*i])).expect("a transaction has parts");
         let coordinator = parts.remove(best);
         let outcome_key = coordinator.key.clone().expect("a transaction that wrote has a written part");
-        TwoPhase { core, id, coordinator, outcome_key, others: parts, bounds, wait_limits }
+        TwoPhase { core, id, coordinator, outcome_key, others: parts, bounds, wait_limits, is_misrouted }
+    }
+
+    /// True if recovery gets each participant's own vote by its name, on which a commit in one round depends. After a
+    /// merge, a leader from before version 6 answers for its first key that the transaction is aborted.
+    pub(crate) fn has_sure_names(&self) -> bool {
+        let is_named_by_border = |part: &Part| {
+            let start = &part.shard.descriptor.span.start;
+            part.key.as_ref() == Some(start) && part.writes.first().is_none_or(|write| write.key != *start)
+        };
+        !self.is_misrouted
+            && (self.core.is_open(Gate::Replication6) || !self.others.iter().any(is_named_by_border))
     }
 
     /// Runs until the decision. The participants are told in the background.
@@ -98,9 +127,15 @@ impl TwoPhase {
         // commit above it.
         self.core.wait_past(self.bounds.above).await;
         if self.bounds.is_exact {
+            // An exact commit has no second round to fall back on.
+            if self.is_misrouted {
+                self.parts().for_each(|part| self.core.router.forget(&part.shard));
+                self.tell(Outcome::Aborted);
+                return Err(Failure::Moved.into());
+            }
             return Box::pin(self.run_exactly()).await;
         }
-        if self.fits_one_round() {
+        if self.fits_one_round() && self.has_sure_names() {
             return self.run_in_one_round().await;
         }
         let decided = match self.prepare().await {

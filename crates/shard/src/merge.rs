@@ -260,6 +260,9 @@ impl Replica {
     /// A gateway cuts a transaction into one part for each shard, and recovery finds each part by a key. After a merge two
     /// of these keys lead to one shard, whose record is of one part only. The other part was meant for the group that is
     /// gone, so it has ended or will never begin.
+    ///
+    /// A part's name is a key that it writes or, where that key must stay in its regions, the first key of its group.
+    /// A group keeps its first key, and has no prepare record when it is absorbed. So that key names the record here.
     pub(crate) fn is_of_another_part(&self, txn: &TxnId, key: &Key) -> bool {
         if self.state.border_since.is_none() || self.config.has(Planted::VoteForAbsorbed) {
             return false;
@@ -268,6 +271,9 @@ impl Replica {
             let record = &prepared.record;
             if *key == record.coordinator {
                 return !record.is_decision();
+            }
+            if *key == self.state.descriptor.span.start && !self.config.has(Planted::DisownBorder) {
+                return false;
             }
             let is_written = record.writes.iter().any(|write| write.key == *key);
             return !is_written && !self.staged_spans(txn).iter().any(|span| span.contains(key.as_bytes()));

@@ -92,6 +92,8 @@ pub enum Planted {
     PassOverProofs,
     /// A merged shard gives the vote of one part of a transaction for the part of the absorbed shard, too (breaks atomicity).
     VoteForAbsorbed,
+    /// A merged shard takes its own first key for the name of another part (breaks I-9 in a database with regions).
+    DisownBorder,
     /// An ingest is taken after the end of its lease, and may follow the rewind (breaks S-4).
     IngestAfterRewind,
     /// A rewind dates a load's versions by when they were written, not by when they were shown (breaks S-4).

@@ -291,3 +291,33 @@ fn an_exact_timestamp_is_refused_after_a_read_at_it() {
     assert!(shard.call(Request::Read { mode: ReadMode::At(at), ops: get("c") }).is_ok());
     assert_eq!(shard.call(exact(10, at)), Err(aborted(AbortReason::NoTimestamp)));
 }
+
+/// A shard that has once absorbed a neighbour.
+fn merged() -> Shard {
+    let engine = MemoryEngine::new();
+    let mut batch = initial_state(&descriptor(), Timestamp::ZERO, true);
+    batch.put(Family::State, meridian_keys::local::border(GROUP), 0u64.to_be_bytes().to_vec());
+    engine.write(batch, Durability::Synced).unwrap();
+    let recovered = recover(&engine, GROUP).unwrap().unwrap();
+    Shard::start(engine, recovered, Timestamp::from_nanos(1_000_000_000_000))
+}
+
+#[test]
+fn a_merged_shard_knows_its_part_by_its_first_key() {
+    for concludes in [false, true] {
+        let mut shard = merged();
+        let vote = voted(shard.call(part(blind(10))));
+        assert_eq!(shard.call(ask(10, "")), Ok(Response::Voted(vote)));
+        let absorbed = shard.call(ask(10, "m"));
+        assert_eq!(absorbed, Ok(Response::Outcome(Some(Outcome::Aborted))), "the border that is gone");
+        let (id, at) = (txn(10), vote.prepare_ts);
+        let end = match concludes {
+            true => Request::Conclude { id, at, key: Key::MIN, others: vec![key("c")] },
+            false => Request::Resolve { id, outcome: Outcome::Committed(at), key: Some(Key::MIN) },
+        };
+        let told = shard.ask(end);
+        shard.pass(Duration::from_millis(50));
+        assert_eq!(shard.answer(told), Ok(Response::Done));
+        assert_eq!(shard.strong("p"), (Some(Bytes::from_static(b"1")), at));
+    }
+}

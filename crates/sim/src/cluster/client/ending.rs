@@ -68,7 +68,12 @@ impl Client {
         txn.participants = shards.clone();
         let logged = shards.iter().filter(|(g, s)| txn.has_written(**g, &s.1));
         txn.logged = logged.map(|(_, s)| s.0.clone()).collect();
-        txn.is_one_round = !txn.logged.is_empty() && w.rng.chance(2, 3);
+        // As in the real gateway, no part may be named by the first key of another, which a split after a load can bring.
+        let is_misnamed = |(group, (key, _)): (&GroupId, &(Key, Vec<Write>))| {
+            writers.contains(group) && w.shards.get(key).is_some_and(|at| at != group && writers.contains(at))
+        };
+        let has_sure_names = !shards.iter().any(is_misnamed);
+        txn.is_one_round = !txn.logged.is_empty() && w.rng.chance(2, 3) && has_sure_names;
         txn.stage = Stage::Preparing;
         if txn.is_one_round {
             shards.retain(|group, (_, writes)| !txn.has_written(*group, writes));
