@@ -89,6 +89,7 @@ mod scrub;
 mod series;
 mod shard_update;
 mod shifted;
+mod show_fills;
 mod site;
 mod snapshot;
 mod split;

@@ -8,6 +8,7 @@ mod fake;
 mod fill;
 mod load;
 mod member_reads;
+mod merges;
 mod moves;
 mod one_round;
 mod overlay;

@@ -36,8 +36,8 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Check, Disagreement, Exclusion, key_text};
 use meridian_exec::table::{Decoded, Entries, EntryBuffer, IndexReader, IndexWriter, Prefix};
 use meridian_exec::{Statement, sql_error};
-use meridian_kv_api::{KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
+use meridian_kv_api::{Locking, ScanRequest};
+use meridian_types::{KeyValues, Span, Timestamp, limits};
 
 use crate::index::has_all;
 use crate::jobs::{Directive, Running};
@@ -52,27 +52,14 @@ pub(crate) async fn spans(
     catalog: &CatalogSnapshot,
     table: &TableDesc,
 ) -> Result<Vec<Span>> {
-    spans_of(services, catalog, table, &table.primary).await
+    let all = whole(catalog, table, &table.primary)?;
+    let shards = services.cluster.holders(all.clone(), true).await.map_err(sql_error)?;
+    Ok(shards.into_iter().map(|shard| shard.span.of_member(all.member())).collect())
 }
 
 /// All keys of an index.
 pub(crate) fn whole(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Span> {
     Ok(Prefix::of(catalog, table, index)?.span())
-}
-
-/// An index's keys, as one span for each shard.
-async fn spans_of(
-    services: &DdlServices,
-    catalog: &CatalogSnapshot,
-    table: &TableDesc,
-    index: &IndexDesc,
-) -> Result<Vec<Span>> {
-    by_shard(services, whole(catalog, table, index)?).await
-}
-
-async fn by_shard(services: &DdlServices, all: Span) -> Result<Vec<Span>> {
-    let shards = services.cluster.holders(all.clone(), true).await.map_err(sql_error)?;
-    Ok(shards.into_iter().map(|shard| shard.span.of_member(all.member())).collect())
 }
 
 /// The table's row count, for progress reports. Unknown for a large table without statistics.
@@ -143,9 +130,6 @@ pub(crate) async fn fill(
     // The user may take a pause back at any moment, and an incomplete index must not count as filled then.
     let stop = if is_filled { Directive::Go } else { Directive::Pause };
     services.wait_until(settle(services, &filler.filled).await?).await?;
-    for index in indexes {
-        touch_shards(services, running, catalog, index.table, index.index).await?;
-    }
     Ok(if running.directive() == Directive::Go { stop } else { running.directive() })
 }
 
@@ -155,47 +139,6 @@ async fn settle(services: &DdlServices, spans: &[Span]) -> Result<Timestamp> {
     let settled: Vec<_> = spans.iter().map(|span| services.kv.settle_fills(span.clone())).collect();
     let closed = try_join_all(settled).await.map_err(sql_error)?;
     Ok(closed.into_iter().max().unwrap_or(Timestamp::ZERO))
-}
-
-/// Commits a delete of a nonexistent key on every shard of an index. A leader serves a strong read of one shard at its
-/// newest commit timestamp, and on an idle shard that could be below the backfilled entries.
-pub(crate) async fn touch_shards(
-    services: &DdlServices,
-    running: &Running,
-    catalog: &CatalogSnapshot,
-    table: &TableDesc,
-    index: &IndexDesc,
-) -> Result<()> {
-    let whole = whole(catalog, table, index)?.start;
-    let mut spans = spans_of(services, catalog, table, index).await?;
-    if index.family.is_some() {
-        spans = from_first_keys(services, spans).await?;
-    }
-    if table.has_claims(index) {
-        let [claimed, _] = claims::spans(table.storage, index.id);
-        spans.extend(by_shard(services, claimed).await?);
-    }
-    // Neither the bare index prefix nor a complete key with a byte appended is the key of an entry.
-    let key = |start: Key| if start == whole { start } else { start.next() };
-    let touched = spans.into_iter().map(|span| KvWrite { key: key(span.start), value: None }).collect();
-    running.commit(touched).await
-}
-
-/// Lets each of a member's spans begin at its first key, because a shard's border may be a neighbour's key, or no
-/// member's. A span without keys is left out: it has no entry that a read could miss.
-async fn from_first_keys(services: &DdlServices, mut spans: Vec<Span>) -> Result<Vec<Span>> {
-    let snapshot =
-        services.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-    let mut found = Vec::new();
-    while let Some(span) = spans.pop() {
-        let request = ScanRequest { span: span.clone(), reverse: false, limit: 1, locking: Locking::SHARED };
-        let page = snapshot.scan(request).await.map_err(sql_error)?;
-        match page.rows.last() {
-            Some((key, _)) => found.push(span.starting_at(Key::copy_from(key))),
-            None => spans.extend(page.resume),
-        }
-    }
-    Ok(found)
 }
 
 /// Turns pages of stored rows into index entries.

@@ -92,6 +92,7 @@ impl Gateway {
     pub(crate) async fn settle_and_announce(&self, span: Span) -> Result<Timestamp, KvError> {
         let core = &self.core;
         let closed = core.settle(span.clone()).await?;
+        core.show_fills(span.clone()).await?;
         if span.is_empty() || !self.is_paired().await? {
             return Ok(closed);
         }

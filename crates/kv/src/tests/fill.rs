@@ -41,7 +41,7 @@ async fn few_versions_go_as_they_are_and_many_as_files_that_are_settled() {
     assert_eq!(lines, expected);
     gateway.settle_fills(Span::new(k("c"), Some(k("j")))).await.unwrap();
     let trace = fake.trace();
-    let mut lines: Vec<&str> = trace.lines().collect();
+    let mut lines: Vec<&str> = trace.lines().filter(|line| line.contains("Settle")).collect();
     lines.sort_unstable();
     assert_eq!(lines, ["n1 g2 Settle [c,h)", "n2 g3 Settle [h,j)"]);
     gateway.settle_fills(Span::new(k("b"), None)).await.unwrap();

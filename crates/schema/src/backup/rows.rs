@@ -206,11 +206,6 @@ impl Loading {
             }
         }
         services.wait_until(self.settle(services, true).await?).await?;
-        for table in &self.tables {
-            for index in table.all_indexes() {
-                backfill::touch_shards(services, running, catalog, table, index).await?;
-            }
-        }
         Ok(running.directive())
     }
 
