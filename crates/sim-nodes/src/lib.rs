@@ -48,6 +48,9 @@
 //! *Regions.* [`globe()`] gives a test three regions with the world's delays, SQL sessions, cuts and the disks.
 //! On it [`round_trips`] holds statements to their counts, and [`regional_histories`] cuts regions off.
 //!
+//! *Borders.* In [`merges()`] shards split and merge behind the backs of gateways, which crash around their commits.
+//! [`short_borders()`] builds indexes across borders that are cut from keys.
+//!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
@@ -107,6 +110,7 @@ pub use globe::{change_after_a_return, change_that_fails};
 pub use globe::{
     failing_holders, far_transactions, global_parents, global_reads, moved_locks, moved_locks_under_faults,
 };
+pub use globe::{merges, short_borders};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;

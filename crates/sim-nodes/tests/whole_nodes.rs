@@ -14,6 +14,8 @@ mod global_tables;
 mod links;
 #[path = "whole_nodes/liveness.rs"]
 mod liveness;
+#[path = "whole_nodes/merges.rs"]
+mod merges;
 #[path = "whole_nodes/regional_rows.rs"]
 mod regional_rows;
 #[path = "whole_nodes/regions.rs"]

@@ -7,6 +7,7 @@ mod disks;
 mod far;
 mod future;
 mod links;
+mod merges;
 mod outages;
 mod reads;
 mod residence;
