@@ -169,7 +169,7 @@ impl Alteration {
         self.rewrites || !self.checks.is_empty() || !self.not_null.is_empty()
     }
 
-    /// Converts rows of the old table to the new one, and checks the new NOT NULL and CHECK constraints.
+    /// Converts rows of the old table to the new one, and checks the constraints that they may not meet yet.
     pub(crate) async fn map(&self, ctx: Ctx<'_>, old: Batch) -> Result<Batch> {
         naming_row(ctx.stmt, &self.old, &old, |rows| self.convert(ctx, rows)).await
     }
@@ -238,7 +238,10 @@ impl Alteration {
     }
 
     async fn check(&self, ctx: Ctx<'_>, slots: &Batch) -> Result<()> {
-        for &slot in &self.not_null {
+        // A conversion may yield NULL for a column that has had none.
+        let refuses_null = |slot: &Slot| slot.column.as_ref().is_some_and(|c| !c.nullable);
+        let converted = self.slots.iter().enumerate().filter(|(_, s)| s.using.is_some() && refuses_null(s));
+        for slot in converted.map(|(at, _)| at).chain(self.not_null.iter().copied()) {
             let column = slots.column(slot);
             if (0..slots.len()).any(|r| column.is_null(r)) {
                 let name = self.slots[slot].column.as_ref().map_or("", |c| c.name.as_str());
