@@ -194,9 +194,7 @@ impl DdlServices {
         let mut all = DdlOutcome::default();
         let mut catalog = statement.catalog.clone();
         for change in changes {
-            let step = self
-                .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
-                .deferring_to(statement);
+            let step = self.step_of(statement, catalog.clone(), &statement.planned);
             let outcome = Box::pin(self.run_in_transaction(&change.on(&catalog), &step, committed)).await?;
             all.absorb(outcome, &mut catalog);
         }

@@ -58,9 +58,7 @@ pub(crate) async fn in_transaction(
     services.apply(statement, committed, vec![change], &mut outcome).await?;
     let Validation { changes, locked } = Validation::of(altered, committed);
     let mut catalog = outcome.catalog();
-    let step = services
-        .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
-        .deferring_to(statement);
+    let step = services.step_of(statement, catalog.clone(), &statement.planned);
     // The statement has its row in the history already.
     let unrecorded = DdlServices { planned_on: None, ..services.clone() };
     let validated = unrecorded.run_several(&changes, &step, committed).await;

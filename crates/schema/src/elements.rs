@@ -50,8 +50,7 @@ impl DdlServices {
             }
             outcome.notices.extend(planned.notices.iter().map(|notice| notice.message.clone()));
             outcome.guarded.extend(planned.guarded_tables(&catalog));
-            let step =
-                self.statement(statement.txn.clone(), catalog.clone(), &planned).deferring_to(statement);
+            let step = self.step_of(statement, catalog.clone(), &planned);
             outcome.absorb(self.run_in_transaction(ddl, &step, committed).await?, &mut catalog);
         }
         Ok(())

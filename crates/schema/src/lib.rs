@@ -317,6 +317,16 @@ impl DdlServices {
         Statement::new(planned.clone(), environment)
     }
 
+    /// An executor context for one of several steps of `outer`, in its transaction. Each step draws other random values.
+    fn step_of(
+        &self,
+        outer: &Statement,
+        catalog: Arc<CatalogSnapshot>,
+        planned: &Arc<PlannedStatement>,
+    ) -> Statement {
+        self.statement(outer.txn.clone(), catalog, planned).deferring_to(outer).drawing_from(outer)
+    }
+
     /// An executor context on the current catalog and a fresh read-only snapshot.
     async fn reading(&self, planned: &Arc<PlannedStatement>) -> Result<Statement> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;

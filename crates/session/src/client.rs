@@ -113,7 +113,7 @@ impl Client {
 
     /// The inputs of the current statement's built-in functions.
     pub(crate) fn eval_context(&self, txn: &Txn) -> EvalContext {
-        self.volatile.eval(&self.context(txn))
+        self.volatile.eval(&self.context(txn), self.volatile.seed(self.clock.started))
     }
 
     /// The time in microseconds of the PostgreSQL epoch.

@@ -20,6 +20,8 @@ pub(crate) struct Seed {
     pub(crate) key: SecretKey,
     /// The state behind `setseed` and `uuidv7()`.
     pub(crate) draws: DrawState,
+    /// How many seeds [`VolatileSources::inner_seed`] has derived from this one.
+    derived: u32,
 }
 
 /// A session's sources of random numbers, row ids and clock readings.
@@ -47,7 +49,13 @@ impl VolatileSources {
 
     pub(crate) fn new_seed(&self, now: i64) -> Seed {
         let mut rng = self.rng.lock();
-        Seed { now, random: rng.random(), key: SecretKey(rng.random()), draws: self.draws.begin() }
+        Seed {
+            now,
+            random: rng.random(),
+            key: SecretKey(rng.random()),
+            draws: self.draws.begin(),
+            derived: 0,
+        }
     }
 
     /// Pins the seed of a statement that has run before.
@@ -61,6 +69,17 @@ impl VolatileSources {
         self.pinned.unwrap_or_else(|| self.new_seed(now))
     }
 
+    /// The seed of a part of the running statement, such as a routine's body or one of its commands. Each part gets
+    /// another one, and a retry gets the same series.
+    pub(crate) fn inner_seed(&mut self, now: i64) -> Seed {
+        let Some(outer) = &mut self.pinned else { return self.new_seed(now) };
+        outer.derived = outer.derived.wrapping_add(1);
+        let mut words = outer.key.0;
+        words[0] ^= outer.derived;
+        let mut rng = StdRng::from_seed(std::array::from_fn(|at| words[at / 4].to_le_bytes()[at % 4]));
+        Seed { random: rng.random(), key: SecretKey(rng.random()), ..*outer }
+    }
+
     /// The clock of a statement that started at `now`, in a transaction that started at `transaction`.
     pub(crate) fn clock(&self, now: i64, transaction: Option<i64>) -> RunClock {
         let statement = self.pinned.map_or(now, |seed| seed.now);
@@ -71,9 +90,8 @@ impl VolatileSources {
         }
     }
 
-    /// The evaluation context of a statement, with its random numbers.
-    pub(crate) fn eval(&self, context: &RunContext) -> EvalContext {
-        let seed = self.seed(context.clock.statement);
+    /// An evaluation context that draws its random numbers from `seed`.
+    pub(crate) fn eval(&self, context: &RunContext, seed: Seed) -> EvalContext {
         let mut eval = context.eval(seed.random).with_key(seed.key);
         eval.row_ids = Some(self.row_ids.clone());
         eval.session_salt = self.salt;

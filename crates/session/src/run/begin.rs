@@ -17,6 +17,7 @@ use crate::api::ResultSink;
 use crate::run::portal::Portal;
 use crate::session::Session;
 use crate::txn::redo::Effect;
+use crate::volatile::Seed;
 
 /// A statement that has passed all checks. The executor starts from nothing else.
 pub struct Begun(Arc<Statement>);
@@ -96,20 +97,25 @@ impl Session {
         params: Vec<Datum>,
     ) -> Result<Begun, SqlError> {
         self.preserve_cursors(planned).await?;
-        let begun = Begun(Arc::new(Statement::new(planned.clone(), self.environment(planned, params)?)));
+        let (volatile, now) = (&mut self.client.volatile, self.client.clock.started);
+        let seed = if self.txn.calls.is_nested() { volatile.inner_seed(now) } else { volatile.seed(now) };
+        let begun =
+            Begun(Arc::new(Statement::new(planned.clone(), self.environment(planned, params, seed)?)));
         Ok(match &self.txn.calls.command {
             Some(command) => begun.map(|statement| statement.in_place_of(command)),
             None => begun,
         })
     }
 
-    /// The context for the expressions and reads of a command, which starts no plan.
+    /// The context for the expressions and reads of a command, which starts no plan. A statement may need several, so
+    /// each has a seed of its own.
     pub(crate) fn statement(
         &mut self,
         planned: &Arc<PlannedStatement>,
         params: Vec<Datum>,
     ) -> Result<Statement, SqlError> {
-        let statement = Statement::new(planned.clone(), self.environment(planned, params)?);
+        let seed = self.client.volatile.inner_seed(self.client.clock.started);
+        let statement = Statement::new(planned.clone(), self.environment(planned, params, seed)?);
         Ok(match &self.txn.calls.command {
             Some(command) => statement.in_place_of(command),
             None => statement,
@@ -132,6 +138,7 @@ impl Session {
         &mut self,
         planned: &PlannedStatement,
         params: Vec<Datum>,
+        seed: Seed,
     ) -> Result<Environment, SqlError> {
         if !planned.is_read_only && needs_kv(planned) {
             // The protocol and savepoints move and close cursors too. The statement's functions may name any of them.
@@ -158,7 +165,7 @@ impl Session {
             meridian_kv_api::trips::forbid();
         }
         self.client.begin_kv(&mut self.txn, &self.temporary, &self.past, planned, &effective)?;
-        let eval = self.client.eval_context(&self.txn);
+        let eval = self.client.volatile.eval(&self.client.context(&self.txn), seed);
         let memory = MemoryAccount::new(
             self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),
         );
