@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use meridian_catalog::Language;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_exec::routine::{Call, Host, Outcome, Query, Row, Wanted, call, leave_early, run_block};
@@ -31,7 +32,8 @@ struct TopLevel<'s> {
     sink: &'s mut dyn ResultSink,
     /// The context in which the routine evaluates expressions.
     statement: Statement,
-    /// The routine has SET clauses or is SECURITY DEFINER, so it may not end transactions.
+    /// The routine has SET clauses, is SECURITY DEFINER or is written in SQL. Neither it nor the routines that it calls
+    /// may end transactions.
     is_atomic: bool,
     /// The routine has ended a transaction, and has read nothing in the next one.
     has_just_begun: bool,
@@ -99,7 +101,8 @@ impl Session {
         }
         let entered = Call::enter(&caller, &routine.desc)?;
         drop(caller);
-        let is_atomic = !routine.desc.is_procedure || entered.is_some();
+        let is_atomic =
+            !routine.desc.is_procedure || routine.desc.language == Language::Sql || entered.is_some();
         let owner = entered.as_ref().and_then(|call| call.owner.clone());
         let outer = owner.map(|owner| self.client.settings.lock().set_owner(Some(owner)));
         let run = async |host: &mut TopLevel<'_>| meridian_exec::contained(call(host, routine, values)).await;
@@ -156,7 +159,8 @@ impl TopLevel<'_> {
         }
         // In PostgreSQL, a procedure that EXECUTE calls can't end transactions. Earlier releases let it, and their programs
         // run under 15.
-        let is_atomic = query.is_dynamic && self.statement.eval.postgres_version().is_18();
+        let is_atomic =
+            self.is_atomic || (query.is_dynamic && self.statement.eval.postgres_version().is_18());
         let outcome =
             Box::pin(session.run_for_routine(planned, params, is_atomic, Some(&mut *self.sink))).await?;
         let next = self.session.routine_statement()?;
