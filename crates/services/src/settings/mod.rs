@@ -355,8 +355,8 @@ impl Settings {
             None => return Err(unknown(name)),
         };
         if key == "session_authorization" {
-            // The new user of the session begins without a role.
-            self.set("role", Some("none"), is_local)?;
+            // Another user begins without a role. A reset goes back to the role that the login began with.
+            self.set("role", value.and(Some("none")), is_local)?;
         }
         let (is_path, is_decoded) =
             (key == "search_path", table::find(&key).is_some() || key.starts_with("plpgsql."));
