@@ -87,6 +87,15 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
+/// The value in a SET clause. SET takes each literal for one name of a list, so the names are quoted one by one.
+fn setting_value(name: &str, value: &str) -> String {
+    let is_list = matches!(name, "search_path" | "temp_tablespaces");
+    match meridian_catalog::split_names(value).filter(|names| is_list && !names.is_empty()) {
+        Some(names) => names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", "),
+        None => quoted(value),
+    }
+}
+
 /// A dollar quote that the text does not have in it.
 fn dollars(r: &RoutineDesc) -> String {
     let mut tag = if r.is_procedure { "$procedure".to_owned() } else { "$function".to_owned() };
@@ -135,7 +144,7 @@ fn definition(r: &RoutineDesc, scope: Scope<'_>) -> String {
         out.push_str(&format!(" {}\n", options.join(" ")));
     }
     for (name, value) in &r.settings {
-        out.push_str(&format!(" SET {name} TO {}\n", quoted(value)));
+        out.push_str(&format!(" SET {name} TO {}\n", setting_value(name, value)));
     }
     let quote = dollars(r);
     let library = r.symbol().map(|(_, library)| format!("'$libdir/{library}', ")).unwrap_or_default();

@@ -57,7 +57,7 @@ pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variab
 /// The schemas of a routine's `SET search_path`.
 pub(super) fn own_path(desc: &RoutineDesc) -> Option<Vec<String>> {
     let (_, path) = desc.settings.iter().rfind(|(name, _)| name == "search_path")?;
-    Some(path.split(',').map(|name| name.trim().trim_matches('"').to_owned()).collect())
+    Some(meridian_catalog::split_names(path).unwrap_or_default())
 }
 
 fn put_arguments(e: &mut Expr, args: &[Expr]) {

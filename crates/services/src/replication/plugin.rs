@@ -9,7 +9,6 @@ use meridian_types::Timestamp;
 use crate::activity::SessionInfo;
 use crate::node::Services;
 use crate::replication::command::{is_on, two_phase};
-use crate::settings::list;
 
 /// The newest version of the plugin's protocol.
 const PROTOCOL_MAX: u32 = 4;
@@ -37,7 +36,7 @@ impl PluginOptions {
                     version = value.parse().map_err(|_| invalid("invalid proto_version".into()))?;
                 }
                 "publication_names" => {
-                    let names = list::split(value).filter(|names| !names.is_empty());
+                    let names = meridian_catalog::split_names(value).filter(|names| !names.is_empty());
                     let error = || SqlError::new(SqlState::INVALID_NAME, "invalid publication_names syntax");
                     publications = Some(names.ok_or_else(error)?);
                 }

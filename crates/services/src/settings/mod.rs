@@ -10,7 +10,6 @@
 pub mod available;
 mod handle;
 mod layers;
-pub mod list;
 mod listing;
 pub mod network;
 mod options;
@@ -387,7 +386,7 @@ impl Settings {
         // Functions set these in each call, so the other settings are not decoded again.
         self.generation += 1;
         if is_path {
-            let path = list::split(&self.value("search_path")).unwrap_or_default();
+            let path = meridian_catalog::split_names(&self.value("search_path")).unwrap_or_default();
             let effective = Arc::make_mut(&mut self.effective);
             std::mem::take(&mut effective.is_outdated).store(true, Ordering::Release);
             Arc::make_mut(&mut effective.profile).search_path = path.into();

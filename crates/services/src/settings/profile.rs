@@ -10,7 +10,7 @@ use meridian_plan::routine::{BodyRules, Conflict};
 use meridian_plan::{CustomSetting, EnabledMethods, PlanMethod};
 use meridian_text::Config;
 
-use super::{Settings, list, table, value};
+use super::{Settings, table, value};
 
 /// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
 const OF_JOBS: [&str; 14] = [
@@ -34,7 +34,7 @@ impl Settings {
     pub(super) fn profile(&self) -> RunProfile {
         let is_on = |name| &*self.value(name) == "on";
         let given = |name: &str| self.lookup(name).map_or("", |value| &**value);
-        let self_grant = list::split(given("createrole_self_grant")).unwrap_or_default();
+        let self_grant = meridian_catalog::split_names(given("createrole_self_grant")).unwrap_or_default();
         let grants_itself = |option: &str| self_grant.iter().any(|word| word == option);
         let session_user = self.value("session_authorization");
         let role = Some(self.value("role")).filter(|role| &**role != "none");
@@ -59,7 +59,7 @@ impl Settings {
             time_zone: self.time_zone(),
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),
-            search_path: list::split(&self.value("search_path")).unwrap_or_default().into(),
+            search_path: meridian_catalog::split_names(&self.value("search_path")).unwrap_or_default().into(),
             row_security: is_on("row_security"),
             imports_rows: is_on("import_rows"),
             self_grant: SelfGrant { inherits: grants_itself("inherit"), may_set: grants_itself("set") },

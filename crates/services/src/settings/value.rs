@@ -5,8 +5,6 @@ use meridian_datum::{
 };
 use meridian_text::Config;
 
-use super::list;
-
 /// The base unit of a numeric setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
@@ -307,7 +305,7 @@ impl Kind {
                     Err(SqlError::invalid_parameter(message))
                 }
             },
-            Kind::List => match list::split(value) {
+            Kind::List => match meridian_catalog::split_names(value) {
                 Some(_) => Ok(value.to_owned()),
                 None => Err(invalid(name, value).with_detail("List syntax is invalid.")),
             },
@@ -365,7 +363,7 @@ impl Kind {
                 Ok(value.to_owned())
             }
             Kind::SelfGrant => {
-                let words = super::list::split(value).ok_or_else(|| invalid(name, value))?;
+                let words = meridian_catalog::split_names(value).ok_or_else(|| invalid(name, value))?;
                 match words.iter().find(|word| !matches!(word.as_str(), "set" | "inherit")) {
                     Some(word) => {
                         Err(invalid(name, value).with_detail(format!("Unrecognized key word: \"{word}\".")))

@@ -1,10 +1,9 @@
 //! Lists of identifiers: `"$user", public`.
 
-/// Longest name, in bytes.
-const MAX_NAME: usize = 63;
+use crate::objects::NAME_BYTES_MAX;
 
 /// The names of a list: those without quotes in lower case. `None` for what is no list.
-pub(crate) fn split(list: &str) -> Option<Vec<String>> {
+pub fn split_names(list: &str) -> Option<Vec<String>> {
     let mut rest = list.trim_start();
     let mut names = Vec::new();
     if rest.is_empty() {
@@ -34,7 +33,7 @@ pub(crate) fn split(list: &str) -> Option<Vec<String>> {
             name = rest[..end].to_ascii_lowercase();
             rest = &rest[end..];
         }
-        name.truncate(name.floor_char_boundary(MAX_NAME));
+        name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
         names.push(name);
         rest = rest.trim_start();
         if rest.is_empty() {
@@ -46,7 +45,7 @@ pub(crate) fn split(list: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::split_names;
 
     #[test]
     fn quotes_keep_a_name_as_it_is() {
@@ -62,7 +61,7 @@ mod tests {
             (",a", None),
         ] {
             let names = names.map(|n| n.into_iter().map(str::to_owned).collect());
-            assert_eq!(split(list), names, "{list}");
+            assert_eq!(split_names(list), names, "{list}");
         }
     }
 }
