@@ -27,6 +27,7 @@ SELECT format('DROP SCHEMA IF EXISTS %I CASCADE', nspname) FROM pg_namespace
 WHERE nspname NOT LIKE 'pg\_%' AND nspname NOT IN ('information_schema', 'meridian') \gexec
 SELECT format('DROP EXTENSION %I', extname) FROM pg_extension WHERE extname NOT IN ('plpgsql', 'meridian') \gexec
 CREATE SCHEMA public;
+GRANT USAGE ON SCHEMA public TO PUBLIC;
 """
 
 

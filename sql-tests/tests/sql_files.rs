@@ -46,7 +46,7 @@ async fn clean(url: &str) {
         let extension: String = row.get(0);
         client.batch_execute(&format!("DROP EXTENSION {extension}")).await.unwrap();
     }
-    client.batch_execute("CREATE SCHEMA public").await.unwrap();
+    client.batch_execute("CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC").await.unwrap();
 }
 
 async fn run_all(url: &str, files: &[PathBuf]) -> (usize, Vec<String>) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, DatabaseDesc, DatabaseId, Notes, Object, ObjectId, PUBLIC_OWNER, Part,
-    SchemaDesc, SchemaId, TableId, TableRef, TypeKind,
+    SchemaDesc, SchemaId, Securable, TableId, TableRef, TypeKind,
 };
 use meridian_datum::{Result, SqlError};
 use meridian_exec::outdated_plan;
@@ -58,12 +58,20 @@ impl DdlServices {
                 changes
             }
             Ddl::CreateSchema { database, name, owner, .. } => {
+                let owner = owner.clone().unwrap_or_else(|| self.owner.to_string());
+                let mut notes = Notes::default();
+                // Without a stored list, this name would open the schema to everybody.
+                if name == "public" {
+                    notes
+                        .grants
+                        .insert(Part::Whole, Securable::Schema.default_list(catalog.roles().id_of(&owner)));
+                }
                 vec![CatalogChange::CreateSchema(SchemaDesc {
                     id: SchemaId(self.allocate().await?),
                     database: *database,
                     name: name.clone(),
-                    owner: owner.clone().unwrap_or_else(|| self.owner.to_string()),
-                    notes: Notes::default(),
+                    owner,
+                    notes,
                 })]
             }
             Ddl::RenameDatabase { database, name } => {
@@ -71,7 +79,14 @@ impl DdlServices {
                 vec![CatalogChange::ReplaceDatabase(DatabaseDesc { name: name.clone(), ..old })]
             }
             Ddl::RenameSchema { schema, name } => {
-                vec![CatalogChange::ReplaceSchema(SchemaDesc { name: name.clone(), ..schema.clone() })]
+                let mut renamed = SchemaDesc { name: name.clone(), ..schema.clone() };
+                // The default list depends on this name, so the present list is stored.
+                if schema.name == "public" || name == "public" {
+                    let list =
+                        catalog.access_list(schema.id.into(), Part::Whole).ok_or_else(outdated_plan)?;
+                    renamed.notes.grants.insert(Part::Whole, list);
+                }
+                vec![CatalogChange::ReplaceSchema(renamed)]
             }
             Ddl::Comment { object, part, text } => {
                 let mut notes = catalog.notes(*object).ok_or_else(outdated_plan)?.clone();

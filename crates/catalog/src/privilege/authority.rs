@@ -40,7 +40,8 @@ impl Secured<'_> {
         let owner = roles.id_of(self.owner);
         let kind = if part == Part::Whole { self.kind } else { Securable::Column };
         let mut list = kind.default_list(owner);
-        // Everybody finds what is in this schema, as in PostgreSQL.
+        // Everybody may use the schema that a database is made with, as in PostgreSQL. A schema that gets or loses this
+        // name later has a stored list.
         if self.kind == Securable::Schema && self.name == "public" {
             let everybody = super::Grant {
                 to: RoleId::PUBLIC,
