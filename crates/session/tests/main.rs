@@ -16,6 +16,7 @@ mod block_ddl;
 mod budget;
 mod carry;
 mod catalog_size;
+mod change_routes;
 mod claims;
 mod collations;
 mod commit_timestamps;

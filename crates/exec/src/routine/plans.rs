@@ -506,6 +506,9 @@ fn check_not_alone(statement: &ParsedStatement) -> Result<()> {
     if statement.has_as_of() && !statement.is_about_backups() {
         return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
     }
+    if statement.is_scheduled() {
+        return Err(SqlError::unsupported("AT TIMESTAMP in a function"));
+    }
     let Some(what) = statement.stands_alone() else { return Ok(()) };
     Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
 }

@@ -46,6 +46,13 @@ impl Clause {
         matches!(self, Clause::Check | Clause::IndexPredicate | Clause::IndexExpression | Clause::Generated)
     }
 
+    /// `true` for the expressions of schema objects, which have no parameters. Earlier releases have stored some with
+    /// one, which must not read the parameter of the statement that uses the object.
+    fn is_of_schema(self) -> bool {
+        self.is_definition()
+            || matches!(self, Clause::Default | Clause::Transform | Clause::Policy | Clause::Publication)
+    }
+
     /// PostgreSQL's name of the clause in messages.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -133,7 +140,12 @@ impl Binder<'_> {
                     bound => bound,
                 }
             }
-            A::Value(v) => self.literal(v),
+            A::Value(v) => match &v.value {
+                ast::Value::Placeholder(text) if cx.clause.is_of_schema() => {
+                    Err(super::params::undefined(text, position(e)))
+                }
+                _ => self.literal(v),
+            },
             A::TypedString(t) => self.typed_string(t),
             A::Interval(i) => self.interval(i, cx),
             A::Nested(inner) => self.expr(inner, cx),

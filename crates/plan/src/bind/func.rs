@@ -463,6 +463,7 @@ impl Resolver<'_> {
             to,
         )
         .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
+        .inspect(|oid| self.note_named(meridian_catalog::ObjectId(*oid)))
         .map(|oid| meridian_datum::plain::text_search::naming(oid, to))
     }
 }

@@ -14,6 +14,11 @@ pub(super) fn drop_out_placeholders(args: &mut Vec<(Expr, u32)>, names: &mut Vec
     args.retain(is_argument);
 }
 
+/// The error 42P02 for a parameter such as `$1`.
+pub(super) fn undefined(text: &str, position: u32) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {text}")).at(position)
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Params {
     /// `Unknown` until the client declares the type or the binder infers it from the context.
@@ -61,8 +66,7 @@ impl Params {
     /// Fails with 42P02 if a parameter was mentioned.
     pub(super) fn refuse_any(&self) -> Result<()> {
         let Some(index) = self.positions.iter().position(|p| *p > 0) else { return Ok(()) };
-        let message = format!("there is no parameter ${}", index + 1);
-        Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message).at(self.positions[index]))
+        Err(undefined(&format!("${}", index + 1), self.positions[index]))
     }
 
     /// Returns the types, or 42P18 if one is still unknown.

@@ -3,7 +3,7 @@
 //! Relations, schemas and databases are looked up here. The lookups of types, routines, operators and casts are in the
 //! files of those names.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use meridian_catalog::{
@@ -22,11 +22,13 @@ pub(crate) struct Resolver<'a> {
     pub(super) stored: Option<Arc<[(ObjectId, Part)]>>,
     /// The user-defined types that were resolved. The plan depends on them.
     pub(super) types_used: RefCell<Vec<ObjectId>>,
+    /// A name was resolved to a temporary object, so it would mean something else in another session.
+    pub(super) names_temporary: Cell<bool>,
 }
 
 impl<'a> Resolver<'a> {
     pub(super) fn new(ctx: &'a PlanContext<'a>) -> Self {
-        Resolver { ctx, stored: None, types_used: RefCell::default() }
+        Resolver { ctx, stored: None, types_used: RefCell::default(), names_temporary: Cell::new(false) }
     }
 
     /// Looks up a user-defined type.
@@ -71,9 +73,18 @@ impl<'a> Resolver<'a> {
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
         let PlanContext { snapshot, database, search_path, user, .. } = *self.ctx;
-        Ok(snapshot
-            .resolve(database, search_path, user, schema, table)
-            .filter(|found| found.exists_in(version)))
+        let found = snapshot.resolve(database, search_path, user, schema, table);
+        match &found {
+            Some(Relation::Table(table) | Relation::Index(table, _)) => self.note_named(table.id.into()),
+            Some(Relation::Object(object)) => self.note_named(object.id()),
+            Some(Relation::Virtual(_)) | None => {}
+        }
+        Ok(found.filter(|found| found.exists_in(version)))
+    }
+
+    /// Records the object that a name has resolved to, for `names_temporary`.
+    pub(super) fn note_named(&self, id: ObjectId) {
+        self.names_temporary.set(self.names_temporary.get() || id.is_temporary());
     }
 
     /// The version whose system table a name means, and the name without its mark. Stored SQL keeps the columns that it

@@ -283,10 +283,7 @@ impl Binder<'_> {
             .strip_prefix('$')
             .and_then(|n| n.parse().ok())
             .filter(|n| (1..=PARAMS_MAX).contains(n))
-            .ok_or_else(|| {
-                SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {text}"))
-                    .at(position)
-            })?;
+            .ok_or_else(|| super::params::undefined(text, position))?;
         let index = number - 1;
         let ty = self.params.mention(index, position);
         if !ty.is_domain() {

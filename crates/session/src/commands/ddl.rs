@@ -426,6 +426,15 @@ impl Client {
             (None, _) => None,
         };
         if defer.is_some() {
+            // The job plans the text again in a session of its own, where a name could find a permanent namesake.
+            if matches!(&planned.plan, StatementPlan::Ddl(ddl) if ddl.is_temporary())
+                || planned.uses.iter().any(|id| id.is_temporary())
+            {
+                return Err(SqlError::unsupported(
+                    "a scheduled or asynchronous change with a temporary object",
+                )
+                .with_hint("Run it without AT TIMESTAMP, and with schema_change_mode = 'sync'."));
+            }
             let id = OutputColumn::new("job_id", DataType::Int8);
             planned.columns = Some([id].into());
         }

@@ -142,7 +142,14 @@ impl<'a> DdlBinder<'a> {
     }
 
     /// Checks that the current role may make the change, and ends binding.
-    pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
+    pub(crate) fn finish(mut self, ddl: &Ddl) -> Result<Byproducts> {
+        // No other change is given its parameters' values. A stored `$1` would read those of later statements.
+        if !matches!(ddl, Ddl::CreateTableAs { .. }) {
+            self.params.refuse_any()?;
+        }
+        if self.resolver.names_temporary.get() {
+            self.effects.note_use(meridian_catalog::SchemaId::TEMPORARY.into());
+        }
         self.permit(ddl)?;
         if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
             self.keep_members(dropped)?;
