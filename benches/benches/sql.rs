@@ -125,6 +125,7 @@ fn planning(c: &mut Criterion) {
         snapshot: &snapshot,
         database: "defaultdb",
         user: "root",
+        is_unlisted: false,
         session_user: &meridian_datum::Observed::new("root"),
         row_security: true,
         self_grant: Default::default(),

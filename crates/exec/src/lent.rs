@@ -81,7 +81,14 @@ impl ObjectNames for CatalogNames {
 
     fn oid(&self, name: &str, ty: &DataType) -> Result<u32> {
         let session = &*self.session;
-        parse_reg(&self.catalog, session.database(), &session.search_path(), &session.user(), name, ty)
+        parse_reg(
+            &self.catalog,
+            session.database(),
+            &session.search_path(),
+            (&session.user(), session.is_unlisted()),
+            name,
+            ty,
+        )
     }
 
     fn default_search_config(&self) -> Result<(u32, Vec<Step>)> {

@@ -304,6 +304,7 @@ impl RunContext {
             snapshot: catalog,
             database,
             user: &profile.role,
+            is_unlisted: profile.is_unlisted,
             session_user: &Observed::new(&*profile.session_user),
             row_security: profile.row_security,
             self_grant: profile.self_grant,

@@ -82,12 +82,6 @@ pub trait SessionView: SessionInfo + Send + Sync {
         None
     }
 
-    /// Whether the client was let in under the current role's name although there was no such role: it may do everything, as
-    /// all could before there were roles.
-    fn is_unlisted(&self) -> bool {
-        false
-    }
-
     /// Whether its rows were checked where they come from (`session_replication_role`): triggers do not fire, and foreign keys are
     /// not looked at.
     fn is_replica(&self) -> bool {

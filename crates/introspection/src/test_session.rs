@@ -33,6 +33,10 @@ impl SessionInfo for TestSession {
         Cow::Borrowed("alice")
     }
 
+    fn unlisted_login(&self) -> Option<&str> {
+        Some("alice")
+    }
+
     fn search_path(&self) -> Vec<String> {
         self.path.clone()
     }

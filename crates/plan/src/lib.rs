@@ -102,6 +102,8 @@ pub struct PlanContext<'a> {
     pub database: &'a str,
     /// The current role; `$user` in the search path.
     pub user: &'a str,
+    /// `user` was let in without a role, and may do everything. Otherwise a name without a role has no privileges.
+    pub is_unlisted: bool,
     /// The role that has logged in.
     pub session_user: &'a Observed<&'a str>,
     /// `row_security`. If `false`, a query that a policy would filter fails instead.
@@ -139,6 +141,12 @@ impl<'a> PlanContext<'a> {
         self.eval.postgres_version()
     }
 
+    /// The privileges of an object's owner, or else of the current role. An owner that is no role has never been one.
+    pub(crate) fn authority(&self, owner: Option<&str>) -> meridian_catalog::Authority {
+        let (name, is_unlisted) = owner.map_or((self.user, self.is_unlisted), |owner| (owner, true));
+        meridian_catalog::Authority::of(self.snapshot, name, self.database, is_unlisted)
+    }
+
     /// A context for stored SQL, which must mean the same in every session. It has no search path, because stored SQL
     /// refers to user-defined objects by id.
     pub(crate) fn fixed(snapshot: &'a CatalogSnapshot, eval: &'a EvalContext) -> Self {
@@ -147,6 +155,7 @@ impl<'a> PlanContext<'a> {
             snapshot,
             database: "",
             user: "",
+            is_unlisted: true,
             session_user: &NO_LOGIN,
             row_security: true,
             self_grant: role::SelfGrant::default(),

@@ -279,6 +279,7 @@ impl<'a> Conditions<'a> {
             snapshot: &statement.catalog,
             database: &services.job_session.database,
             user: &services.job_session.user,
+            is_unlisted: !services.job_session.is_listed,
             session_user: &meridian_datum::Observed::new(&*services.job_session.user),
             row_security: true,
             self_grant: Default::default(),

@@ -39,7 +39,9 @@ impl DdlServices {
         for element in elements {
             self.cancel.check()?;
             let planned = self.context.plan(&catalog, &self.job_session.database, |ctx| {
-                plan_statement(&PlanContext { user: &self.owner, search_path: &search_path, ..ctx }, element)
+                // An owner that is no role has never been one.
+                let (user, is_unlisted) = (&*self.owner, true);
+                plan_statement(&PlanContext { user, is_unlisted, search_path: &search_path, ..ctx }, element)
             });
             let planned = Arc::new(planned?);
             let StatementPlan::Ddl(ddl) = &planned.plan else {

@@ -160,6 +160,10 @@ impl meridian_introspection::SessionInfo for View {
         Cow::Owned(self.settings.lock().effective().session_user.to_string())
     }
 
+    fn unlisted_login(&self) -> Option<&str> {
+        self.is_unlisted.then_some(&*self.user)
+    }
+
     fn search_path(&self) -> Vec<String> {
         self.settings.lock().effective().search_path.to_vec()
     }
@@ -285,10 +289,6 @@ impl SessionView for View {
 
     fn long_statements(&self) -> Option<&Handle> {
         self.shared.admission.threads(self.info.lock().account.role().priority())
-    }
-
-    fn is_unlisted(&self) -> bool {
-        self.settings.lock().effective().is_unlisted
     }
 
     fn is_read_only(&self) -> bool {

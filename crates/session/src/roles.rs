@@ -167,7 +167,9 @@ impl Client {
         role: &Arc<str>,
         catalog: &Arc<CatalogSnapshot>,
     ) -> Result<(), SqlError> {
-        if planned.needs.is_empty() {
+        // Catalogs and functions look up the session's role by its name, even if the plan needs no privilege.
+        let has_namesake = |name: &Arc<str>| catalog.roles().named(name).is_some();
+        if planned.needs.is_empty() && !self.identity.lost_roles.iter().any(has_namesake) {
             return Ok(());
         }
         self.identity.check_not_dropped(&self.settings)?;
@@ -195,7 +197,7 @@ impl Client {
         self.settings.lock().note_superuser(who.is_superuser());
     }
 
-    /// Refuses schema changes by a dropped role. The planner would treat its name as an unlisted user's.
+    /// Refuses schema changes by a dropped role. As an owner, its name would count as an unlisted user's.
     pub(crate) fn check_role_exists(&mut self, catalog: &Arc<CatalogSnapshot>) -> Result<(), SqlError> {
         let role = self.role();
         let is_let_in = self.identity.is_unlisted && role == self.identity.user;

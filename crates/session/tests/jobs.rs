@@ -514,5 +514,5 @@ async fn a_scheduled_change_of_a_role_that_was_dropped_does_nothing() {
     settle(&world).await;
     let job = job(&world, number(&soon)).await;
     assert_eq!(job.state, JobState::Failed);
-    assert_eq!(job.error.unwrap().message, "role \"maker\" does not exist");
+    assert_eq!(job.error.unwrap().message, "must be owner of table t");
 }

@@ -118,3 +118,119 @@ async fn only_its_owner_reindexes_a_database() {
     run_block(&mut s, "reset role; alter database defaultdb owner to clerk; set role clerk").await;
     assert_eq!(run_block(&mut s, "reindex database defaultdb").await, "REINDEX\n");
 }
+
+async fn value(session: &mut Session, sql: &str) -> String {
+    run(session, sql).await.lines().nth(1).unwrap().to_owned()
+}
+
+async fn login(world: &World, user: &str) -> Session {
+    let params = SessionParams { user: user.into(), database: "defaultdb".into(), ..Default::default() };
+    world.factory.open(params).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_session_whose_role_is_gone_sees_only_what_everybody_sees() {
+    const SEEN: &str = "select (select count(*) from pg_stats where tablename = 'pay'),
+        (select count(*) from information_schema.columns where table_name = 'pay'),
+        (select count(*) from pg_roles where rolname = current_user and rolsuper),
+        has_table_privilege('pay', 'select')";
+    for loss in ["drop role ann", "grant select on pay to ann; alter role ann rename to anne"] {
+        let (world, mut root, _) = world().await;
+        run(&mut root, "create user ann; create schema closed; create table closed.t ()").await;
+        run(&mut root, "create table pay as select 5 as n from generate_series(1, 4)").await;
+        run(&mut root, "analyze pay").await;
+        let mut ann = login(&world, "ann").await;
+        run(&mut root, loss).await;
+        assert_eq!(value(&mut ann, SEEN).await, "0 | 0 | 0 | f", "{loss}");
+        refused(&mut ann, "select 'closed.t'::regclass").await;
+        refused(&mut ann, "select to_regclass('closed.t')").await;
+        run(&mut root, "create role ann superuser").await;
+        refused(&mut ann, SEEN).await;
+        assert_eq!(value(&mut login(&world, "never_a_role").await, SEEN).await, "1 | 1 | 1 | t");
+    }
+}
+
+#[tokio::test]
+async fn a_job_whose_role_is_gone_has_no_privileges() {
+    use meridian_session::{LoginBehind, OnBehalf, Origin, SearchPath};
+    let (world, mut root, _) = world().await;
+    run(&mut root, "create table own as select 1 as n; create table open as select 1 as n").await;
+    run(&mut root, "grant all on own to eve; grant all on open to public").await;
+    run(&mut root, "alter table open enable row level security").await;
+    run(&mut root, "alter role eve rename to evelyn").await;
+    let behalf = OnBehalf {
+        role: "eve".into(),
+        login: LoginBehind::Role,
+        database: "defaultdb".into(),
+        search_path: SearchPath::OfSettings,
+        settings: Vec::new(),
+        origin: Origin::Client,
+    };
+    let mut job = world.factory.open_on_behalf(behalf).await.unwrap();
+    refused(&mut job, "delete from own").await;
+    assert_eq!(run(&mut job, "delete from open").await, "DELETE 0\n");
+}
+
+#[tokio::test]
+async fn the_name_public_opens_and_closes_no_schema() {
+    const OPEN: &str = "select has_schema_privilege('ann', 'public', 'usage')";
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create role ann; create schema closed").await;
+    assert_eq!(value(&mut root, OPEN).await, "t");
+    run(&mut root, "alter schema public rename to first").await;
+    assert_eq!(value(&mut root, &OPEN.replace("public", "first")).await, "t");
+    for way in ["alter schema closed rename to public", "create schema public"] {
+        run(&mut root, way).await;
+        assert_eq!(value(&mut root, OPEN).await, "f", "{way}");
+        run(&mut root, "drop schema public").await;
+    }
+}
+
+#[tokio::test]
+async fn resetting_the_authorization_restores_the_role_of_the_login() {
+    let (world, mut root, _) = world().await;
+    run(&mut root, "create role narrow; grant narrow to eve; alter role eve set role = narrow").await;
+    let mut eve = login(&world, "eve").await;
+    for reset in ["set session authorization default", "reset session authorization", "discard all"] {
+        run(&mut eve, "set session authorization eve").await;
+        assert_eq!(value(&mut eve, "select current_user").await, "eve");
+        run(&mut eve, reset).await;
+        assert_eq!(value(&mut eve, "select current_user").await, "narrow", "{reset}");
+    }
+}
+
+#[tokio::test]
+async fn nothing_commits_below_a_procedure_that_may_not_commit() {
+    let (_world, mut root, _) = world().await;
+    run(&mut root, "create procedure commits() language plpgsql as 'begin commit; end'").await;
+    run(&mut root, "create procedure between_them() language plpgsql as 'begin call commits(); end'").await;
+    run(&mut root, "call between_them()").await;
+    for body in
+        ["call commits()", "call between_them()", "do 'begin rollback; end'", "execute 'call commits()'"]
+    {
+        for clause in ["security definer", "set search_path = public"] {
+            let head = format!("create or replace procedure p() {clause} language plpgsql");
+            run(&mut root, &format!("{head} as $$ begin {body}; end $$")).await;
+            assert!(run_block(&mut root, "call p()").await.contains("ERROR 2D000"), "{clause}: {body}");
+        }
+    }
+    run(&mut root, "create procedure in_sql() language sql as 'call commits()'").await;
+    assert!(run_block(&mut root, "call in_sql()").await.contains("ERROR 2D000"));
+}
+
+#[tokio::test]
+async fn the_definition_of_a_function_has_its_search_path() {
+    let (_world, mut root, _) = world().await;
+    for path in ["app, pg_temp", r#""$user", "It's", "a, b""#, "''"] {
+        run(
+            &mut root,
+            &format!("create or replace function f() returns int set search_path = {path} return 1"),
+        )
+        .await;
+        let config = "select proconfig from pg_proc where proname = 'f'";
+        let before = value(&mut root, config).await;
+        run(&mut root, "do $$ begin execute pg_get_functiondef('f'::regproc); end $$").await;
+        assert_eq!(value(&mut root, config).await, before);
+    }
+}

@@ -110,6 +110,8 @@ impl Authority {
         let (role, attributes) = match roles.named(name) {
             Some(role) => (role.id, role.attributes),
             None if is_unlisted => (RoleId::of_name(name), Attributes::ALL),
+            // A renamed role keeps the id of its former name, which must not lead to its privileges.
+            None if roles.get(RoleId::of_name(name)).is_some() => (RoleId::of_name(""), Attributes::PLAIN),
             None => (RoleId::of_name(name), Attributes::PLAIN),
         };
         let mut inherited = roles.closure(role, true);

@@ -28,7 +28,7 @@ pub(super) struct Role {
     name: String,
     /// The name has no role, and all privileges.
     #[prost(bool, tag = "3")]
-    is_unlisted: bool,
+    pub(super) is_unlisted: bool,
 }
 
 impl Role {

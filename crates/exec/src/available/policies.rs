@@ -113,7 +113,12 @@ impl Guard {
         let reads = author.reads || author.has_used(Privileges::INSERT);
         let plan = with_context(stmt, |ctx| {
             plan_policies(
-                &PlanContext { user, session_user: &meridian_datum::Observed::new(login), ..ctx.clone() },
+                &PlanContext {
+                    user,
+                    is_unlisted: author.user.is_unlisted,
+                    session_user: &meridian_datum::Observed::new(login),
+                    ..ctx.clone()
+                },
                 table,
                 view_owner,
                 command,

@@ -259,6 +259,8 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         snapshot: &stmt.catalog,
         database: stmt.session.database(),
         user: &stmt.session.user(),
+        // Cascades and merges bind a table's definitions as its owner, who may never have been a role.
+        is_unlisted: stmt.session.is_unlisted() || stmt.session.owner().is_some(),
         session_user: &meridian_datum::Observed::new(&*stmt.session.user()),
         row_security: true,
         self_grant: Default::default(),

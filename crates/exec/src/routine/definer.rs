@@ -44,6 +44,10 @@ impl SessionInfo for AsOwner {
         if login == NO_LOGIN { self.user() } else { login }
     }
 
+    fn unlisted_login(&self) -> Option<&str> {
+        self.session.unlisted_login()
+    }
+
     fn search_path(&self) -> Vec<String> {
         self.session.search_path()
     }
@@ -112,10 +116,6 @@ impl SessionView for AsOwner {
 
     fn long_statements(&self) -> Option<&Handle> {
         self.session.long_statements()
-    }
-
-    fn is_unlisted(&self) -> bool {
-        self.session.is_unlisted() && *self.owner.role == *self.session.user()
     }
 
     fn set_setting_as(

@@ -2,7 +2,7 @@
 //! whole here, so they check their arguments and find nothing to do.
 
 use meridian_catalog::objects::RelationRef;
-use meridian_catalog::{AccessMethod, Authority, must_be_owner, objects, relation_name};
+use meridian_catalog::{AccessMethod, must_be_owner, objects, relation_name};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 
 use super::{CatalogFunction, Scope};
@@ -19,9 +19,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         if function == CatalogFunction::CleanPendingList { AccessMethod::Gin } else { AccessMethod::Brin };
     match objects::relation(scope.snapshot, oid) {
         Some(RelationRef::Index(table, index)) if index.method == method => {
-            if !Authority::of(scope.snapshot, &scope.session.user(), scope.session.database(), true)
-                .is(&table.owner)
-            {
+            if !scope.authority().is(&table.owner) {
                 return Err(must_be_owner("index", &index.name));
             }
             Ok(if function == CatalogFunction::Desummarize { Datum::from("") } else { Datum::Int(0) })

@@ -59,6 +59,14 @@ pub(crate) struct Scope<'a> {
     pub(crate) session: &'a dyn SessionInfo,
 }
 
+impl Scope<'_> {
+    /// The privileges of the current role.
+    pub(crate) fn authority(self) -> meridian_catalog::Authority {
+        let Scope { snapshot, session } = self;
+        meridian_catalog::Authority::of(snapshot, &session.user(), session.database(), session.is_unlisted())
+    }
+}
+
 /// A stored text as clients see it: relations have their names of the moment.
 pub(crate) fn shown_text<'t>(
     text: &'t str,

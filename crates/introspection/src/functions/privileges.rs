@@ -46,7 +46,7 @@ fn authority(role: Option<&Datum>, scope: Scope<'_>) -> Result<Authority> {
     let session = scope.session;
     let of = |name: &str| Authority::of(scope.snapshot, name, session.database(), true);
     match role {
-        None => Ok(of(&session.user())),
+        None => Ok(scope.authority()),
         Some(Datum::Int(oid)) => {
             let name = role_name(scope, *oid as u32);
             Ok(name.map_or_else(|| Authority::of(scope.snapshot, "", "", false), |name| of(&name)))
@@ -181,7 +181,14 @@ fn named_object(
         Datum::Int(oid) => *oid as u32,
         name => {
             let (name, path) = (name.as_str().unwrap_or_default(), session.search_path());
-            super::reg::parse_reg(snapshot, session.database(), &path, &session.user(), name, reg)?
+            super::reg::parse_reg(
+                snapshot,
+                session.database(),
+                &path,
+                (&session.user(), session.is_unlisted()),
+                name,
+                reg,
+            )?
         }
     };
     // An array has the privileges of its elements' type.

@@ -20,6 +20,7 @@ pub(super) struct Names<'a> {
     database: &'a str,
     search_path: &'a [String],
     user: &'a str,
+    is_unlisted: bool,
     version: PostgresVersion,
 }
 
@@ -31,12 +32,12 @@ pub fn parse_reg(
     snapshot: &CatalogSnapshot,
     database: &str,
     search_path: &[String],
-    user: &str,
+    (user, is_unlisted): (&str, bool),
     text: &str,
     to: &DataType,
 ) -> Result<u32> {
     // A constant in a stored definition must be found under either version.
-    let names = Names { snapshot, database, search_path, user, version: PostgresVersion::V18 };
+    let names = Names { snapshot, database, search_path, user, is_unlisted, version: PostgresVersion::V18 };
     names.parse(text, to)?.ok_or_else(|| names.missing(text, to))
 }
 
@@ -225,6 +226,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         database: scope.session.database(),
         search_path: &path,
         user: &user,
+        is_unlisted: scope.session.is_unlisted(),
         version: scope.session.postgres_version(),
     };
     let text = || args[0].as_str().unwrap_or_default();
@@ -389,7 +391,7 @@ impl Names<'_> {
         let name = text.split_once(['(', '[']).map_or(text, |(name, _)| name);
         let parts = split_name(name).unwrap_or_default();
         let [.., schema, _] = parts.as_slice() else { return Ok(()) };
-        let who = meridian_catalog::Authority::of(self.snapshot, self.user, self.database, true);
+        let who = meridian_catalog::Authority::of(self.snapshot, self.user, self.database, self.is_unlisted);
         who.check_schema(self.snapshot, self.database, schema)
     }
 

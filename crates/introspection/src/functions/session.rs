@@ -20,6 +20,15 @@ pub trait SessionInfo {
     /// `session_user`: who logged in.
     fn session_user(&self) -> Cow<'_, str>;
 
+    /// The name under which the client was let in although there was no such role. That name may do everything, as all
+    /// could before there were roles. A name whose role was dropped or renamed since has no privileges.
+    fn unlisted_login(&self) -> Option<&str>;
+
+    /// `true` if `current_user` is the [unlisted login](SessionInfo::unlisted_login).
+    fn is_unlisted(&self) -> bool {
+        self.unlisted_login().is_some_and(|login| login == self.user())
+    }
+
     /// The search path, as set; `$user` is not replaced.
     fn search_path(&self) -> Vec<String>;
 

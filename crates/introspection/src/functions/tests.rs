@@ -213,7 +213,7 @@ fn names_read_back() {
         (DataType::RegNamespace, "pg_catalog", 11),
     ] {
         assert_eq!(
-            parse_reg(&snapshot, "defaultdb", &public.path, "root", text, &ty).unwrap(),
+            parse_reg(&snapshot, "defaultdb", &public.path, ("root", false), text, &ty).unwrap(),
             oid,
             "{text}"
         );

@@ -46,7 +46,7 @@ pub(super) fn is_visible(kind: SearchKind, oid: u32, scope: Scope<'_>) -> Option
         snapshot,
         session.database(),
         &path,
-        &session.user(),
+        (&session.user(), session.is_unlisted()),
         &quote_ident(name),
         &kind.data_type(),
     );

@@ -76,8 +76,15 @@ pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
             let path = scope.session.search_path();
             let (snapshot, session) = (scope.snapshot, scope.session);
             let text = other.as_str().unwrap_or_default();
-            parse_reg(snapshot, session.database(), &path, &session.user(), text, &DataType::RegClass)
-                .map(Some)
+            parse_reg(
+                snapshot,
+                session.database(),
+                &path,
+                (&session.user(), session.is_unlisted()),
+                text,
+                &DataType::RegClass,
+            )
+            .map(Some)
         }
     }
 }

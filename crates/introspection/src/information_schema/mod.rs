@@ -127,7 +127,7 @@ fn schema_of(ctx: Context<'_>, head: &Head) -> Datum {
 }
 
 fn viewer(ctx: Context<'_>) -> Authority {
-    Authority::of(ctx.scope.snapshot, &ctx.scope.session.user(), ctx.scope.session.database(), true)
+    ctx.scope.authority()
 }
 
 /// The standard shows a role only what it has to do with.

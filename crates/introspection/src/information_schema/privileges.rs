@@ -38,8 +38,7 @@ struct Viewer<'a> {
 
 impl<'a> Viewer<'a> {
     fn new(ctx: Context<'a>, table: &VirtualTable) -> Self {
-        let session = ctx.scope.session;
-        let who = Authority::of(ctx.scope.snapshot, &session.user(), session.database(), true);
+        let who = ctx.scope.authority();
         let names = crate::pg_catalog::role_names(ctx.scope);
         let names = names.into_iter().map(|name| (RoleId::of_name(&name), name)).collect();
         Viewer { ctx, who, names, own: table.name.starts_with("role_") }
@@ -320,7 +319,7 @@ pub(crate) fn applicable_roles(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) -> Rows {
     let at = |name: &str| table.columns.iter().position(|c| c.name == name);
     let session = ctx.scope.session;
-    let who = Authority::of(ctx.scope.snapshot, &session.user(), session.database(), true);
+    let who = ctx.scope.authority();
     let (Some(schema), Some(name)) = (at("table_schema"), at("table_name")) else { return rows };
     if who.is_superuser() {
         return rows;

@@ -349,7 +349,7 @@ pub(crate) fn mentioned_roles(Scope { snapshot, session }: Scope<'_>) -> impl It
         .chain(snapshot.schemas().map(|s| &s.owner))
         .chain(snapshot.tables().map(|t| &t.owner))
         .chain(snapshot.objects().map(|o| &o.head().owner));
-    [session.session_user(), session.user()].into_iter().chain(names.map(Cow::from))
+    session.unlisted_login().into_iter().chain(names.map(String::as_str)).map(Cow::from)
 }
 
 /// The role with this oid.

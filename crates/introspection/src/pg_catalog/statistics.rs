@@ -1,7 +1,7 @@
 //! What ANALYZE has found out, or a dump has stated: `pg_stats`, `pg_statistic`, and those of CREATE STATISTICS.
 
 use meridian_catalog::{
-    Authority, ColumnDesc, ColumnId, ColumnStatistics, Object, Part, Privileges, StatisticsDesc, TableDesc,
+    ColumnDesc, ColumnId, ColumnStatistics, Object, Part, Privileges, StatisticsDesc, TableDesc,
     TableStatistics, VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, Dimension, EvalContext, to_text};
@@ -38,13 +38,9 @@ fn lists(column: &ColumnDesc, found: &ColumnStatistics) -> [Datum; 3] {
     ]
 }
 
-fn authority(ctx: Context<'_>) -> Authority {
-    Authority::of(ctx.scope.snapshot, &ctx.scope.session.user(), ctx.scope.session.database(), true)
-}
-
 pub(super) fn pg_stats(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let names = "schemaname tablename attname inherited null_frac avg_width n_distinct correlation";
-    let (snapshot, who, mut rows) = (ctx.scope.snapshot, authority(ctx), Maker::new(table, names));
+    let (snapshot, who, mut rows) = (ctx.scope.snapshot, ctx.scope.authority(), Maker::new(table, names));
     for (t, schema) in ctx.tables() {
         // Common values would tell of rows that policies hide.
         let Some(known) = snapshot.stored_statistics(t.id).filter(|_| !who.is_policed_in(t)) else {
@@ -262,7 +258,7 @@ fn object_names(ctx: Context<'_>, asked: &StatisticsDesc, table: &TableDesc) -> 
 }
 
 pub(super) fn pg_stats_ext(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let (who, mut rows) = (authority(ctx), Maker::new(table, OBJECT_NAMES));
+    let (who, mut rows) = (ctx.scope.authority(), Maker::new(table, OBJECT_NAMES));
     for (asked, t, known) in analyzed(ctx).filter(|(_, t, _)| who.is(&t.owner) && !who.is_policed_in(t)) {
         rows.push(object_names(ctx, asked, t));
         let names =
@@ -282,7 +278,7 @@ pub(super) fn pg_stats_ext(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 
 /// An expression has no statistics of its own, so only its names are filled in.
 pub(super) fn pg_stats_ext_exprs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let (snapshot, who) = (ctx.scope.snapshot, authority(ctx));
+    let (snapshot, who) = (ctx.scope.snapshot, ctx.scope.authority());
     let mut rows = Maker::new(table, &format!("{OBJECT_NAMES} expr"));
     for asked in objects(ctx) {
         let Some(t) = snapshot.table(asked.table).filter(|t| who.is(&t.owner)) else { continue };

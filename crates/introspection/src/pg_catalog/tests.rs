@@ -121,7 +121,7 @@ fn identity_generators() {
     assert_eq!(select("pg_sequence", columns, 20), [format!("1 1 {} 1 1 false {oid}", i64::MAX)]);
     let class = |text: &str| {
         let path = ["public".to_owned()];
-        crate::parse_reg(&snapshot(), "defaultdb", &path, "root", text, &DataType::RegClass).ok()
+        crate::parse_reg(&snapshot(), "defaultdb", &path, ("root", false), text, &DataType::RegClass).ok()
     };
     assert_eq!(class("app.customers_id_seq").map(i64::from), Some(oid));
     assert_eq!(class("customers_id_seq"), None, "its schema is not on the path");

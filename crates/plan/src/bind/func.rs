@@ -458,7 +458,7 @@ impl Resolver<'_> {
             self.ctx.snapshot,
             self.ctx.database,
             self.ctx.search_path,
-            self.ctx.user,
+            (self.ctx.user, self.ctx.is_unlisted),
             text,
             to,
         )

@@ -68,8 +68,7 @@ impl Binder<'_> {
         if !table.notes.security.enabled || is_exempt {
             return Ok(None);
         }
-        let role = self.acting_as.as_deref().unwrap_or(self.ctx.user);
-        let who = Authority::of(self.ctx.snapshot, role, self.ctx.database, true);
+        let who = self.ctx.authority(self.acting_as.as_deref());
         if !who.is_policed_in(table) {
             return Ok(None);
         }

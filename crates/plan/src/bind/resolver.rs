@@ -197,7 +197,7 @@ impl<'a> Resolver<'a> {
 
     /// The privileges of the current role.
     pub(crate) fn authority(&self) -> Authority {
-        Authority::of(self.ctx.snapshot, self.ctx.user, self.ctx.database, true)
+        self.ctx.authority(None)
     }
 }
 

@@ -1,6 +1,6 @@
 //! LOCK of a view, which locks the tables that the view reads.
 
-use meridian_catalog::{Authority, Object, Part, Privileges, Relation, TableId, TableRef, permission_denied};
+use meridian_catalog::{Object, Part, Privileges, Relation, TableId, TableRef, permission_denied};
 use meridian_datum::Result;
 
 use super::Binder;
@@ -32,8 +32,7 @@ impl Binder<'_> {
                     (_, Some(Object::View(view))) => ("view", &view.head.name),
                     _ => continue,
                 };
-            let role = access.owner.as_deref().unwrap_or(self.ctx.user);
-            let who = Authority::of(snapshot, role, self.ctx.database, true);
+            let who = self.ctx.authority(access.owner.as_deref());
             if who.may(snapshot, access.object, Part::Whole).common(enough).is_empty() {
                 return Err(permission_denied(kind, name));
             }

@@ -342,6 +342,7 @@ impl Fixture {
             snapshot: &self.snapshot,
             database: "defaultdb",
             user: "root",
+            is_unlisted: true,
             session_user: &LOGIN,
             row_security: true,
             self_grant: Default::default(),

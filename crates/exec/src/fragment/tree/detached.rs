@@ -53,6 +53,10 @@ impl SessionInfo for Detached {
         absent()
     }
 
+    fn unlisted_login(&self) -> Option<&str> {
+        absent()
+    }
+
     fn search_path(&self) -> Vec<String> {
         absent()
     }
