@@ -279,6 +279,7 @@ impl<'a> Conditions<'a> {
             snapshot: &statement.catalog,
             database: &services.job_session.database,
             user: &services.job_session.user,
+            is_unlisted: !services.job_session.is_listed,
             session_user: &meridian_datum::Observed::new(&*services.job_session.user),
             row_security: true,
             self_grant: Default::default(),
@@ -295,7 +296,7 @@ impl<'a> Conditions<'a> {
             steering: Default::default(),
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);
-        let who = meridian_catalog::Authority::of(ctx.snapshot, ctx.user, ctx.database, true);
+        let who = meridian_catalog::Authority::of(ctx.snapshot, ctx.user, ctx.database, ctx.is_unlisted);
         let check =
             |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, &who, table, &c.expr)?));
         let keys: Vec<u32> = transition

@@ -39,7 +39,9 @@ impl DdlServices {
         for element in elements {
             self.cancel.check()?;
             let planned = self.context.plan(&catalog, &self.job_session.database, |ctx| {
-                plan_statement(&PlanContext { user: &self.owner, search_path: &search_path, ..ctx }, element)
+                // An owner that is no role has never been one.
+                let (user, is_unlisted) = (&*self.owner, true);
+                plan_statement(&PlanContext { user, is_unlisted, search_path: &search_path, ..ctx }, element)
             });
             let planned = Arc::new(planned?);
             let StatementPlan::Ddl(ddl) = &planned.plan else {
@@ -50,8 +52,7 @@ impl DdlServices {
             }
             outcome.notices.extend(planned.notices.iter().map(|notice| notice.message.clone()));
             outcome.guarded.extend(planned.guarded_tables(&catalog));
-            let step =
-                self.statement(statement.txn.clone(), catalog.clone(), &planned).deferring_to(statement);
+            let step = self.step_of(statement, catalog.clone(), &planned);
             outcome.absorb(self.run_in_transaction(ddl, &step, committed).await?, &mut catalog);
         }
         Ok(())

@@ -40,7 +40,8 @@ impl Secured<'_> {
         let owner = roles.id_of(self.owner);
         let kind = if part == Part::Whole { self.kind } else { Securable::Column };
         let mut list = kind.default_list(owner);
-        // Everybody finds what is in this schema, as in PostgreSQL.
+        // Everybody may use the schema that a database is made with, as in PostgreSQL. A schema that gets or loses this
+        // name later has a stored list.
         if self.kind == Securable::Schema && self.name == "public" {
             let everybody = super::Grant {
                 to: RoleId::PUBLIC,
@@ -109,6 +110,8 @@ impl Authority {
         let (role, attributes) = match roles.named(name) {
             Some(role) => (role.id, role.attributes),
             None if is_unlisted => (RoleId::of_name(name), Attributes::ALL),
+            // A renamed role keeps the id of its former name, which must not lead to its privileges.
+            None if roles.get(RoleId::of_name(name)).is_some() => (RoleId::of_name(""), Attributes::PLAIN),
             None => (RoleId::of_name(name), Attributes::PLAIN),
         };
         let mut inherited = roles.closure(role, true);

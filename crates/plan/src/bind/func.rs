@@ -458,11 +458,12 @@ impl Resolver<'_> {
             self.ctx.snapshot,
             self.ctx.database,
             self.ctx.search_path,
-            self.ctx.user,
+            (self.ctx.user, self.ctx.is_unlisted),
             text,
             to,
         )
         .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
+        .inspect(|oid| self.note_named(meridian_catalog::ObjectId(*oid)))
         .map(|oid| meridian_datum::plain::text_search::naming(oid, to))
     }
 }

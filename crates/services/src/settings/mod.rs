@@ -10,7 +10,6 @@
 pub mod available;
 mod handle;
 mod layers;
-pub mod list;
 mod listing;
 pub mod network;
 mod options;
@@ -355,8 +354,8 @@ impl Settings {
             None => return Err(unknown(name)),
         };
         if key == "session_authorization" {
-            // The new user of the session begins without a role.
-            self.set("role", Some("none"), is_local)?;
+            // Another user begins without a role. A reset goes back to the role that the login began with.
+            self.set("role", value.and(Some("none")), is_local)?;
         }
         let (is_path, is_decoded) =
             (key == "search_path", table::find(&key).is_some() || key.starts_with("plpgsql."));
@@ -387,7 +386,7 @@ impl Settings {
         // Functions set these in each call, so the other settings are not decoded again.
         self.generation += 1;
         if is_path {
-            let path = list::split(&self.value("search_path")).unwrap_or_default();
+            let path = meridian_catalog::split_names(&self.value("search_path")).unwrap_or_default();
             let effective = Arc::make_mut(&mut self.effective);
             std::mem::take(&mut effective.is_outdated).store(true, Ordering::Release);
             Arc::make_mut(&mut effective.profile).search_path = path.into();
