@@ -83,7 +83,7 @@ spec:
       terminationGracePeriodSeconds: 120
       containers:
         - name: meridian
-          image: meridian:0.5.0
+          image: meridian:0.6.0
           args:
             - start
             - --data=/var/lib/meridian/node

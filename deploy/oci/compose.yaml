@@ -3,7 +3,7 @@
 #   deploy/oci/build && docker compose -f deploy/oci/compose.yaml up -d
 #   psql postgresql://root@127.0.0.1:15432/defaultdb        (also 15433 and 15434; the console is at http://127.0.0.1:18080)
 x-node: &node
-  image: meridian:0.5.0
+  image: meridian:0.6.0
   # A node that stops gives pools this time to leave, and open transactions 45 s more: docs/operate/load-balancing.md.
   environment: {MERIDIAN_DRAIN_ON_STOP: 45s}
   stop_grace_period: 120s

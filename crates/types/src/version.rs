@@ -88,8 +88,6 @@ pub enum Gate {
     Replication5,
     /// Families of tables: their keys, spans of one member, and the log entry that removes one. GLOBAL tables on every node.
     Families,
-    /// The additions of version 6 to the language and the catalog.
-    Sql6,
     /// The additions of version 6 to the shards' records, and to the messages between nodes.
     Replication6,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
@@ -99,7 +97,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 25] = [
+    pub const ALL: [Gate; 24] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -122,7 +120,6 @@ impl Gate {
         Gate::Operations5,
         Gate::Replication5,
         Gate::Families,
-        Gate::Sql6,
         Gate::Replication6,
         Gate::Rehearsal,
     ];
@@ -148,7 +145,7 @@ impl Gate {
             | Gate::Sql4
             | Gate::Operations4 => 4,
             Gate::Sql5 | Gate::Migrations5 | Gate::Operations5 | Gate::Replication5 | Gate::Families => 5,
-            Gate::Sql6 | Gate::Replication6 => 6,
+            Gate::Replication6 => 6,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -275,7 +272,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
