@@ -52,8 +52,9 @@ slt: T = $(F)
 slt: t
 
 # Unit tests, SQL files and a few seeds. A phase that has passed on the same inputs runs again only with AGAIN=1.
+TIERS := quick
 test: setup
-	@$(PHASE) "make test" $(TESTS) tiers quick
+	@$(PHASE) "make test" $(TESTS) tiers $(TIERS)
 
 # Also the faults of real processes, the planted bugs and all seeds.
 test-all: setup
@@ -69,6 +70,7 @@ chaos: release
 	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --exclude meridian-sim-planted --test sessions random_backups
 	for route in template extended limited pipelined prepared; do MERIDIAN_ROUTE=$$route $(CARGO) test --release $(CRATES) \
 		--exclude meridian-sim-planted --test processes -- sql_files_answer isolation_anomalies levels:: || exit; done
+	MERIDIAN_MODEL_SECONDS=1800 $(CARGO) test --release --locked -p meridian-storage-rocksdb --lib agrees_with_a_model
 	$(CARGO) build --release $(CRATES) --bin chaos --bin differential --bin slt
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
