@@ -91,8 +91,10 @@ fn plan(replicas: &Replicas, lost: &[NodeId]) -> Plan {
         let members = Membership::new(shard.replicas.iter().copied());
         if !members.has_quorum(|node| !lost.contains(&node)) {
             let here = || replicas.iter().filter(|(_, status)| status.descriptor.group == shard.group);
-            let voter =
-                here().filter(|(node, _)| members.is_voter(*node)).max_by_key(|(_, status)| status.committed);
+            // An odd replica still accepts entries, but refuses to survive.
+            let voter = here()
+                .filter(|(node, _)| members.is_voter(*node))
+                .max_by_key(|(_, status)| (!status.is_distrusted, status.committed));
             // Its survivors have missed a split, and would serve keys that another shard has.
             let is_behind = shards.get(at + 1).is_some_and(|next| next.span.overlaps(&shard.span));
             let Some((voter, _)) = voter.filter(|_| !is_behind) else { continue };
@@ -375,10 +377,20 @@ mod tests {
             prepared: 0,
             lock_holders: 0,
             lock_waiters: 0,
+            is_distrusted: false,
             bytes: 0,
             work: Default::default(),
         };
         (NodeId::new(node), status)
+    }
+
+    #[test]
+    fn the_plan_prefers_a_sound_voter_to_an_odd_one_that_knows_more() {
+        let mut replicas: Vec<_> = [(1, 40), (2, 44)]
+            .map(|(node, slot)| replica(node, (1, 1), Span::ALL, &[1, 2, 7, 8, 9], slot))
+            .into();
+        replicas[1].1.is_distrusted = true;
+        assert_eq!(plan(&replicas, &[7, 8, 9].map(NodeId::new)).rescues[0].voter, NodeId::new(1));
     }
 
     #[test]

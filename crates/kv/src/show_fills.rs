@@ -69,7 +69,9 @@ impl Core {
     async fn commit_nothing(&self, id: TxnId, shard: &Shard, span: &Span) -> Result<Timestamp, Failure> {
         // A chunk must lock something. Borders are often rows, and the key behind one seldom is, so few writers wait.
         let behind = span.start.next();
-        let lock = Span::point(if span.encloses(behind.as_bytes()) { &behind } else { &span.start });
+        let key = if span.encloses(behind.as_bytes()) { &behind } else { &span.start };
+        // With the span's member, so that the locks of a family's other tables are not in the way.
+        let lock = span.between(key.clone(), Some(key.next()));
         let txn = TxnRef { id, registration: None };
         let stage = || Request::Stage { txn, chunk: 0, lock: lock.clone(), writes: Vec::new() };
         let txn = match self.ask(shard, &mut Tries::new(), Resend::Always, &stage).await? {

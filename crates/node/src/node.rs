@@ -137,6 +137,8 @@ impl Node {
                 (core.replica.is_removed(), core.replica.descriptor().clone())
             };
             if is_removed {
+                // The node may have stopped between a scrub's verdict and its removal (I-13).
+                inner.disk.keep_odd_rows(group, &|| false)?;
                 inner.replicas.erase(group, &descriptor.span, descriptor.generation)?;
             } else {
                 inner.replicas.insert(inner, &cell);

@@ -84,6 +84,7 @@ mod tests {
             prepared: 0,
             lock_holders: 0,
             lock_waiters: 0,
+            is_distrusted: false,
             bytes,
             work: Default::default(),
         };

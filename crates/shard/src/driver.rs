@@ -370,6 +370,8 @@ pub struct ReplicaStatus {
     pub lock_holders: usize,
     /// Requests that wait for a lock.
     pub lock_waiters: usize,
+    /// Its rows are odd or damaged, and it waits for a snapshot. Nodes of version 5 do not say so.
+    pub is_distrusted: bool,
     /// Approximate size on this node's disk. The node fills it in.
     pub bytes: u64,
     /// The leader's request load. The node fills it in.

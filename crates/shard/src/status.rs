@@ -25,6 +25,7 @@ impl Replica {
             prepared: self.state.prepared.len(),
             lock_holders: locks.map_or(0, meridian_locks::LockTable::holder_count),
             lock_waiters: locks.map_or(0, meridian_locks::LockTable::waiter_count),
+            is_distrusted: self.is_distrusted,
             bytes: 0,
             work: Default::default(),
         }

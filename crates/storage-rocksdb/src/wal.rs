@@ -10,7 +10,7 @@
 //! | a table file has a later change, or a flush has closed the file | both |
 //! | a later record exists | one that syncs every write, and so begins a record only when the one before is durable |
 //!
-//! Invariant: RocksDB replays the chain and nothing else, because the files are cut to it first. Behind it may be the
+//! Invariant (I-12): RocksDB replays the chain and nothing else, because the files are cut to it first. Behind it may be the
 //! earlier contents of a recycled file (module `seal`), or writes that a loss of power has spared after a gap.
 
 use std::fs;

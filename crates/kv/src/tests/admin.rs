@@ -70,6 +70,7 @@ impl NodeAdmin for Nodes {
                 prepared: 0,
                 lock_holders: 0,
                 lock_waiters: 0,
+                is_distrusted: false,
                 bytes: 0,
                 work: Default::default(),
             }

@@ -35,6 +35,7 @@ pub(super) fn led_by_one(voters: &[u32]) -> Vec<ReplicaStatus> {
         prepared: 0,
         lock_holders: 0,
         lock_waiters: 0,
+        is_distrusted: false,
         bytes: 0,
         work: Default::default(),
     };

@@ -7,7 +7,7 @@
 //! The mark lies among the group's state, so it goes in one batch with the rows. The copy lies among the node's own
 //! records in the data engine, which encrypts it like all rows (K-2).
 //!
-//! Invariant: no snapshot or removal erases the rows of a group that has a pending copy. The minority may be right.
+//! Invariant (I-13): no snapshot or removal erases the rows of a group that has a pending copy. The minority may be right.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -209,6 +209,8 @@ fn put_in_place(
         for row in decode_rows(cursor.value()).ok_or_else(|| corrupt(cursor.key()))? {
             match family_of(row.family).ok_or_else(|| corrupt(cursor.key()))? {
                 Family::Data => versions.push(row, engine, write)?,
+                // Release 0.5 sends its own mark along, which could come back to its node.
+                Family::State if erase.iter().any(|(group, _)| row.key == local::odd(*group)) => {}
                 Family::State if erase.iter().any(|(group, _)| row.key == local::descriptor(*group)) => {
                     last.put(Family::State, row.key, row.value);
                 }

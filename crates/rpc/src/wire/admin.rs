@@ -227,6 +227,7 @@ impl From<ReplicaStatus> for proto::Replica {
             is_overloaded: r.work.is_overloaded,
             is_shared: r.work.is_shared,
             is_loading: r.work.is_loading,
+            is_distrusted: r.is_distrusted,
             split_at: r.work.split_at.map(Key::into_bytes),
             shape: r.work.shape.map(|shape| {
                 let (kind, key) = match shape {
@@ -270,6 +271,7 @@ impl TryFrom<proto::Replica> for ReplicaStatus {
             prepared: count(r.prepared, "replica.prepared")?,
             lock_holders: count(r.lock_holders, "replica.lock_holders")?,
             lock_waiters: count(r.lock_waiters, "replica.lock_waiters")?,
+            is_distrusted: r.is_distrusted,
             bytes: r.bytes,
             work: ShardWork {
                 reads: r.reads,

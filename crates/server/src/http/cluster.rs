@@ -115,6 +115,7 @@ fn without_replica(shard: &ShardDescriptor) -> ReplicaStatus {
         prepared: 0,
         lock_holders: 0,
         lock_waiters: 0,
+        is_distrusted: false,
         bytes: 0,
         work: Default::default(),
     }
