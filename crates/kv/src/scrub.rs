@@ -249,15 +249,16 @@ impl ClusterAdmin {
                 return Ok(());
             };
             *has_differed = true;
-            let odd = odd_ones(&digests);
+            let mut odd = odd_ones(&digests);
+            // A verdict is stored, so one against all voters would stop the shard for good.
+            if shard.replicas.iter().all(|(node, kind)| *kind != MemberKind::Voter || odd.contains(node)) {
+                odd.clear();
+            }
             let start = meridian_keys::Pretty(keys.start.as_bytes()).to_string();
             tracing::error!(group = group.get(), start, ?odd, "the replicas of a shard differ");
             (info.found, info.keys, info.odd) = (Some(pass.at), Some(keys), odd.clone());
-            // A verdict is stored, so one against all voters would stop the shard for good.
-            let has_source =
-                shard.replicas.iter().any(|(node, kind)| *kind == MemberKind::Voter && !odd.contains(node));
             // More rounds than replicas would copy rows from one that is wrong itself.
-            let is_mendable = has_source && !odd.is_empty() && rebuilt < shard.replicas.len();
+            let is_mendable = !odd.is_empty() && rebuilt < shard.replicas.len();
             if is_mendable {
                 self.rebuild(shard, &odd).await?;
                 rebuilt += 1;
