@@ -80,7 +80,8 @@ impl Binder<'_> {
                     match super::expr::strip_nested(e) {
                         ast::Expr::Identifier(name) => self.want_column(row, name, scope, &mut wanted)?,
                         other => {
-                            let mut cx = Cx::new(scope, Clause::IndexExpression);
+                            let mut cx =
+                                Cx { is_of_statement: true, ..Cx::new(scope, Clause::IndexExpression) };
                             let mut bound = self.typed_expr(other, &mut cx)?;
                             crate::collated::unlabel(&mut bound);
                             wanted.expressions.push(bound);
@@ -89,7 +90,8 @@ impl Binder<'_> {
                 }
                 if let Some(e) = &target.predicate {
                     // PostgreSQL asks no boolean of it.
-                    let condition = self.typed_expr(e, &mut Cx::new(scope, Clause::IndexPredicate))?;
+                    let mut cx = Cx { is_of_statement: true, ..Cx::new(scope, Clause::IndexPredicate) };
+                    let condition = self.typed_expr(e, &mut cx)?;
                     wanted.conds = match condition {
                         Expr::And(parts) => parts,
                         single => vec![single],

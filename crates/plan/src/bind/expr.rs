@@ -97,11 +97,21 @@ pub(crate) struct Cx<'c, 's> {
     pub(crate) functions: Option<&'c mut SetFunctions>,
     /// The name of an enclosing construct that forbids set-returning functions.
     pub(crate) refuses_sets: Option<&'static str>,
+    /// A statement has written the expression to name a definition, as in ON CONFLICT. So it may have parameters.
+    pub(crate) is_of_statement: bool,
 }
 
 impl<'c, 's> Cx<'c, 's> {
     pub(crate) fn new(scope: &'c Scope<'s>, clause: Clause) -> Self {
-        Cx { scope, clause, aggregates: None, windows: None, functions: None, refuses_sets: None }
+        Cx {
+            scope,
+            clause,
+            aggregates: None,
+            windows: None,
+            functions: None,
+            refuses_sets: None,
+            is_of_statement: false,
+        }
     }
 }
 
@@ -141,7 +151,7 @@ impl Binder<'_> {
                 }
             }
             A::Value(v) => match &v.value {
-                ast::Value::Placeholder(text) if cx.clause.is_of_schema() => {
+                ast::Value::Placeholder(text) if cx.clause.is_of_schema() && !cx.is_of_statement => {
                     Err(super::params::undefined(text, position(e)))
                 }
                 _ => self.literal(v),

@@ -87,7 +87,9 @@ impl<'a> BodyNames<'a> {
 
     /// `true` if running an object's code within this body gives its owner no further privileges.
     pub(crate) fn trusts(&self, ctx: &PlanContext<'_>, object: &Head) -> bool {
-        object.owner == ctx.user
+        // A session that runs with its own privileges has none to lend.
+        (!self.routine.is_definer && ctx.user == **ctx.session_user)
+            || object.owner == ctx.user
             || object.owner == self.routine.head.owner
             || Authority::of(ctx.snapshot, &object.owner, ctx.database, true).is_superuser()
     }
