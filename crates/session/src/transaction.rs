@@ -293,7 +293,7 @@ impl Client {
             Some(temporary) => temporary.beside(kv),
             None => kv,
         });
-        txn.mark_earlier_savepoints();
+        txn.mark_earlier_savepoints(self.shared.server.cluster.weakest_isolation());
         txn.begin_guards((&self.shared.kv, &self.view.notices));
         self.note_tentative_reads(txn);
         Ok(())

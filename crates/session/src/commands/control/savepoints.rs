@@ -2,6 +2,7 @@
 
 use meridian_datum::SqlError;
 use meridian_kv_api::Reads;
+use meridian_plan::session::Isolation;
 
 use super::only_in_block;
 use crate::client::Client;
@@ -14,9 +15,11 @@ impl Txn {
     /// Gives the savepoints from before the store's transaction a mark at its start, so that a rollback to them undoes
     /// only writes, and keeps the snapshot and the reads. READ COMMITTED needs neither. Its savepoints get no mark, and a
     /// rollback to them ends the store's transaction, which frees the locks as in PostgreSQL.
-    pub(crate) fn mark_earlier_savepoints(&mut self) {
+    pub(crate) fn mark_earlier_savepoints(&mut self, weakest: Isolation) {
+        // By the level, and not by the attempt's way of reading, which a retry changes.
+        let is_weak = self.modes.pinned.is_none() && self.modes.reads(weakest) == Reads::Statement;
         let attempt = &mut self.attempt;
-        let keeps_reads = attempt.kv_read_only || attempt.reads != Reads::Statement;
+        let keeps_reads = attempt.kv_read_only || !is_weak;
         for (_, mark) in &mut attempt.savepoints {
             mark.kv = attempt.kv.as_ref().filter(|_| keeps_reads).map(|kv| kv.savepoint());
         }
