@@ -12,13 +12,11 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use crate::admin_client::ERROR_FIELD;
-
 /// The field of a request that names its addressee.
 const FIELD: &str = "meridian-to";
 
-/// The name of a refusal in [`ERROR_FIELD`].
-const REFUSAL: &str = "other-node";
+/// The field that marks a refusal.
+const REFUSAL: &str = "meridian-other-node";
 
 /// A member of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,11 +60,11 @@ pub(crate) fn refusal(headers: &HeaderMap, me: Option<Addressee>) -> Option<Stat
     }
     // To the caller, its addressee is out of reach.
     let mut status = Status::unavailable("another node answers at this address");
-    status.metadata_mut().insert(ERROR_FIELD, MetadataValue::from_static(REFUSAL));
+    status.metadata_mut().insert(REFUSAL, MetadataValue::from_static("1"));
     Some(status)
 }
 
 /// True for the fields of a [`refusal`].
 pub(crate) fn is_refusal(fields: &MetadataMap) -> bool {
-    fields.get(ERROR_FIELD).is_some_and(|name| name.as_bytes() == REFUSAL.as_bytes())
+    fields.contains_key(REFUSAL)
 }
