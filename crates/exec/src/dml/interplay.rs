@@ -5,7 +5,9 @@
 //! triggers write. Batches and held-back writes give the same answers unless such code names the statement's tables,
 //! so only then does a statement pay for rows one by one and for before-images.
 
-use meridian_catalog::{Object, ObjectId, ROUTINE_MARK, Returns, RoutineVolatility, TableId, TriggerTime};
+use meridian_catalog::{
+    Object, ObjectId, ROUTINE_MARK, Returns, RoutineVolatility, TableId, TableRef, TriggerTime,
+};
 use meridian_datum::Result;
 use meridian_plan::modify::{Modify, ModifyAction};
 use meridian_plan::{Accesses, Plan, StatementPlan, Stride};
@@ -42,6 +44,12 @@ fn written_tables(stmt: &Statement, plan: &Modify) -> Vec<TableId> {
     above.chain(below).chain(parents).chain([plan.table.id]).collect()
 }
 
+/// The written tables that may have triggers, which are among the reasons for `has_keys`.
+fn tables_with_triggers(plan: &Modify) -> impl Iterator<Item = &TableRef> {
+    let leaves = plan.routing.iter().flat_map(|routing| &routing.leaves).filter(|leaf| leaf.write.has_keys);
+    leaves.map(|leaf| &leaf.write.table).chain([&plan.table])
+}
+
 impl Interplay {
     pub(crate) fn of(stmt: &Statement, plan: &Modify) -> Interplay {
         let (catalog, uses) = (&stmt.catalog, &stmt.planned.uses);
@@ -57,10 +65,7 @@ impl Interplay {
         let writes_through = volatile().any(uses_written);
         let is_row_by_row = writes_through || stmt.planned.stride == Stride::WrittenRows;
         let mut interplay = Interplay { is_row_by_row, writes_through, hides_nested_writes: false };
-        // Triggers are among the reasons for `has_keys`.
-        let leaves =
-            plan.routing.iter().flat_map(|routing| &routing.leaves).filter(|leaf| leaf.write.has_keys);
-        for table in leaves.map(|leaf| &leaf.write.table).chain([&plan.table]) {
+        for table in tables_with_triggers(plan) {
             for trigger in catalog.triggers(table).iter() {
                 let Some((volatility, _)) = volatility(trigger.function) else { continue };
                 if trigger.is_of_rows && trigger.time == TriggerTime::Before {
@@ -130,8 +135,7 @@ impl Target<'_> {
             Some(Object::Routine(routine)) => routine.returns != Returns::Trigger,
             _ => false,
         };
-        let leaves = self.plan.routing.iter().flat_map(|routing| &routing.leaves);
-        let mut tables = leaves.map(|leaf| &leaf.write.table).chain([&self.plan.table]);
+        let mut tables = tables_with_triggers(self.plan);
         uses.iter().copied().filter(is_function).any(writes)
             || tables.any(|written| {
                 catalog.triggers(written).iter().filter(|trigger| trigger.is_of_rows).any(|trigger| {
