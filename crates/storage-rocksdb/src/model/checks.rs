@@ -79,7 +79,8 @@ pub(super) fn nothing_is_left(engine: &RocksEngine, rows: &Rows) -> Result<(), S
     // Another compaction could carry markers past this one.
     tuning::pause_compactions(engine, true);
     tuning::await_compactions(engine);
-    engine.reclaim(Family::Data, &Span::ALL);
+    // The first may write range deletions into an upper level, and then only move that file down.
+    (0..2).for_each(|_| engine.reclaim(Family::Data, &Span::ALL));
     let files = engine.db().live_files().unwrap();
     let of_rows = files.iter().filter(|file| file.column_family_name == Family::Data.name());
     let entries = of_rows.map(|file| file.num_entries).sum::<u64>();
