@@ -22,7 +22,7 @@ use crate::{STEPS_BEFORE_SEEK, split, split_stored};
 /// deleted one by one.
 pub const TOMBSTONES_PER_SAMPLE: usize = 127;
 
-/// What a search may take for granted.
+/// The bounds that the caller of a search guarantees.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
     /// Nothing is read below it. No version at or below it is hidden, or will be erased apart from its whole row.
@@ -44,7 +44,7 @@ impl Pending {
     /// Nothing will expire.
     pub const NOTHING: Pending = Pending { overwrite: Timestamp::MAX, tombstone: Timestamp::MAX };
 
-    /// What is pending in either of two spans.
+    /// The earlier bounds of two spans.
     #[must_use]
     pub fn union(self, other: Pending) -> Pending {
         Pending {
@@ -72,7 +72,7 @@ pub struct Expired {
     pub kept_bytes: usize,
     /// The rows that were looked at.
     pub rows: usize,
-    /// What stays for a later search.
+    /// The bounds at which a later search is due.
     pub pending: Pending,
     /// The prefixes of a sample of the rows whose tombstones have to stay.
     pub sample: Vec<Key>,

@@ -37,7 +37,7 @@ impl Bench {
         Bench { folder: root.join("engine"), root, options }
     }
 
-    /// What `kill -9` would leave at this moment.
+    /// The files that `kill -9` would leave at this moment.
     fn image(&self) -> Image {
         let entries = fs::read_dir(&self.folder).unwrap().map(Result::unwrap);
         // This skips folders, and obsolete files that have just been deleted.

@@ -54,7 +54,7 @@ fn first_bad(manifest: &[u8], synced: Option<u64>) -> Option<usize> {
     (!is_unwritten || wrong_bit(rest).is_some() || was_synced()).then_some(offset)
 }
 
-/// What is wrong with the contents of a manifest.
+/// Describes the damage in the contents of a manifest.
 fn flaw(name: &str, manifest: &[u8], reach: Place) -> Option<String> {
     let found = Place { number: number_of(name).unwrap_or(0), length: manifest.len() as u64 };
     match first_bad(manifest, (reach.number == found.number).then_some(reach.length)) {

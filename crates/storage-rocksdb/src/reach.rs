@@ -7,7 +7,7 @@
 //!   sequence number (8) | manifest's number (8) | manifest's length (8) | CRC-32C of these (4)
 //! ```
 //! Invariant: it names only what is durable. So it needs no sync of its own, and any older version of it is true, too.
-//! That includes the one which an earlier release, ignorant of the file, leaves as it is. A missing or damaged file
+//! An earlier release leaves such an older version, since it ignores the file. A missing or damaged file
 //! claims nothing. The numbers are little-endian, and are not encrypted.
 
 use std::fs::{self, File, TryLockError};
@@ -33,7 +33,7 @@ pub(crate) struct Place {
     pub(crate) length: u64,
 }
 
-/// What recovery must find at least.
+/// The positions that a recovery must reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Reach {
     /// RocksDB's sequence number of the last change.

@@ -1,4 +1,4 @@
-//! What a node stores of a replica that a scrub has found odd: a mark, and a copy of its rows.
+//! The mark of a replica that a scrub has found odd, and the copy of its rows.
 //!
 //! ```text
 //!   verdict --> mark, and a pending copy --> chunks --> complete copy --> snapshot or removal: rows and mark go

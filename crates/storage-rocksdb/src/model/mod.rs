@@ -26,7 +26,7 @@ use crate::{Options, RocksEngine, SharedCache};
 const LIVES: usize = 3;
 const STEPS_PER_LIFE: usize = 120;
 
-/// What a history may have beside commits, flushes, compactions and vacuums. A seed draws some, since one kind of
+/// An event of a history beside commits, flushes, compactions and vacuums. A seed draws some, since one kind of
 /// erasure often repairs the damage of another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Feature {
