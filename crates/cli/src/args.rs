@@ -42,6 +42,14 @@ pub(crate) struct Cli {
     #[arg(long, env = "MERIDIAN_MEMORY_MB", global = true, value_parser = clap::value_parser!(u32).range(256..))]
     pub(crate) memory_mb: Option<u32>,
 
+    /// For tests: the variants under which the process runs, such as `small,checked`. A release refuses them.
+    #[arg(long, env = "MERIDIAN_VARIANTS", global = true, hide = true)]
+    pub(crate) variants: Option<meridian_tuning::Choice>,
+
+    /// For tests: a file to which the process appends the thresholds that it crosses. A release refuses it.
+    #[arg(long, env = "MERIDIAN_CROSSINGS", global = true, hide = true)]
+    pub(crate) crossings: Option<std::path::PathBuf>,
+
     #[command(subcommand)]
     pub(crate) command: Command,
 }

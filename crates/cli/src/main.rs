@@ -13,6 +13,7 @@ mod logging;
 mod pages;
 mod proof;
 mod sim;
+mod variants;
 mod workload;
 
 use std::process::ExitCode;
@@ -47,6 +48,9 @@ fn main() -> ExitCode {
         Ok(log) => log,
         Err(error) => return fail(&format!("cannot start the log: {error}")),
     };
+    if let Err(error) = variants::install(&cli) {
+        return fail(&error);
+    }
     if let Some(megabytes) = cli.memory_mb {
         meridian_server::limit_memory((megabytes as usize) << 20);
     }
