@@ -6,6 +6,7 @@ use std::path::Path;
 
 use sqllogictest::{Record, Runner};
 
+use crate::records::run_record;
 use crate::{Cluster, SltClient};
 
 /// Returns the number of hits. The node must have no other clients.
@@ -25,12 +26,9 @@ pub async fn run_file_cached(cluster: &Cluster, node: usize, path: &Path) -> Res
         let is_one_query =
             matches!(&record, Record::Query { sql, .. } if !sql.trim_end_matches(';').contains(';'));
         let kept = is_one_query.then(|| counted("kept"));
-        runner.run_async(record.clone()).await.map_err(|error| error.display(false).to_string())?;
+        run_record(&mut runner, record.clone()).await?;
         if kept.is_some_and(|kept| counted("kept") > kept) {
-            runner
-                .run_async(record)
-                .await
-                .map_err(|error| format!("from the cache: {}", error.display(false)))?;
+            run_record(&mut runner, record).await.map_err(|error| format!("from the cache: {error}"))?;
         }
     }
     Ok(counted("hits") - hits)

@@ -5,7 +5,11 @@ use std::path::Path;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use crate::records::run_record;
 use crate::routes::{Relay, Route};
+
+/// Stands for the SQLSTATE where the connection has failed.
+const NO_CONNECTION: &str = "?????";
 
 /// An error with its SQLSTATE, so that test files can name the code.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +31,9 @@ impl From<tokio_postgres::Error> for SltError {
                 message: db.message().to_string(),
                 detail: db.detail().map(|detail| format!(" ({detail})")).unwrap_or_default(),
             },
-            None => SltError { code: "?????".into(), message: error.to_string(), detail: String::new() },
+            None => {
+                SltError { code: NO_CONNECTION.into(), message: error.to_string(), detail: String::new() }
+            }
         }
     }
 }
@@ -121,14 +127,11 @@ where
     Ok(())
 }
 
-/// A file with more failures than this is broken as a whole.
-const FAILURES_MAX: usize = 100;
-
 /// Runs one file to its end by its [route](Route::of), and returns how many records it had.
 ///
 /// # Errors
-/// The records that failed, with their places in the file, at most a hundred. A file below `sql-tests` is refused if
-/// an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
+/// The records that failed, with their places in the file, up to a lost connection. A file below `sql-tests` is refused
+/// if an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
 pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     let records = read_file(path)?;
     // A file whose statements mean something else on a route says so in a comment.
@@ -156,12 +159,12 @@ pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
         if matches!(record, Record::Halt { .. }) {
             break;
         }
-        if let Err(error) = runner.run_async(record).await {
-            failures.push(format!("MERIDIAN_ROUTE={}: {}", route.name(), error.display(false)));
-        }
         count += usize::from(counted);
-        if failures.len() >= FAILURES_MAX {
-            break;
+        if let Err(error) = run_record(&mut runner, record).await {
+            failures.push(format!("MERIDIAN_ROUTE={}: {error}", route.name()));
+            if error.contains(&format!("{NO_CONNECTION}: ")) {
+                break;
+            }
         }
     }
     if failures.is_empty() { Ok(count) } else { Err(failures.join("\n\n")) }

@@ -501,6 +501,12 @@ impl Cluster {
         std::fs::read_to_string(self.data.join(format!("process-{i}.log"))).unwrap_or_default()
     }
 
+    /// The panics that the processes have logged. A handler of exceptions, or a job, hides them from clients.
+    pub fn panics(&self) -> Vec<String> {
+        let log: String = (0..self.commands.len()).map(|i| self.log(i)).collect();
+        log.lines().filter(|line| line.contains("' panicked at ")).map(str::to_owned).collect()
+    }
+
     /// What `meridian init` at node `node` (from 0) prints, if it succeeds.
     pub fn init_again(&self, node: usize) -> Option<String> {
         let out =

@@ -2,16 +2,55 @@
 //!
 //! A record that accepts any error also passes on a typo or a panic. So it is written `statement error (22012)`, or
 //! `statement error 22012: PATTERN` to check the message too.
+//!
+//! XX000 reports a bug of the server, so it fails a record that expects it, too. A routine may raise that code on
+//! purpose, as those of pg_cron do. Its record then has the second form.
 
 use std::error::Error;
 use std::fmt::Write;
 use std::path::Path;
 
-use sqllogictest::{DefaultColumnType, ExpectedError, QueryExpect, RecordOutput, Runner, StatementExpect};
+use sqllogictest::{
+    DefaultColumnType, ExpectedError, Location, MakeConnection, QueryExpect, RecordOutput, Runner,
+    StatementExpect,
+};
 
 use crate::{SltClient, SltError};
 
 type Record = sqllogictest::Record<DefaultColumnType>;
+
+pub(crate) const INTERNAL_ERROR: &str = "XX000";
+
+fn expected_error(record: &Record) -> Option<(&Location, &ExpectedError)> {
+    match record {
+        Record::Statement { loc, expected: StatementExpect::Error(error), .. }
+        | Record::Query { loc, expected: QueryExpect::Error(error), .. } => Some((loc, error)),
+        _ => None,
+    }
+}
+
+/// Runs a record. The text of a failure ends with the record's place.
+pub(crate) async fn run_record<M: MakeConnection<Conn = SltClient>>(
+    runner: &mut Runner<SltClient, M>,
+    record: Record,
+) -> Result<RecordOutput<DefaultColumnType>, String> {
+    let place = expected_error(&record)
+        .filter(|(_, expected)| !names_a_raised_error(expected))
+        .map(|(place, _)| place.to_string());
+    let output = runner.run_async(record).await.map_err(|error| error.display(false).to_string())?;
+    if let Some(place) = place
+        && let RecordOutput::Statement { error: Some(error), .. }
+        | RecordOutput::Query { error: Some(error), .. } = &output
+        && error.downcast_ref::<SltError>().is_some_and(|error| error.code == INTERNAL_ERROR)
+    {
+        return Err(format!("an internal error is never expected: {error}\nat {place}\n"));
+    }
+    Ok(output)
+}
+
+fn names_a_raised_error(expected: &ExpectedError) -> bool {
+    matches!(expected, ExpectedError::Inline(pattern) if pattern.as_str().starts_with("XX000: "))
+}
 
 fn has_sqlstate(expected: &ExpectedError) -> bool {
     let text = match expected {
@@ -27,14 +66,9 @@ fn has_sqlstate(expected: &ExpectedError) -> bool {
 
 /// Fails with the location of each record that expects an error and names no SQLSTATE.
 pub(crate) fn require_sqlstates(records: &[Record]) -> Result<(), String> {
-    let complaint = |record: &Record| match record {
-        Record::Statement { loc, expected: StatementExpect::Error(error), .. }
-        | Record::Query { loc, expected: QueryExpect::Error(error), .. }
-            if !has_sqlstate(error) =>
-        {
-            Some(format!("{loc}: the expected error has no SQLSTATE; `slt record` writes it"))
-        }
-        _ => None,
+    let complaint = |record: &Record| {
+        let (place, _) = expected_error(record).filter(|(_, error)| !has_sqlstate(error))?;
+        Some(format!("{place}: the expected error has no SQLSTATE; `slt record` writes it"))
     };
     let complaints: Vec<String> = records.iter().filter_map(complaint).collect();
     if complaints.is_empty() { Ok(()) } else { Err(complaints.join("\n")) }

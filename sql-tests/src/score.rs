@@ -13,6 +13,7 @@ use std::time::Duration;
 use sqllogictest::{DefaultColumnType, Record, RecordOutput, Runner};
 
 use crate::SltClient;
+use crate::records::run_record;
 
 /// A record that takes longer counts as failed, and ends its file: the connection is in the middle of it.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(60);
@@ -85,14 +86,13 @@ async fn score_records(
             Record::Halt { .. } => break,
             _ => false,
         };
-        let result = tokio::time::timeout(RECORD_TIME_MAX, runner.run_async(record)).await;
+        let result = tokio::time::timeout(RECORD_TIME_MAX, run_record(&mut runner, record)).await;
         let is_skipped = matches!(result, Ok(Ok(RecordOutput::Nothing)));
         let counted = is_test && !is_skipped;
         score.total += usize::from(counted);
         match result {
             Ok(Ok(_)) => score.passed += usize::from(counted),
-            Ok(Err(error)) => {
-                let text = error.display(false).to_string();
+            Ok(Err(text)) => {
                 if verbose {
                     println!("{text}\n");
                 }

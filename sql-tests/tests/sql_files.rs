@@ -79,13 +79,17 @@ fn files_in(dir: &Path, extension: &str) -> Vec<PathBuf> {
 #[tokio::test]
 async fn sql_files_answer_as_postgresql() {
     let cluster = Cluster::start(ClusterKind::Demo, "sql").await;
-    let files = files_in(&package_folder().join("sql"), "slt");
+    let mut files = files_in(&package_folder().join("sql"), "slt");
+    // In CI, a phase of its own runs these under variants.
+    let dealt = std::env::var("MERIDIAN_DEALT").unwrap_or_default();
+    files.retain(|file| !dealt.split_whitespace().any(|name| file.ends_with(name)));
     assert!(files.len() >= 10, "the SQL files are missing");
     // Not the node that leads, so that requests cross the transport.
     // Under `auto`, timing would decide which answers come from the cache.
     let url = format!("{} options='-c result_cache=on'", cluster.url(1));
     let (records, failures) = run_all(&url, &files).await;
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert_eq!(cluster.panics(), Vec::<String>::new());
     assert!(records >= 2_500, "only {records} records were run");
 }
 
@@ -190,6 +194,7 @@ async fn isolation_anomalies_do_not_occur() {
     // Not in every spec: those that only read hold nobody up.
     assert!(meetings >= 10, "transactions have met in {meetings} specs");
     failures.extend(postgresql_specs(&urls).await);
+    failures.extend(cluster.panics());
     let hermitage = corpus("isolation.tar.xz", "isolation/hermitage/postgres.md");
     let Some(document) = hermitage.map(|path| std::fs::read_to_string(path).unwrap()) else {
         skip_outside_data("Hermitage's scripts are not here");

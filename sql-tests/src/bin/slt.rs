@@ -66,7 +66,12 @@ async fn on_demo_clusters(files: &[String]) -> ExitCode {
     for file in files {
         let cluster = Cluster::start(ClusterKind::Demo, "slt").await;
         // Not the node that leads, so that requests cross the transport.
-        failed += usize::from(!passes(&cluster.url(1), Path::new(file)).await);
+        let has_passed = passes(&cluster.url(1), Path::new(file)).await;
+        let panics = cluster.panics();
+        for panic in &panics {
+            println!("{file}: {panic}");
+        }
+        failed += usize::from(!has_passed || !panics.is_empty());
     }
     summary(files.len(), failed)
 }

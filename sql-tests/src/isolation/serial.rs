@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::run::{Answer, Bench, Event, Report};
+use crate::records::INTERNAL_ERROR;
 
 /// Serial orders that are tried, the order of commits first, before an interleaving counts as wrong.
 const ORDERS_MAX: usize = 500;
@@ -118,6 +119,12 @@ pub(super) async fn judge(
         trace: trace(events, tables),
         verdict: Verdict::NotJudged,
     };
+    // A failed transaction has no place in a serial order, so the replays would miss its error.
+    if let Some(event) = events.iter().find(|e| matches!(&e.answer, Err((code, _)) if code == INTERNAL_ERROR))
+    {
+        report.verdict = Verdict::Wrong(format!("step {} has met an internal error", event.name));
+        return Ok(report);
+    }
     if events.iter().any(|e| e.sql.to_ascii_lowercase().contains("skip locked")) {
         return Ok(report);
     }

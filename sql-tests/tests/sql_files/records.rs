@@ -35,5 +35,12 @@ async fn errors_without_a_sqlstate_are_refused_until_they_are_recorded() {
         assert_eq!(std::fs::read_to_string(&own).unwrap(), after);
         assert_eq!(run_file(&url, &own).await, Ok(5));
     }
+
+    // An internal error passes only where the record spells out what a routine has raised.
+    let raise = "DO $$ BEGIN RAISE internal_error USING MESSAGE = 'on purpose'; END $$";
+    for (expected, passes) in [("", false), (" (XX000)", false), (" XX000: on purpose", true)] {
+        std::fs::write(&outside, format!("statement error{expected}\n{raise}\n")).unwrap();
+        assert_eq!(run_file(&url, &outside).await.is_ok(), passes, "{expected}");
+    }
     std::fs::remove_dir_all(folder).unwrap();
 }
