@@ -5,7 +5,7 @@
 //! differential POSTGRESQL MERIDIAN cache [STATEMENTS [SEED]]
 //! ```
 //! The databases should be empty: tables named t1, t2 and so on are made and dropped. Without a seed, one that nobody has tried
-//! before; each difference is printed with its own. With FAMILIES=1, Meridian's tables lie in families.
+//! before; each difference is printed with its own.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -25,8 +25,7 @@ async fn main() -> ExitCode {
     };
     let number = |i: usize| numbers.get(i).and_then(|n| n.parse::<u64>().ok());
     let new = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs());
-    let mut pair = Pair::connect(oracle, subject).await;
-    pair.in_families = std::env::var("FAMILIES").is_ok_and(|value| value == "1");
+    let pair = Pair::connect(oracle, subject).await;
     if numbers.first().is_some_and(|word| word == "cache") {
         let (report, hits) =
             pair.run_cached(number(2).unwrap_or_else(new), number(1).unwrap_or(1_000_000)).await;

@@ -58,9 +58,6 @@ impl Pair {
         let mut rng = SmallRng::seed_from_u64(seed);
         let schema = Schema::random(&mut rng);
         self.on_both(&schema.create()).await;
-        if self.in_families {
-            self.interleave(&schema).await;
-        }
         let mut queries: Vec<(String, Option<Answer>)> = Vec::new();
         while queries.len() < QUERIES {
             let sql = statement::random(&mut rng, &self.catalogue, &schema).to_string();

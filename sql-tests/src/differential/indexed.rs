@@ -11,8 +11,6 @@ use super::tree::{Tree, all, list, maybe, text};
 use super::types::pick;
 
 pub(super) const TABLE: &str = "t9";
-/// The root of its family, if it has one.
-pub(super) const ROOT: &str = "t9_tenants";
 const ROWS: u32 = 5000;
 
 /// The type of `id`, its value for row `i`, and the primary key. A table with `d` in its key is partitioned by it.
@@ -39,12 +37,6 @@ fn key_of(seed: u64) -> (&'static str, &'static str, &'static str) {
     KEYS[(seed / 2) as usize % KEYS.len()]
 }
 
-/// The first column of the key; `None` if the table is partitioned, and so can join no family.
-pub(super) fn tenant(seed: u64) -> Option<&'static str> {
-    let (.., key) = key_of(seed);
-    key.split(',').next().filter(|_| !key.ends_with(", d"))
-}
-
 /// The statements that make the table. `a` is skewed, `b` has NULLs, `d` grows with the row, and names repeat.
 /// ANALYZE follows the commit, because a table gets no statistics in the block that creates it.
 pub(super) fn create(rng: &mut SmallRng, seed: u64) -> String {
@@ -66,7 +58,7 @@ CREATE TABLE {TABLE}_middle PARTITION OF {TABLE} FOR VALUES FROM ('2024-01-03') 
         INDEXES.map(|choices| format!("CREATE INDEX ON {TABLE} {};\n", pick(rng, choices))).concat();
     format!(
         "BEGIN;
-DROP TABLE IF EXISTS {TABLE}, {ROOT};
+DROP TABLE IF EXISTS {TABLE};
 CREATE TABLE {TABLE} (id {key_type}, a int4 NOT NULL, b int8, c int2 NOT NULL, d date NOT NULL,
   name text COLLATE {collation}, body text NOT NULL, PRIMARY KEY ({key})){layout};
 INSERT INTO {TABLE} SELECT {id}, ((i + {salt}) * 37 % 101) ^ 2 / 400, nullif(i % 23, 0), i % 7, date '2024-01-01' + i / 17,

@@ -16,7 +16,6 @@ mod cached;
 mod catalogue;
 mod compare;
 mod expression;
-mod families;
 mod indexed;
 mod probe;
 mod reason;
@@ -86,8 +85,6 @@ pub struct Pair {
     catalogue: Catalogue,
     /// The switches that only Meridian has.
     rules: Vec<String>,
-    /// Meridian's tables lie in families.
-    pub in_families: bool,
 }
 
 impl Pair {
@@ -104,7 +101,7 @@ impl Pair {
         let catalogue = Catalogue::read(&oracle).await;
         let (shared, mut rules) = (switches(&oracle).await, switches(&subject).await);
         rules.retain(|name| !shared.contains(name));
-        Pair { oracle, subject, catalogue, rules, in_families: false }
+        Pair { oracle, subject, catalogue, rules }
     }
 
     /// Nothing for even seeds. Odd ones lack a fifth of the rules, so ten seeds try each rule on and off.
@@ -136,9 +133,6 @@ impl Pair {
         for client in [&self.oracle, &self.subject] {
             client.batch_execute(&schema.create()).await.expect("the tables are made");
         }
-        if self.in_families {
-            self.interleave(&schema).await;
-        }
         // No plan may change an answer.
         let off = self.switched_off(seed);
         let switch = |to: &str| off.iter().map(|way| format!("SET enable_{way} = {to};")).collect::<String>();
@@ -152,9 +146,6 @@ impl Pair {
                 indexed_table = indexed::create(&mut rng, seed);
                 for client in [&self.oracle, &self.subject] {
                     client.batch_execute(&indexed_table).await.expect("the indexed table is made");
-                }
-                if self.in_families {
-                    self.interleave_indexed(seed).await;
                 }
             }
             let tree = if number < STATEMENTS {
@@ -177,7 +168,7 @@ impl Pair {
             }
         }
         self.subject.batch_execute(&switch("on")).await.expect("settings are taken");
-        let drop = format!("{}DROP TABLE IF EXISTS {}, {};", schema.drop(), indexed::TABLE, indexed::ROOT);
+        let drop = format!("{}DROP TABLE IF EXISTS {};", schema.drop(), indexed::TABLE);
         for client in [&self.oracle, &self.subject] {
             client.batch_execute(&drop).await.expect("the tables go");
         }
