@@ -17,10 +17,11 @@ use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
 use meridian_keys::regional::{self, Claim};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanPage, ScanRequest};
-use meridian_types::{Key, KeyValues, Span, limits};
+use meridian_types::{Key, KeyValues, Span};
 
 use crate::context::Statement;
 use crate::large::{check_pieces, inline_page};
+use crate::ops::PAGE_ROWS;
 use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix, corrupted};
 
 /// A multiset of entries, as far as telling two of them apart goes.
@@ -226,7 +227,7 @@ impl<'a> Check<'a> {
 
     async fn page(&self, span: Span) -> Result<(KeyValues, Option<Span>)> {
         self.statement.checkpoint().await?;
-        let limit = limits::SCAN_PAGE_ROWS;
+        let limit = PAGE_ROWS.get();
         let request = ScanRequest { span, reverse: false, limit, locking: Locking::SHARED };
         let page = self.statement.wait(self.txn.scan(request)).await?;
         Ok((page.rows, page.resume))
@@ -255,7 +256,7 @@ impl<'a> Check<'a> {
 
     async fn values(&self, keys: Vec<Key>) -> Result<Vec<Option<bytes::Bytes>>> {
         let mut out = Vec::with_capacity(keys.len());
-        for chunk in keys.chunks(limits::SCAN_PAGE_ROWS) {
+        for chunk in keys.chunks(PAGE_ROWS.piece_of(keys.len())) {
             out.extend(self.statement.wait(self.txn.multi_get(chunk.to_vec(), Locking::SHARED)).await?);
         }
         Ok(out)

@@ -9,6 +9,7 @@
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
+use meridian_tuning::tunable;
 use std::cmp::Ordering;
 
 use futures::future::BoxFuture;
@@ -16,15 +17,18 @@ use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
 use meridian_kv_api::{KvTxn, Locking};
-use meridian_types::{Key, Span, limits};
+use meridian_types::{Key, Span};
 
 use crate::context::Statement;
 use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
 use crate::ops::Merged;
+use crate::ops::PAGE_ROWS;
 use crate::table::{Entries, IndexReader, IndexWriter, Occasion, all_entries};
 
-/// Entries that are checked together where each is compared with all of its kind.
-const UNORDERED_AT_ONCE: usize = 64;
+tunable! {
+    /// Entries that are checked together where each is compared with all of its kind.
+    const UNORDERED_AT_ONCE: usize = 64, small = 2;
+}
 
 /// The key of an index entry, and the values of the index's columns.
 type Entry = (Key, Vec<Datum>);
@@ -186,7 +190,7 @@ impl Exclusion {
                     }
                     Ok(is_rival || by_neighbours)
                 };
-                let first_rows = if by_neighbours { 1 } else { limits::SCAN_PAGE_ROWS };
+                let first_rows = if by_neighbours { 1 } else { PAGE_ROWS.get() };
                 stmt.search_each(spans, done, (reverse, first_rows, Locking::SHARED), &mut look).await?;
             }
             Ok(rivals)
@@ -196,8 +200,8 @@ impl Exclusion {
     /// The most entries that are checked together. Without an order, each one reads many others.
     fn at_once(&self, stmt: &Statement, entries: usize) -> usize {
         match entries > 1 && stmt.is_enabled("enable_batched_writes") {
-            true if self.operators.is_empty() => WRITE_ROWS,
-            true => UNORDERED_AT_ONCE,
+            true if self.operators.is_empty() => WRITE_ROWS.get(),
+            true => UNORDERED_AT_ONCE.piece_of(entries),
             false => 1,
         }
     }
@@ -294,7 +298,7 @@ impl Exclusion {
         let (prefix, all) =
             (self.reader.layout().prefix.clone(), [self.writer.span_of(&self.writer.bare_key(&[])?)]);
         let mut entries = Merged::new(prefix, &self.writer.homes(stmt), &all, false)?;
-        while let Some(rows) = entries.page(stmt, txn, limits::SCAN_PAGE_ROWS, Locking::SHARED).await? {
+        while let Some(rows) = entries.page(stmt, txn, PAGE_ROWS.get(), Locking::SHARED).await? {
             stmt.checkpoint().await?;
             on_page(rows.len() as u64)?;
             for (key, value) in rows.iter() {

@@ -4,9 +4,10 @@ use async_trait::boxed;
 use meridian_catalog::TableDesc;
 use meridian_datum::Result;
 use meridian_kv_api::{KvError, KvTxn, Locking, ReadLock, ScanRequest};
-use meridian_types::{Span, limits};
+use meridian_types::Span;
 
 use crate::context::Statement;
+use crate::ops::PAGE_ROWS;
 use crate::table::Prefix;
 
 /// Locks all rows of a table and every place between them: the store locks what a scan has passed over.
@@ -36,8 +37,7 @@ pub async fn lock_span(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<
     txn.leave_locks(false);
     let (mut rest, mut keys) = (Some(span), 0);
     while let Some(span) = rest {
-        let page =
-            txn.scan(ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking }).await?;
+        let page = txn.scan(ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking }).await?;
         (rest, keys) = (page.resume, keys + page.rows.len());
         if rest.is_some() {
             tokio::task::yield_now().await;

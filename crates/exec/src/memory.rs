@@ -15,14 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_tuning::tunable;
 
 use crate::admission::RoleAccount;
 use crate::cancel::CancelHandle;
 use crate::node_memory::{NodeMemory, SMALL};
 use crate::spill::TemporaryFiles;
 
-/// The most that one operator holds. Texts of a column are addressed by 32 bits.
-const SHARE_MAX: usize = 2 << 30;
+tunable! {
+    /// The most that one operator holds. Texts of a column are addressed by 32 bits.
+    const SHARE_MAX: usize = 2 << 30, small = 1 << 10;
+}
 
 /// What each statement of a session may have.
 #[derive(Clone, Debug)]
@@ -206,7 +209,7 @@ impl Share {
         let all = account.used.load(Ordering::Relaxed).saturating_add(more);
         account.disk.is_some()
             && self.bytes > 0
-            && (own > SHARE_MAX
+            && (SHARE_MAX.is_exceeded_by(own)
                 || (all > account.limit / 4 * 3 || account.role.is_short(more))
                     && own > self.account.least_share()
                 || own > SMALL && account.node.is_short(more))

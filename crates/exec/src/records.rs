@@ -7,10 +7,11 @@ use meridian_datum::Result;
 use meridian_kv_api::{
     Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
 };
-use meridian_types::{Key, Span, limits};
+use meridian_types::{Key, Span};
 
 use crate::kv_error::sql_error;
 use crate::kv_error::transact_sql;
+use crate::ops::PAGE_ROWS;
 
 fn reading(kv: &dyn Kv) -> Box<dyn KvTxn> {
     kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false })
@@ -27,7 +28,7 @@ pub(crate) async fn read_all(kv: &dyn Kv, span: Span) -> Result<Vec<(Key, Bytes)
     let mut rest = Some(span);
     let mut found = Vec::new();
     while let Some(span) = rest {
-        let limit = limits::SCAN_PAGE_ROWS;
+        let limit = PAGE_ROWS.get();
         let request = ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
         found.extend(page.rows);

@@ -18,6 +18,7 @@ use meridian_datum::{Batch, Result};
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Operator as Op, Plan, StatementPlan};
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
@@ -57,8 +58,10 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// After this much computing, a statement moves to the pool so that it does not delay other sessions.
-const LONG: Duration = Duration::from_millis(2);
+tunable! {
+    /// After this much computing, a statement moves to the pool so that it does not delay other sessions.
+    const LONG: Duration = Duration::from_millis(2), eager = Duration::ZERO;
+}
 
 /// Replaces [`LONG`] while heavy statements occupy the whole pool, because every step there would queue behind them.
 const LONG_WHEN_BUSY: Duration = Duration::from_millis(20);
@@ -115,7 +118,7 @@ impl Execution {
         let threads = self.statement.session.long_statements();
         let (node, priority) = (self.statement.memory.node(), self.statement.memory.role().priority());
         let leaves = |computed| {
-            computed >= LONG
+            LONG.is_reached_by(computed)
                 && threads.as_ref().is_some_and(|threads| {
                     computed >= LONG_WHEN_BUSY
                         || node.long_statements(priority) < threads.metrics().num_workers()

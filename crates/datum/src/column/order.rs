@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
+use meridian_tuning::tunable;
+
 use crate::column::{Column, TextVector, Vector};
 use crate::compare::{compare_f64, trim_blanks, unpadded};
 use crate::datum::Datum;
@@ -119,13 +121,19 @@ pub(crate) fn are_equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.first() == b.first() && (a.len() <= 1 || a == b)
 }
 
-/// Up to so many values are tried one after the other.
-const FEW: usize = 8;
+tunable! {
+    /// Up to so many values are tried one after the other.
+    const FEW: usize = 8, small = 1;
+}
 
 fn among(set: &[&[u8]], v: &TextVector, form: impl Fn(&[u8]) -> &[u8]) -> Vec<bool> {
-    let has = |value: &[u8]| match set.len() {
-        ..=FEW => set.iter().any(|other| are_equal(other, value)),
-        _ => set.binary_search(&value).is_ok(),
+    let is_long = FEW.is_exceeded_by(set.len());
+    let has = |value: &[u8]| {
+        if is_long {
+            set.binary_search(&value).is_ok()
+        } else {
+            set.iter().any(|other| are_equal(other, value))
+        }
     };
     (0..v.len()).map(|row| has(form(v.bytes_at(row)))).collect()
 }

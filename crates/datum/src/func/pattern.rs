@@ -1,6 +1,7 @@
 //! LIKE.
 
 use memchr::memmem::Finder;
+use meridian_tuning::shortcut;
 
 use crate::characters::to_lower;
 use crate::column::TextVector;
@@ -12,6 +13,11 @@ use crate::func::access::text;
 use crate::func::registry::Ty::{Bool, Char, Name, Text};
 use crate::func::registry::{FunctionDef, Ty, def};
 use crate::state::SqlState;
+
+shortcut! {
+    /// A pattern without `_` is matched by searching for its pieces.
+    const LITERAL_PIECES;
+}
 
 fn like(a: &[Datum], insensitive: bool) -> Result<bool> {
     LikePattern::compile(text(&a[1]), insensitive).map(|p| p.matches(text(&a[0])))
@@ -157,7 +163,7 @@ impl Shape {
             piece.iter().map(|p| if let Part::Char(c) = p { Some(*c) } else { None }).collect()
         };
         let pieces: Option<Vec<String>> = parts.split(|p| *p == Part::Many).map(literal).collect();
-        match pieces.as_deref() {
+        match pieces.as_deref().filter(|_| LITERAL_PIECES.is_allowed()) {
             Some([all]) => Shape::Exact(all.clone()),
             Some([first, middle @ .., last]) => {
                 let middle = middle.iter().map(|piece| Finder::new(piece).into_owned()).collect();

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use meridian_tuning::tunable;
+
 use crate::array::ArrayValue;
 use crate::column::kernels::{Kernel, TextTest};
 use crate::context::EvalContext;
@@ -16,8 +18,10 @@ use crate::regex::{Regex, Spans, Syntax};
 use crate::state::SqlState;
 use crate::types::DataType;
 
-/// Compiled expressions that a thread keeps. A statement has few patterns, but calls them for every row.
-const CACHED_EXPRESSIONS: usize = 64;
+tunable! {
+    /// Compiled expressions that a thread keeps. A statement has few patterns, but calls them for every row.
+    const CACHED_EXPRESSIONS: usize = 64, small = 2;
+}
 
 const fn regex_def(
     symbol: &'static str,
@@ -63,7 +67,7 @@ fn compiled(pattern: &str, syntax: Syntax) -> Result<Arc<Regex>> {
             Some(at) => cache[..=at].rotate_right(1),
             None => {
                 let regex = Arc::new(Regex::new(pattern, syntax)?);
-                cache.truncate(CACHED_EXPRESSIONS - 1);
+                cache.truncate(CACHED_EXPRESSIONS.cap(cache.len() + 1) - 1);
                 cache.insert(0, (pattern.to_owned(), syntax, regex));
             }
         }

@@ -1,11 +1,18 @@
 //! The form of the tables.
 
+use meridian_tuning::shortcut;
+
 use crate::column::Column;
 use crate::column::kernels::{self, Kernel};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::types::DataType;
+
+shortcut! {
+    /// An operator runs over whole columns, without datums.
+    const KERNELS;
+}
 
 /// The code of a scalar function. The arguments are already of the signature's types; where the function is strict
 /// none of them is NULL.
@@ -265,6 +272,7 @@ impl ResolvedFunction {
     /// Calls the function for `rows` rows.
     pub fn call_columns(&self, ctx: &EvalContext, args: &[Operand<'_>], rows: usize) -> Result<Column> {
         if let Some(kernel) = self.def.kernel
+            && KERNELS.is_allowed()
             && let Some(done) = kernels::run(kernel, args, rows)
                 .or_else(|| super::compare::with_coarser_time(ctx, kernel, args))
         {

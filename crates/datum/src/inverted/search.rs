@@ -1,9 +1,13 @@
 //! What a search says of the tokens of rows.
 
+use meridian_tuning::tunable;
+
 use super::{HASH_BYTES, TOKEN_BYTES_MAX, place_byte, placed};
 
-/// Tokens that all have to be there which are looked at. The rows are looked at anyway, and further tokens rarely spare one.
-const TOGETHER_MAX: usize = 16;
+tunable! {
+    /// Tokens that all have to be there which are looked at. The rows are looked at anyway, and further tokens rarely spare one.
+    const TOGETHER_MAX: usize = 16, small = 2;
+}
 
 /// A condition on the tokens of a row. Every row that is searched for meets it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,7 +42,7 @@ impl Search {
         }
         left.sort_unstable();
         left.dedup();
-        left.truncate(TOGETHER_MAX);
+        left.truncate(TOGETHER_MAX.cap(left.len()));
         match left.len() {
             0 => Search::All,
             1 => left.swap_remove(0),

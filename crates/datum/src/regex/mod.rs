@@ -19,10 +19,17 @@ mod tree;
 #[cfg(test)]
 mod tests;
 
+use meridian_tuning::shortcut;
+
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
 pub(crate) use class::Alphabet;
 use tree::Program;
+
+shortcut! {
+    /// The `regex` crate finds where a match begins.
+    const REGEX_CRATE;
+}
 
 /// The `regex` crate cannot be interrupted, and at worst visits each state for each byte. It gets no more visits than this,
 /// unless the automaton has only [`QUICK_STATES`].
@@ -117,8 +124,8 @@ impl Regex {
         let (alternatives, groups) = parse::parse(pattern, syntax)?;
         let mut program = Program::new(&alternatives, groups)?;
         let is_alike = alphabet == Alphabet::Libc || program.set_alphabet(alphabet);
-        let translated =
-            (is_alike && pattern.len() <= QUICK_PATTERN_BYTES).then(|| tree::for_regex_crate(&alternatives));
+        let translated = (is_alike && pattern.len() <= QUICK_PATTERN_BYTES && REGEX_CRATE.is_allowed())
+            .then(|| tree::for_regex_crate(&alternatives));
         let quick = translated.flatten().and_then(|(text, exact)| {
             let regex = regex::RegexBuilder::new(&text).size_limit(1 << 20).build().ok()?;
             Some(Quick { regex, ascii_only: !exact || alphabet != Alphabet::Libc })

@@ -69,7 +69,7 @@ async fn compare(
         let (layout, reader) = (Stamping::of(table).ok_or_else(ordinary)?, row_reader(&stmt.catalog, table)?);
         let mut differences =
             Differences { table, layout: &layout, is_plain, rows: Vec::new(), moves: BTreeMap::new() };
-        for keys in keys.chunks(WRITE_ROWS) {
+        for keys in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
             let old = read_rows(&before, table, &reader, keys, Locking::PLAIN).await?;
             let new = read_rows(stmt, table, &reader, keys, Locking::PLAIN).await?;
             for (old, new) in old.iter().zip(&new) {

@@ -25,7 +25,7 @@ pub(crate) async fn conflict_rows(stmt: &Statement) -> Result<Rows> {
     let mut rest = Some(SystemKey::conflicts_in(DescriptorId::new(database.id.0.into())));
     while let Some(span) = rest {
         stmt.checkpoint().await?;
-        let request = ScanRequest { span, reverse: false, limit: BATCH_ROWS, locking: Locking::PLAIN };
+        let request = ScanRequest { span, reverse: false, limit: BATCH_ROWS.get(), locking: Locking::PLAIN };
         let page = stmt.wait(txn.scan(request)).await?;
         for (key, value) in page.rows {
             let Ok(SystemKey::Conflict { origin, number, .. }) = SystemKey::decode(key.as_bytes()) else {

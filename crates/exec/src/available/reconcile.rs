@@ -133,8 +133,10 @@ impl Reconciler {
 
     async fn lock(&self, txn: &dyn KvTxn, keys: BTreeSet<Key>, locking: Locking) -> Result<()> {
         let keys: Vec<Key> = keys.into_iter().collect();
-        let reads: Vec<_> =
-            keys.chunks(WRITE_ROWS).map(|keys| txn.multi_get(keys.to_vec(), locking)).collect();
+        let reads: Vec<_> = keys
+            .chunks(WRITE_ROWS.piece_of(keys.len()))
+            .map(|keys| txn.multi_get(keys.to_vec(), locking))
+            .collect();
         let values = try_join_all(reads).await.map_err(sql_error)?;
         self.locked
             .lock()

@@ -147,7 +147,7 @@ impl Statement {
         locking: Locking,
     ) -> Result<()> {
         let Some(primary) = writer.successor_primary() else { return Ok(()) };
-        for rows in rows.chunks(WRITE_ROWS) {
+        for rows in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
             // A read of a key that the transaction has written takes no lock, but a scan does.
             let keys = rows.iter().filter_map(|row| primary.existing_constrained_key(row));
             let spans: Vec<Span> = keys.map(|key| Span::point(&key)).collect();

@@ -223,7 +223,7 @@ impl Carry<'_> {
             checks.push(Check { name, condition, of_view: false });
         }
         let constraints = Constraints::new(new, &checks);
-        for rows in rows.chunks(WRITE_ROWS) {
+        for rows in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
             self.statement.checkpoint().await?;
             constraints.check(self.statement.ctx(), rows).await.map_err(|(_, error)| error)?;
         }
@@ -264,7 +264,7 @@ async fn check_unique(
             taken.push((key, row));
         }
     }
-    for taken in taken.chunks(WRITE_ROWS) {
+    for taken in taken.chunks(WRITE_ROWS.piece_of(taken.len())) {
         let mut locked: Vec<Key> = taken.iter().map(|(key, _)| key.clone()).collect();
         let (homes, mut places) = (index.homes(stmt), Vec::with_capacity(taken.len()));
         for (key, row) in taken {
@@ -292,7 +292,7 @@ async fn check_unique(
 /// Replaces the entries of the committed rows. Removals come first, so that rows may trade keys.
 async fn write_entries(stmt: &Statement, index: &IndexWriter, changes: &[RowChange]) -> Result<()> {
     let (mut removals, mut additions) = (Vec::new(), Vec::new());
-    for changes in changes.chunks(WRITE_ROWS) {
+    for changes in changes.chunks(WRITE_ROWS.piece_of(changes.len())) {
         stmt.checkpoint().await?;
         for RowChange { before, after, mark } in changes {
             if let Some(before) = before {

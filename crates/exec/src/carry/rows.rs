@@ -103,7 +103,7 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
     let committed = on_snapshot(stmt, rewrite.as_ref().map(|_| carry.old_at));
     let is_added = |column: &ColumnDesc| old.columns.iter().all(|known| known.id != column.id);
     let mut changes = Vec::with_capacity(writes.len());
-    for writes in writes.chunks(WRITE_ROWS) {
+    for writes in writes.chunks(WRITE_ROWS.piece_of(writes.len())) {
         stmt.checkpoint().await?;
         let keys = writes.iter().map(|write| write.key.clone()).collect();
         let stored = stmt.wait(committed.txn.multi_get(keys, Locking::PLAIN)).await?;
@@ -197,7 +197,9 @@ impl<'a> Rewrite<'a> {
     /// Checks that committed rows have not changed between two rewrites, where the transaction had no lock. The new
     /// storage alone does not tell, because a conversion may turn different rows into equal ones.
     async fn check_between(&self, stmt: &Statement, committed: Vec<&TableRow>) -> Result<()> {
-        for committed in committed.chunks(WRITE_ROWS).filter(|_| self.steps.len() > 1) {
+        for committed in
+            committed.chunks(WRITE_ROWS.piece_of(committed.len())).filter(|_| self.steps.len() > 1)
+        {
             let mut expected: Vec<TableRow> = committed.iter().map(|row| row.to_vec()).collect();
             for ((successor, table), Departure { catalog, at }) in
                 self.steps.iter().zip(&self.departures[1..])
@@ -249,7 +251,7 @@ pub(super) async fn lock_moved(
 ) -> Result<()> {
     let rows = Rows::of(&stmt.catalog, table)?;
     let primary = IndexWriter::new(&stmt.catalog, table, &table.primary)?;
-    for before in committed.chunks(WRITE_ROWS) {
+    for before in committed.chunks(WRITE_ROWS.piece_of(committed.len())) {
         let keys = before.iter().map(|row| primary.key(row)).collect::<Result<Vec<Key>>>()?;
         let stored = stmt.written(keys.clone(), Locking { lock, ..Locking::PLAIN }).await?;
         stmt.deferred.footprint(|footprint| footprint.note_held(keys.iter().cloned(), lock));
@@ -287,7 +289,7 @@ async fn held_rows(
     keys.sort_unstable();
     keys.dedup();
     let (committed, mut held) = (on_snapshot(stmt, at), Vec::with_capacity(keys.len()));
-    for keys in keys.chunks(WRITE_ROWS) {
+    for keys in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
         let stored = stmt.wait(committed.txn.multi_get(keys.to_vec(), Locking::PLAIN)).await?;
         for (key, stored) in keys.iter().zip(&stored) {
             held.extend(rows.read(&committed, key, stored.as_ref()).await?);

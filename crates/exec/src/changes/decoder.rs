@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, decode_values};
 use meridian_stream::{Output, Relation, RelationColumn, ReplicaIdentity, TypeName};
+use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 use prost::Message;
 
@@ -13,8 +14,10 @@ use super::Wanted;
 use super::record::{self, FAILED, NEW, OLD, Record, damaged};
 use super::relation::different_column_lists;
 
-/// Decoded descriptions that are kept for later transactions.
-const DESCRIPTIONS_MAX: usize = 4_096;
+tunable! {
+    /// Decoded descriptions that are kept for later transactions.
+    const DESCRIPTIONS_MAX: usize = 4_096, small = 1;
+}
 
 /// A table as the subscriber's publications send it.
 struct SentTable {
@@ -51,7 +54,7 @@ impl Decoder {
 
     pub(super) fn begin_transaction(&mut self) {
         self.tables.clear();
-        if self.by_description.len() > DESCRIPTIONS_MAX {
+        if DESCRIPTIONS_MAX.is_exceeded_by(self.by_description.len()) {
             self.by_description.clear();
         }
     }

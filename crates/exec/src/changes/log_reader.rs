@@ -13,6 +13,7 @@ use meridian_keys::change_log::{self, Lane, Section};
 use meridian_keys::home::Home;
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_stream::{Merge, Next};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Span, Timestamp};
 use prost::Message;
 
@@ -22,14 +23,16 @@ use super::{COMMIT_WINDOW, PIECE_BYTES, Progress, Stream, undefined_publication}
 use crate::kv_error::sql_error;
 use crate::records;
 
-/// A stretch ends so long after its first head.
-const STRETCH: Duration = Duration::from_secs(30);
+tunable! {
+    /// A stretch ends so long after its first head.
+    const STRETCH: Duration = Duration::from_secs(30), small = Duration::from_millis(200);
 
-/// Chunks that are read at once: one megabyte.
-const PAGE_CHUNKS: usize = 64;
+    /// Chunks that are read at once: one megabyte.
+    const PAGE_CHUNKS: usize = 64, small = 1;
 
-/// Records whose rows are fetched from their regions at once.
-const PAGE_RECORDS: usize = 256;
+    /// Records whose rows are fetched from their regions at once.
+    const PAGE_RECORDS: usize = 256, small = 2;
+}
 
 #[derive(Default)]
 pub(super) struct LogReader {
@@ -77,7 +80,7 @@ impl LogReader {
             }
             let until = self.check_publications(stream, until).await?;
             let end = end_of_stretch(stream, until).await?;
-            self.stretch = Some((Merge::new(heads(stream, end), stream.seen, end, PIECE_BYTES), end));
+            self.stretch = Some((Merge::new(heads(stream, end), stream.seen, end, PIECE_BYTES.get()), end));
             return Ok(Progress::Read(0));
         };
         match merge.proceed() {
@@ -211,7 +214,7 @@ impl Commit {
     /// Some of the whole records that are read, with the rows that lie apart in their places.
     async fn take_records(&mut self, stream: &Stream) -> Result<Vec<Record>> {
         let (mut records, mut keys) = (Vec::new(), Vec::new());
-        while records.len().max(keys.len()) < PAGE_RECORDS
+        while !PAGE_RECORDS.is_reached_by(records.len().max(keys.len()))
             && let Some(record) = Record::take_from(&mut self.unread)?
         {
             if let Record::Apart(apart) = &record {
@@ -243,7 +246,8 @@ impl Commit {
         let key = |number| change_log::chunk(&self.head.chunks_at, number);
         let span = Span::new(key(self.next_chunk), Some(key(self.head.chunks)));
         let options = ReadOnlyOptions { bound: ReadBound::At(self.at), single_operation: true };
-        let request = ScanRequest { span, reverse: false, limit: PAGE_CHUNKS, locking: Locking::PLAIN };
+        let limit = PAGE_CHUNKS.piece_of(self.head.chunks.saturating_sub(self.next_chunk) as usize);
+        let request = ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN };
         let page = stream.kv.begin_read_only(options).scan(request).await.map_err(sql_error)?;
         let first = self.next_chunk;
         for (found, chunk) in page.rows {
@@ -265,14 +269,15 @@ fn heads(stream: &Stream, until: Timestamp) -> Vec<Span> {
 
 /// A stretch passes over any length of time without commits.
 async fn end_of_stretch(stream: &Stream, until: Timestamp) -> Result<Timestamp> {
-    if until <= stream.seen + STRETCH {
+    if until <= stream.seen + STRETCH.get() {
         return Ok(until);
     }
+    STRETCH.note_crossing();
     let mut first = until;
     for span in heads(stream, until) {
         if let Some(key) = records::first_key(&*stream.kv, span).await? {
             first = first.min(change_log::parse(key.as_bytes()).map_err(damaged)?.1);
         }
     }
-    Ok(until.min(first.max(stream.seen) + STRETCH))
+    Ok(until.min(first.max(stream.seen) + STRETCH.get()))
 }

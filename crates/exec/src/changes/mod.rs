@@ -26,6 +26,7 @@ use meridian_catalog::{CatalogCache, CatalogSnapshot, CatalogStore, DatabaseId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_kv_api::{ChangesRequest, Kv};
 use meridian_stream::{Encoder, Merge, Output, StreamMessage};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 
 use crate::kv_error::sql_error;
@@ -41,8 +42,10 @@ pub(crate) use versions::{WrittenTables, rows_span};
 /// A transaction commits at most this long after the time in the key of its head. It is a part of the format.
 const COMMIT_WINDOW: Duration = Duration::from_secs(60);
 
-/// About so much is read at once.
-const PIECE_BYTES: usize = 16 << 20;
+tunable! {
+    /// About so much is read at once.
+    const PIECE_BYTES: usize = 16 << 20, small = 256;
+}
 
 /// The changes that a subscriber asks for.
 #[derive(Clone, Debug)]
@@ -119,7 +122,7 @@ impl ChangeStream {
             // A subscriber must not get a commit that a failover could take back.
             self.stream.kv.await_answerable(until).await.map_err(sql_error)?;
             let mut unsent_bytes = 0;
-            while unsent_bytes < PIECE_BYTES {
+            while !PIECE_BYTES.is_reached_by(unsent_bytes) {
                 self.versions.take_if(|versions| versions.has_reached_log());
                 let progress = match &mut self.versions {
                     Some(versions) => versions.step(&mut self.stream, until).await?,

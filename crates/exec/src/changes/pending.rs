@@ -13,6 +13,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::change_log::{self, Lane, Section};
 use meridian_keys::home::{self, Home, Kind};
 use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, transact, write_bytes};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, Timestamp};
 use prost::Message;
 
@@ -21,11 +22,13 @@ use super::record::{Apart, Head, Record, Row};
 use super::table_log::TableLog;
 use crate::kv_error::sql_error;
 
-/// Small, because the first write after a savepoint copies the unfinished chunk.
-const CHUNK_BYTES: usize = 16 << 10;
+tunable! {
+    /// Small, because the first write after a savepoint copies the unfinished chunk.
+    const CHUNK_BYTES: usize = 16 << 10, small = 64;
 
-/// A row that lies apart is cut into chunks of this size.
-const APART_BYTES: usize = 256 << 10;
+    /// A row that lies apart is cut into chunks of this size.
+    const APART_BYTES: usize = 256 << 10, small = 16;
+}
 
 /// The records of one transaction.
 ///
@@ -69,8 +72,8 @@ impl PendingLog {
     pub(super) fn push(&mut self, record: Record) {
         record.append_to(&mut self.tail);
         self.records += 1;
-        while self.tail.len() >= CHUNK_BYTES {
-            self.unwritten.push(self.tail.split_to(CHUNK_BYTES).freeze());
+        while CHUNK_BYTES.is_reached_by(self.tail.len()) {
+            self.unwritten.push(self.tail.split_to(CHUNK_BYTES.get()).freeze());
         }
     }
 
@@ -90,7 +93,7 @@ impl PendingLog {
         let (at, home) = (self.date_apart(kv, txn)?, Home::of_database(self.lane.database, region));
         let (bytes, first) = (Bytes::from(row.encode_to_vec()), self.apart);
         let mut writes = Vec::new();
-        for chunk in bytes.chunks(APART_BYTES) {
+        for chunk in bytes.chunks(APART_BYTES.piece_of(bytes.len())) {
             let (key, value) =
                 (change_log::apart(home, at.as_bytes(), self.apart), Some(bytes.slice_ref(chunk)));
             self.written_bytes += write_bytes(&key, value.as_ref());
@@ -130,7 +133,7 @@ impl PendingLog {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.unwritten.len() * CHUNK_BYTES + self.tail.len()
+        self.unwritten.len() * CHUNK_BYTES.get() + self.tail.len()
     }
 
     fn entry(&self, section: Section, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(Timestamp, Key), KvError> {
@@ -168,7 +171,7 @@ impl PendingLog {
 
     /// The inverse of [`PendingLog::detach`].
     pub(crate) fn attach(lane: Lane, records: &Bytes) -> Self {
-        let chunks = records.chunks_exact(CHUNK_BYTES);
+        let chunks = records.chunks_exact(CHUNK_BYTES.get());
         let tail = BytesMut::from(chunks.remainder());
         PendingLog {
             tail,

@@ -106,7 +106,7 @@ impl Statement {
             return Ok(());
         }
         let (mut placeholders, mut memory) = (Vec::new(), self.memory.reservation());
-        for rows in rows.chunks(WRITE_ROWS) {
+        for rows in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
             self.checkpoint().await?;
             let values = rows.iter().flat_map(|row| &row.values);
             memory.grow(values.map(|value| size_of::<Datum>() + value.heap_size()).sum())?;

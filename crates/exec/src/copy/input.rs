@@ -207,7 +207,7 @@ impl CopyIn {
     }
 
     fn is_full(&self) -> bool {
-        self.batch.len() >= WRITE_ROWS || self.batch_bytes >= ops::BATCH_BYTES
+        WRITE_ROWS.is_reached_by(self.batch.len()) || ops::BATCH_BYTES.is_reached_by(self.batch_bytes)
     }
 
     async fn take_tuples(&mut self) -> Result<()> {
@@ -441,7 +441,7 @@ impl CopyIn {
 /// A batch for received rows with fields of these types.
 fn empty_batch(types: &[DataType], format: &CopyFormat) -> Batch {
     let flags = vec![DataType::Bool; format.has_default.len()];
-    Batch::with_capacity(types.iter().chain(&flags), WRITE_ROWS)
+    Batch::with_capacity(types.iter().chain(&flags), WRITE_ROWS.get())
 }
 
 /// Parses a field onto a column, without a datum between where the type allows it.

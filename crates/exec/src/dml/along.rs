@@ -14,8 +14,14 @@
 
 use meridian_catalog::IndexId;
 use meridian_plan::{Expr, Operator as Op, Plan};
+use meridian_tuning::shortcut;
 
 use super::Target;
+
+shortcut! {
+    /// UPDATE and DELETE write their first rows before they have read the last.
+    const WRITE_ALONG;
+}
 
 /// True when rows of `input` may be written while later ones are not read yet. `changed` are the ordinals that an UPDATE assigns;
 /// none for a DELETE.
@@ -24,6 +30,7 @@ pub(super) fn may_write_along(target: &Target<'_>, input: &Plan, changed: &[usiz
         && !target.ctx.stmt.planned.writes_apart
         && !target.code_may_write_to(target.plan.table.id)
         && reads_forward(target, input, changed)
+        && WRITE_ALONG.is_allowed()
 }
 
 /// True when no unique key of a row can change, so that rows can't trade theirs.

@@ -57,7 +57,9 @@ impl DeedStore {
     }
 
     pub(super) async fn push(&mut self, stmt: &Statement, deed: Deed) -> Result<()> {
-        if self.last.len() >= ROWS_AT_ONCE || self.last_bytes >= BATCH_BYTES.min(stmt.memory.least_share()) {
+        if ROWS_AT_ONCE.is_reached_by(self.last.len())
+            || self.last_bytes >= BATCH_BYTES.get().min(stmt.memory.least_share())
+        {
             self.store_last(stmt).await?;
         }
         self.last_bytes += deed.size();

@@ -87,7 +87,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
         return target.wrote_parts(TriggerEvent::Delete, rows, &[]).await;
     }
     target.check_unchanged("deleted", rows)?;
-    for chunk in rows.chunks(WRITE_ROWS) {
+    for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
         if let Some(watch) = &target.watch {
             Box::pin(watch.before_removal(stmt, chunk)).await?;
@@ -116,7 +116,7 @@ pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     let keys = rows.iter().map(|row| target.writer.primary.key(row)).collect::<Result<_>>()?;
     super::lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
     target.note_rows(Written::Deleted(rows)).await?;
-    for chunk in rows.chunks(WRITE_ROWS) {
+    for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
         for row in chunk {
             target.writer.delete(target.writer.primary.key(row)?, row, &mut writes)?;
@@ -263,7 +263,7 @@ pub(super) async fn refuse_children(target: &Target<'_>, old: &[TableRow], new: 
             moved.push(old.clone());
         }
     }
-    for rows in moved.chunks(WRITE_ROWS) {
+    for rows in moved.chunks(WRITE_ROWS.piece_of(moved.len())) {
         let families = families(target, rows).await?;
         for child in descendants(stmt, &target.plan.children) {
             if let Some((parent, ..)) = rows_below(stmt, &families, &child)?.first() {

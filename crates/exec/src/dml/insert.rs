@@ -7,6 +7,7 @@ use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
 use meridian_plan::{Expr, Operator as Op, Plan};
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use super::along::looks_elsewhere;
@@ -147,8 +148,8 @@ impl<'t, 'a> Inserter<'t, 'a> {
         self.rows.push(row);
         // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.
         let is_single = self.has_before_triggers || self.target.is_row_by_row;
-        let rows_max = if is_single { 1 } else { WRITE_ROWS };
-        if self.rows.len() >= rows_max || self.bytes >= crate::ops::BATCH_BYTES {
+        let rows_max = if is_single { 1 } else { WRITE_ROWS.get() };
+        if self.rows.len() >= rows_max || crate::ops::BATCH_BYTES.is_reached_by(self.bytes) {
             // Single rows have been expected from the start.
             if is_single {
                 self.target.ctx.stmt.end_series();
@@ -288,9 +289,11 @@ impl<'t, 'a> Inserter<'t, 'a> {
 /// True if the rows' parents may be looked for before the rows are written. It pays only for few rows, whose time goes
 /// into round trips.
 fn checks_together(target: &Target<'_>, rows: &[TableRow]) -> bool {
-    const ROWS_MAX: usize = 64;
+    tunable! {
+        const ROWS_MAX: usize = 64, small = 2;
+    }
     let table = &target.plan.table;
-    rows.len() <= ROWS_MAX
+    !ROWS_MAX.is_exceeded_by(rows.len())
         && !table.foreign_keys.is_empty()
         && table.foreign_keys.iter().all(|key| key.parent != table.id)
         && table.partition.is_none()
@@ -323,7 +326,7 @@ pub(super) async fn insert_without_events(
     rows: &[TableRow],
     are_moved: bool,
 ) -> Result<()> {
-    for rows in rows.chunks(WRITE_ROWS) {
+    for rows in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = new_entries(target, rows).await.map_err(|(_, e)| e)?;
         if are_moved {
             let keys: HashSet<Key> = rows.iter().map(|row| target.key(row)).collect::<Result<_>>()?;

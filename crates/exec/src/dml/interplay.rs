@@ -160,7 +160,7 @@ impl Target<'_> {
     pub(super) fn rows_at_once(&self, may_write_along: bool) -> usize {
         match (self.is_row_by_row, may_write_along) {
             (true, _) => 1,
-            (false, true) => ROWS_AT_ONCE,
+            (false, true) => ROWS_AT_ONCE.get(),
             (false, false) => usize::MAX,
         }
     }

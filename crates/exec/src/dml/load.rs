@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use meridian_catalog::{IndexState, TableRef};
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvError, NewRows};
+use meridian_tuning::{shortcut, tunable};
 
 use super::{Parts, TableRow, Target, WRITE_ROWS};
 use crate::changes::Written;
@@ -20,13 +21,20 @@ use crate::foreign_keys::References;
 use crate::run::AbortOnDrop;
 use crate::table::EntryBuffer;
 
-/// A lot has so many bytes or rows. Loads leave marks at their shards for as long as old versions are kept, so a statement with
-/// less than one lot is no load.
-const LOT_BYTES: usize = 8 << 20;
-const LOT_ROWS: usize = 1 << 16;
+shortcut! {
+    /// Many new rows go to their shards in lots, past the write buffer.
+    const LOAD;
+}
 
-/// The first rows are given back at once: most statements have no more, and lock them and fail on them as they come.
-const FIRST_ROWS: usize = 4_096;
+tunable! {
+    /// A lot has so many bytes or rows. Loads leave marks at their shards for as long as old versions are kept, so a statement with
+    /// less than one lot is no load.
+    const LOT_BYTES: usize = 8 << 20, small = 1 << 10;
+    const LOT_ROWS: usize = 1 << 16, small = 3;
+
+    /// The first rows are given back at once: most statements have no more, and lock them and fail on them as they come.
+    const FIRST_ROWS: usize = 4_096, small = 2;
+}
 
 /// Rows of the table, in batches, each with what its caller knows of it.
 pub(crate) type Lot<T> = Vec<(Batch, T)>;
@@ -102,13 +110,15 @@ impl<T> Loader<T> {
     /// Takes rows, and gives back those that the caller has to insert now.
     pub(crate) async fn push(&mut self, target: &Target<'_>, rows: Batch, origin: T) -> Result<Lot<T>> {
         self.seen += rows.len();
-        if self.seen <= FIRST_ROWS || !*self.tries.get_or_insert_with(|| target.is_left_alone()) {
+        if !FIRST_ROWS.is_exceeded_by(self.seen)
+            || !*self.tries.get_or_insert_with(|| target.is_left_alone() && LOAD.is_allowed())
+        {
             return Ok(vec![(rows, origin)]);
         }
         self.bytes += rows.heap_size();
         self.rows += rows.len();
         self.gathered.push((rows, origin));
-        if self.bytes < LOT_BYTES && self.rows < LOT_ROWS {
+        if !LOT_BYTES.is_reached_by(self.bytes) && !LOT_ROWS.is_reached_by(self.rows) {
             return Ok(Vec::new());
         }
         Box::pin(self.send(target)).await
@@ -220,7 +230,8 @@ async fn encode(target: &Target<'_>, batches: Vec<&Batch>) -> Result<Option<(New
                 return Ok(None);
             }
             counts.push((leaf.plan.table.clone(), rows.len()));
-            for rows in rows.chunks_mut(WRITE_ROWS) {
+            let at_once = WRITE_ROWS.piece_of(rows.len());
+            for rows in rows.chunks_mut(at_once) {
                 stmt.checkpoint().await?;
                 if !encode_rows(leaf, rows, &mut new, &mut references).await? {
                     return Ok(None);

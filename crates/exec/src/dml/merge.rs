@@ -135,7 +135,7 @@ impl<'a, 't> Merger<'a, 't> {
             let of_clause: Vec<&mut Deed> = deeds.iter_mut().filter(|deed| deed.clause == clause).collect();
             self.affected += all(own, of_clause).await?;
         }
-        for deeds in deeds.chunks(WRITE_ROWS) {
+        for deeds in deeds.chunks(WRITE_ROWS.piece_of(deeds.len())) {
             self.target.ctx.stmt.checkpoint().await?;
             give_back(self.target.ctx, self.target.plan, self.input, deeds, self.out).await?;
         }

@@ -33,6 +33,7 @@ use meridian_catalog::{TableDesc, TriggerEvent};
 use meridian_datum::{Batch, Datum, Result};
 use meridian_plan::modify::{ConflictAction, Modify, ModifyAction};
 use meridian_plan::{Expr, Operator as Op, Plan};
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use crate::changes::Written;
@@ -60,11 +61,13 @@ pub use triggers::Triggers;
 pub(crate) use triggers::{Fired, RowMap, Trigger};
 pub(crate) use update::{assign, change, given_up, lock_rekeyed, write};
 
-/// Rows written by one call of the store.
-pub(crate) const WRITE_ROWS: usize = 1024;
+tunable! {
+    /// Rows written by one call of the store.
+    pub(crate) const WRITE_ROWS: usize = 1024, small = 2;
 
-/// Rows that an UPDATE or a DELETE buffers when it may write while it reads.
-const ROWS_AT_ONCE: usize = 4 * WRITE_ROWS;
+    /// Rows that an UPDATE or a DELETE buffers when it may write while it reads.
+    const ROWS_AT_ONCE: usize = 4 * WRITE_ROWS.usual(), small = 3;
+}
 
 /// A row: one datum per column of its table.
 pub(crate) type TableRow = Vec<Datum>;

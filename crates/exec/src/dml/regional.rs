@@ -47,10 +47,10 @@ pub(crate) async fn check_regional(
         taken.into_iter().filter(|(_, (_, entry))| !vacated.contains(entry)).unzip();
     let (mut found, mut done) = (Vec::with_capacity(taken.len()), 0);
     while done < taken.len().max(moved.len()) {
-        let part = |all: usize| all.min(done)..all.min(done + WRITE_ROWS);
+        let part = |all: usize| all.min(done)..all.min(done + WRITE_ROWS.get());
         let (values, moves) = (&taken[part(taken.len())], &moved[part(moved.len())]);
         found.extend(try_join(holders(stmt, values), lock_moves(stmt, moves)).await?.0);
-        done += WRITE_ROWS;
+        done += WRITE_ROWS.get();
     }
     // A row may take the value that another row of the statement gives up.
     match found.iter().position(|holder| holder.as_ref().is_some_and(|holder| !vacated.contains(holder))) {

@@ -163,7 +163,7 @@ async fn apply(
         Box::pin(partitioned::change(target, parts, &changes.old, &mut changes.new, changed)).await?;
         target.wrote_parts(TriggerEvent::Update, &changes.old, &changes.new).await?;
     } else {
-        for chunk in changes.new.chunks(WRITE_ROWS) {
+        for chunk in changes.new.chunks(WRITE_ROWS.piece_of(changes.new.len())) {
             target.ctx.stmt.checkpoint().await?;
             target.constraints.check(target.ctx, chunk).await.map_err(|(_, e)| e)?;
         }
@@ -209,7 +209,7 @@ impl<'a, 't> Reader<'a, 't> {
         let mut changes = Changes::default();
         let mut bytes = 0;
         while changes.new.len() < rows_max
-            && (bytes < ops::BATCH_BYTES || rows_max == usize::MAX)
+            && (!ops::BATCH_BYTES.is_reached_by(bytes) || rows_max == usize::MAX)
             && let Some(batch) = self.next().await?
         {
             bytes += batch.heap_size();
@@ -312,9 +312,11 @@ pub(crate) async fn write(
     target.note_rows(Written::Updated(old, new)).await?;
     // A row may take over a unique key that a row of a later chunk gives up. That removal would delete the new entry,
     // so additions wait even if their own chunk removes nothing, as when a row enters a partial index.
-    let may_trade_keys = old.len() > WRITE_ROWS && !keys_stay(target, changed);
+    let may_trade_keys = WRITE_ROWS.is_exceeded_by(old.len()) && !keys_stay(target, changed);
     let mut additions: Vec<KvWrite> = Vec::new();
-    for (old, new) in old.chunks(WRITE_ROWS).zip(new.chunks(WRITE_ROWS)) {
+    for (old, new) in
+        old.chunks(WRITE_ROWS.piece_of(old.len())).zip(new.chunks(WRITE_ROWS.piece_of(new.len())))
+    {
         stmt.checkpoint().await?;
         let mut writes = Vec::with_capacity(old.len());
         for (old, new) in old.iter().zip(new) {
@@ -370,7 +372,7 @@ pub(crate) fn given_up(
 pub(crate) async fn lock_rekeyed(stmt: &Statement, writer: &TableWriter, keys: Vec<Key>) -> Result<()> {
     // A lone UPDATE of a regional table assumes that the keys of `Locking::EXCLUSIVE` are free, and these are not.
     let locking = if writer.primary.is_regional() { Locking::ROW } else { Locking::EXCLUSIVE };
-    for chunk in keys.chunks(WRITE_ROWS) {
+    for chunk in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
         stmt.wait(stmt.txn.multi_get(chunk.to_vec(), locking)).await?;
     }
     Ok(())
@@ -400,7 +402,7 @@ async fn check_unique(
         }
         let mut keys: Vec<(Key, usize)> = taken.into_iter().filter(|(k, _)| !vacated.contains(k)).collect();
         keys.sort_unstable();
-        for chunk in keys.chunks(WRITE_ROWS) {
+        for chunk in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
             let wanted = chunk.iter().map(|(k, _)| k.clone()).collect();
             let found = stmt.written(wanted, Locking::EXCLUSIVE).await?;
             if let Some(at) = found.iter().position(Option::is_some) {

@@ -6,17 +6,25 @@ use std::sync::Arc;
 use meridian_datum::column::kernels::{Comparison, Kernel};
 use meridian_datum::{ArrayValue, CastContext, DataType, Datum, ResolvedFunction, Result, cast};
 use meridian_plan::{Expr, same_expr};
+use meridian_tuning::{shortcut, tunable};
 use parking_lot::Mutex;
 
 use super::Scope;
 use crate::memory::Reservation;
 
-/// A list of up to so many values is searched from its start.
-pub(super) const SHORT: usize = 8;
-/// Hashing a list costs about as much as so many searches of it.
-const SEARCHES: usize = 12;
-/// The arrays that one statement remembers.
-const ARRAYS_MAX: usize = 8;
+shortcut! {
+    /// A list that is searched often gets a hash table.
+    const HASHED_LISTS;
+}
+
+tunable! {
+    /// A list of up to so many values is searched from its start.
+    pub(super) const SHORT: usize = 8, eager = 1;
+    /// Hashing a list costs about as much as so many searches of it.
+    const SEARCHES: usize = 12, eager = 1;
+    /// The arrays that one statement remembers.
+    const ARRAYS_MAX: usize = 8, small = 1;
+}
 
 /// `true` if the comparison only asks whether a datum is among others: `=` under ANY, or `<>` under ALL.
 pub(super) fn is_membership(function: &ResolvedFunction, all: bool) -> bool {
@@ -33,7 +41,8 @@ pub(super) fn is_membership(function: &ResolvedFunction, all: bool) -> bool {
 
 /// The comparison and the left side of `x = $1 OR x = $2 OR ...`, which the binder makes of an IN list with parameters.
 pub(super) fn as_list(parts: &[Expr]) -> Option<(&ResolvedFunction, &Expr, Vec<&Expr>)> {
-    let Expr::Call { function, args: first } = parts.first().filter(|_| parts.len() > SHORT)? else {
+    let Expr::Call { function, args: first } = parts.first().filter(|_| SHORT.is_exceeded_by(parts.len()))?
+    else {
         return None;
     };
     if !is_membership(function, false) || first[0].is_volatile() {
@@ -107,7 +116,7 @@ pub(super) struct ArrayCache {
 }
 
 fn push_bounded<T>(list: &mut Vec<T>, item: T) {
-    if list.len() == ARRAYS_MAX {
+    if ARRAYS_MAX.is_reached_by(list.len()) {
         list.remove(0);
     }
     list.push(item);
@@ -124,17 +133,19 @@ fn have_same_elements(a: &Arc<ArrayValue>, b: &Arc<ArrayValue>) -> bool {
 impl Scope<'_> {
     /// The set of an array that is about to be searched so many times. `None` until that pays, and without room for it.
     pub(super) fn members(&self, array: &Arc<ArrayValue>, searches: usize) -> Option<Arc<Members>> {
-        if array.len() <= SHORT {
+        if !SHORT.is_exceeded_by(array.len()) || !HASHED_LISTS.is_allowed() {
             return None;
         }
-        let Some(stmt) = self.stmt else { return (searches >= SEARCHES).then(|| Members::of(array, None)) };
+        let Some(stmt) = self.stmt else {
+            return SEARCHES.is_reached_by(searches).then(|| Members::of(array, None));
+        };
         let mut all = stmt.subqueries.arrays.searched.lock();
         let mut known = match all.iter().rposition(|known| have_same_elements(&known.array, array)) {
             Some(at) => all.remove(at),
             None => Searched { array: array.clone(), searches: 0, members: None },
         };
         known.searches += searches;
-        if known.members.is_none() && known.searches >= SEARCHES {
+        if known.members.is_none() && SEARCHES.is_reached_by(known.searches) {
             let mut memory = stmt.memory.reservation();
             memory.grow(2 * size_of_val(array.elements())).ok()?;
             known.members = Some(Members::of(array, Some(memory)));
@@ -153,7 +164,9 @@ impl Scope<'_> {
         context: CastContext,
     ) -> Result<Datum> {
         let (array, cache) = match (&value, self.stmt) {
-            (Datum::Array(array), Some(stmt)) if array.len() > SHORT && Arc::strong_count(array) > 1 => {
+            (Datum::Array(array), Some(stmt))
+                if SHORT.is_exceeded_by(array.len()) && Arc::strong_count(array) > 1 =>
+            {
                 (array.clone(), &stmt.subqueries.arrays.converted)
             }
             _ => return cast(self.eval, value, from, to, context),

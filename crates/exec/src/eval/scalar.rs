@@ -202,7 +202,7 @@ impl Scope<'_> {
             Expr::AnyAll { all, function, left, array } => {
                 let left = self.scalar(left, row)?;
                 let Datum::Array(values) = self.scalar(array, row)? else { return Ok(Datum::Null) };
-                if values.len() > SHORT
+                if SHORT.is_exceeded_by(values.len())
                     && is_membership(function, *all)
                     && array.is_row_independent()
                     && let Some(members) = self.members(&values, 1)

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use meridian_datum::{ArrayValue, Batch, Column, Datum, Result, SqlError, SqlState, lookup_aggregate};
 use meridian_plan::expr::{Subquery, SubqueryComparison, SubqueryKind};
 use meridian_plan::{Expr, same_value};
+use meridian_tuning::{shortcut, tunable};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
@@ -24,6 +25,11 @@ use super::membership::{ArrayCache, is_membership};
 use super::{Row, Scope};
 use crate::context::{Ctx, Statement};
 use crate::ops;
+
+shortcut! {
+    /// A correlated subquery runs once for equal arguments.
+    const KEPT_ANSWERS;
+}
 
 /// Answers of the subqueries of some expressions.
 #[derive(Debug, Default)]
@@ -85,7 +91,7 @@ impl Resolved {
 
     /// Refuses answers that outgrow the statement's memory, and more of them once it is cancelled.
     pub(super) fn check(&self, stmt: &Statement) -> Result<()> {
-        if self.bytes > 4 * ops::BATCH_BYTES {
+        if self.bytes > 4 * ops::BATCH_BYTES.get() {
             stmt.memory.check(self.bytes)?;
         }
         stmt.cancel.check()
@@ -110,11 +116,13 @@ impl Resolved {
     }
 }
 
-/// Most answers of correlated subqueries that one statement keeps.
-const CACHE_ENTRIES_MAX: usize = 65_536;
+tunable! {
+    /// Most answers of correlated subqueries that one statement keeps.
+    const CACHE_ENTRIES_MAX: usize = 65_536, small = 2;
 
-/// Their size, with their arguments.
-const CACHE_BYTES_MAX: usize = 16 << 20;
+    /// Their size, with their arguments.
+    const CACHE_BYTES_MAX: usize = 16 << 20, small = 256;
+}
 
 /// The subqueries of one expression that get [`Guards`]. Each evaluates the guards of those before it again.
 const GUARDED_MAX: usize = 32;
@@ -303,7 +311,7 @@ impl<'a> Ctx<'a> {
                     (0..batch.len() as u32).filter(|row| is_asked(&out, *row as usize)).collect();
                 let mut rows = vec![Ok(Datum::Null); batch.len()];
                 let mut known = Vec::new().into_iter();
-                if asking.len() >= ops::batched::OWNERS_MIN {
+                if ops::batched::OWNERS_MIN.is_reached_by(asking.len()) {
                     let some = (asking.len() < batch.len()).then(|| batch.gather(&asking));
                     known =
                         Box::pin(self.answer_together(s, some.as_ref().unwrap_or(batch))).await?.into_iter();
@@ -378,10 +386,15 @@ impl<'a> Ctx<'a> {
     }
 
     fn keep_answer(&self, s: &Subquery, key: Vec<Datum>, value: &Result<Datum>) {
+        if !KEPT_ANSWERS.is_allowed() {
+            return;
+        }
         let mut cache = self.stmt.subqueries.values.lock();
         let (bytes, all) =
             (key.iter().chain(value).map(Datum::heap_size).sum(), &self.stmt.subqueries.value_bytes);
-        if all.fetch_add(bytes, Ordering::Relaxed) >= CACHE_BYTES_MAX || cache.len() >= CACHE_ENTRIES_MAX {
+        if CACHE_BYTES_MAX.is_reached_by(all.fetch_add(bytes, Ordering::Relaxed))
+            || CACHE_ENTRIES_MAX.is_reached_by(cache.len())
+        {
             all.store(bytes, Ordering::Relaxed);
             cache.clear();
         }

@@ -14,14 +14,22 @@ use meridian_datum::{
     cast_column,
 };
 use meridian_plan::{Expr, as_sort_key};
+use meridian_tuning::{shortcut, tunable};
 use smallvec::SmallVec;
 
 use super::Scope;
 use super::membership::{SHORT, as_list, is_membership};
 use super::scalar::{Row, in_set, is_null};
 
-/// The columns on the way to a result may take this much, or [`VECTORISED_ROW_BYTES`] for each row of a very long batch.
-const VECTORISED_BYTES: usize = 4 * crate::ops::BATCH_BYTES;
+shortcut! {
+    /// An expression is evaluated for all rows of a batch at once.
+    const WHOLE_COLUMNS;
+}
+
+tunable! {
+    /// The columns on the way to a result may take this much, or [`VECTORISED_ROW_BYTES`] for each row of a very long batch.
+    const VECTORISED_BYTES: usize = 4 * crate::ops::BATCH_BYTES.usual(), small = 4 << 10;
+}
 const VECTORISED_ROW_BYTES: usize = 128;
 
 /// The columns that a view picks its rows from.
@@ -188,7 +196,15 @@ impl Scope<'_> {
     fn vectorised<T>(&self, len: usize, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
         match len {
             0 | 1 => self.eval.interruptible(work).map(Some),
-            rows => meridian_datum::attempt(VECTORISED_BYTES.max(rows * VECTORISED_ROW_BYTES), work),
+            _ if !WHOLE_COLUMNS.is_allowed() => Ok(None),
+            rows => {
+                let done =
+                    meridian_datum::attempt(VECTORISED_BYTES.get().max(rows * VECTORISED_ROW_BYTES), work)?;
+                if done.is_none() {
+                    VECTORISED_BYTES.note_crossing();
+                }
+                Ok(done)
+            }
         }
     }
 
@@ -403,7 +419,7 @@ impl Scope<'_> {
                 (0..len).for_each(|row| out.push(members.test(&left.get(row), all)));
                 return Ok(Column::Bool(out));
             }
-            if function.def.kernel.is_some() && len > SHORT {
+            if function.def.kernel.is_some() && SHORT.is_exceeded_by(len) {
                 let start = Column::Bool(Vector::from_values(vec![all; len]));
                 let found = array.elements().iter().try_fold(start, |found, element| {
                     meridian_budget::tick(len);

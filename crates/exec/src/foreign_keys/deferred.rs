@@ -2,6 +2,7 @@
 //! calls then, notifications, and its change log.
 
 use crate::routine::{Commands, Cursors};
+use meridian_tuning::tunable;
 use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -444,11 +445,13 @@ impl Deferred {
 
     /// `false` if so much is deferred that the copy at the first change after a [`Deferred::mark`] would be costly.
     pub fn is_cheap_to_mark(&self) -> bool {
-        const ITEMS_MAX: usize = 1024;
+        tunable! {
+            const ITEMS_MAX: usize = 1024, small = 1;
+        }
         let state = self.0.state.lock();
         let keys: usize = state.keys.values().map(BTreeSet::len).sum();
         let suspects: usize = state.suspects.iter().map(|(_, portions, _)| portions.len()).sum();
-        keys + suspects + state.calls.len() <= ITEMS_MAX
+        !ITEMS_MAX.is_exceeded_by(keys + suspects + state.calls.len())
     }
 
     /// `true` if constraint triggers of the table wait to be called.

@@ -52,7 +52,7 @@ impl FlagCheck {
         span: Span,
     ) -> Result<(Vec<Children>, usize, Option<Span>)> {
         stmt.checkpoint().await?;
-        let request = ScanRequest { span, reverse: false, limit: WRITE_ROWS, locking: Locking::SHARED };
+        let request = ScanRequest { span, reverse: false, limit: WRITE_ROWS.get(), locking: Locking::SHARED };
         let page = stmt.wait(stmt.txn.scan(request)).await?;
         let (mut all, mut row) = (Vec::new(), vec![Datum::Null; self.link.child().columns.len()]);
         for (key, value) in page.rows.iter() {

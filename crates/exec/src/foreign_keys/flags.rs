@@ -309,7 +309,7 @@ impl Link {
 /// The values at some keys, with the statement's own writes. Sends nothing for no keys.
 pub(super) async fn read(stmt: &Statement, keys: Vec<Key>, locking: Locking) -> Result<Vec<Option<Bytes>>> {
     let mut values = Vec::with_capacity(keys.len());
-    for keys in keys.chunks(WRITE_ROWS) {
+    for keys in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
         values.extend(stmt.written(keys.to_vec(), locking).await?);
     }
     Ok(values)

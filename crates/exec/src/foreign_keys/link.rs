@@ -495,7 +495,10 @@ impl<'a> Finder<'a> {
         found: &mut [Vec<TableRow>],
         memory: &mut Reservation,
     ) -> Result<()> {
-        for (parents, entries) in parents.chunks(WRITE_ROWS).zip(entries.chunks(WRITE_ROWS)) {
+        for (parents, entries) in parents
+            .chunks(WRITE_ROWS.piece_of(parents.len()))
+            .zip(entries.chunks(WRITE_ROWS.piece_of(entries.len())))
+        {
             let mut rows = self.rows_of(stmt, entries).await?;
             crate::large::load_referring(stmt, &self.link.child, &self.link.key, &mut rows).await?;
             memory
@@ -528,7 +531,7 @@ impl<'a> Finder<'a> {
 
 /// The most keys of one request. A single key spares the lookup of the setting.
 pub(super) fn keys_at_once(stmt: &Statement, keys: usize) -> usize {
-    if keys > 1 && stmt.is_enabled("enable_batched_foreign_keys") { WRITE_ROWS } else { 1 }
+    if keys > 1 && stmt.is_enabled("enable_batched_foreign_keys") { WRITE_ROWS.get() } else { 1 }
 }
 
 /// Whether values of both types are the same in keys.

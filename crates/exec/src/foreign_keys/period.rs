@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use meridian_datum::plain::{ranges_cover, ranges_overlap};
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::Locking;
-use meridian_types::limits;
 
 use super::link::{Link, Side, broken, keys_at_once};
 use crate::context::Statement;
+use crate::ops::PAGE_ROWS;
 use crate::table::{IndexReader, IndexWriter};
 
 /// Where the periods of one entity lie: an index, its reader, and the entity's values in the order of the index.
@@ -58,7 +58,7 @@ async fn periods(
         Ok(false)
     };
     let done = vec![false; spans.len()];
-    stmt.search_each(spans, done, (false, limits::SCAN_PAGE_ROWS, locking), &mut look).await?;
+    stmt.search_each(spans, done, (false, PAGE_ROWS.get(), locking), &mut look).await?;
     Ok(found)
 }
 

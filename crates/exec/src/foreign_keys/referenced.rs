@@ -45,7 +45,7 @@ impl ReferencedEntries {
         wait: LockWait,
     ) -> Result<Vec<bool>> {
         let mut have = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(WRITE_ROWS) {
+        for keys in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
             let values = stmt.wait(stmt.txn.multi_get(keys.to_vec(), Locking::EXCLUSIVE)).await?;
             let found = keys.iter().zip(&values).filter_map(|(key, value)| Some((key, value.as_ref()?)));
             let rows: Vec<TableRow> =

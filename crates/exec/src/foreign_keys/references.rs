@@ -7,14 +7,17 @@ use std::sync::Arc;
 
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::Locking;
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use super::{Cause, KeyChange, Link, Side, push};
 use crate::context::Statement;
 use crate::dml::TableRow;
 
-/// The most keys of one request. A leader locks them in one step.
-const KEYS_AT_ONCE: usize = 4_096;
+tunable! {
+    /// The most keys of one request. A leader locks them in one step.
+    const KEYS_AT_ONCE: usize = 4_096, small = 2;
+}
 
 struct Reference<'w> {
     /// `None` for a period, which has no single parent, and where no parent can have the values.
@@ -73,7 +76,7 @@ impl<'w> References<'w> {
                     exists.push(stmt.written_at(key.clone(), locking).await?.is_some());
                 }
             } else {
-                for keys in keys.chunks(KEYS_AT_ONCE) {
+                for keys in keys.chunks(KEYS_AT_ONCE.piece_of(keys.len())) {
                     let found = stmt.written(keys.to_vec(), locking).await?;
                     exists.extend(found.iter().map(Option::is_some));
                 }

@@ -91,7 +91,7 @@ impl<'a> ChildScan<'a> {
         stmt.checkpoint().await?;
         let is_unlocked = stmt.session.has_planted(crate::Planted::ChildScanTakesNoLock);
         let locking = if is_unlocked { Locking::PLAIN } else { Locking::SHARED };
-        let request = ScanRequest { span, reverse: false, limit: WRITE_ROWS, locking };
+        let request = ScanRequest { span, reverse: false, limit: WRITE_ROWS.get(), locking };
         let page = stmt.wait(stmt.txn.scan(request)).await?;
         search.rest = page.resume;
         Ok(Some(page.rows.into_iter().collect()))

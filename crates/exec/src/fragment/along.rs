@@ -9,6 +9,7 @@ use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc
 use meridian_datum::Result;
 use meridian_keys::regional;
 use meridian_kv_api::{FragmentPage, KvTxn, LockWait, Locking, ReadLock, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use prost::Message;
@@ -18,10 +19,12 @@ use crate::context::Statement;
 use crate::kv_error::sql_error;
 use crate::table::{IndexReader, Prefix, corrupted, in_region};
 
-/// The most keys of one lookup. The answer has no limit in bytes.
-const KEYS_MAX: usize = 64;
-/// A fragment takes more processor time than two calls, so it has to save a longer round trip than this.
-const ROUND_TRIP_MIN: Duration = Duration::from_micros(500);
+tunable! {
+    /// The most keys of one lookup. The answer has no limit in bytes.
+    const KEYS_MAX: usize = 64, small = 2;
+    /// A fragment takes more processor time than two calls, so it has to save a longer round trip than this.
+    const ROUND_TRIP_MIN: Duration = Duration::from_micros(500), eager = Duration::ZERO;
+}
 
 /// The rows that lookups in one index have brought along, until the operator asks for them.
 pub(crate) struct RowsAlong {
@@ -33,7 +36,9 @@ pub(crate) struct RowsAlong {
 }
 
 fn is_distant(stmt: &Statement, leader: Option<NodeId>) -> bool {
-    leader.and_then(|node| stmt.kv.geography().round_trip(node)).is_some_and(|trip| trip >= ROUND_TRIP_MIN)
+    leader
+        .and_then(|node| stmt.kv.geography().round_trip(node))
+        .is_some_and(|trip| ROUND_TRIP_MIN.is_reached_by(trip))
 }
 
 impl RowsAlong {
@@ -93,7 +98,7 @@ impl RowsAlong {
         let span = Span::point(keys.first()?);
         let is_plain = locking.lock == ReadLock::None && locking.wait == LockWait::Wait;
         let is_remote = stmt.txn.stretches(span.clone()).iter().any(|stretch| stretch.is_remote);
-        if !is_plain || !is_remote || keys.len() > KEYS_MAX {
+        if !is_plain || !is_remote || KEYS_MAX.is_exceeded_by(keys.len()) {
             return None;
         }
         let wanted = keys.iter().map(|key| key.as_bytes().to_vec()).collect();

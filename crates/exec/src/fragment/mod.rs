@@ -26,6 +26,7 @@ use meridian_datum::{
     encode_values, lookup_aggregate,
 };
 use meridian_plan::Expr;
+use meridian_tuning::tunable;
 use prost::Message;
 
 use crate::eval::Scope;
@@ -41,8 +42,10 @@ pub use tree::{TaskHost, TaskServices};
 /// A node runs only fragments of its own version. Raise it with any change to the meaning of a fragment.
 const VERSION: u32 = 1;
 
-/// Largest join filter to send, in 64-bit words. The filter is repeated in every request.
-const JOIN_WORDS_MAX: usize = 8_192;
+tunable! {
+    /// Largest join filter to send, in 64-bit words. The filter is repeated in every request.
+    const JOIN_WORDS_MAX: usize = 8_192, small = 1;
+}
 
 /// An encoded fragment, with the information that the gateway needs to read its results.
 pub(crate) struct Shipped {
@@ -83,7 +86,8 @@ impl Shipped {
             wire::Join { column, least, greatest, factor: *factor, shift: *shift, bits: bits.clone() }
         };
         let is_sent = |join: &&JoinFilter| {
-            join.keys.bits.len() <= JOIN_WORDS_MAX && expr::arrives_unchanged(&layout.columns[join.column].1)
+            !JOIN_WORDS_MAX.is_exceeded_by(join.keys.bits.len())
+                && expr::arrives_unchanged(&layout.columns[join.column].1)
         };
         let fragment = wire::Fragment {
             version: VERSION,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::boxed;
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{KeyValues, limits};
 use prost::Message;
 use tokio::time::Instant;
@@ -23,11 +24,13 @@ use crate::{CancelHandle, NodeMemory, Supervisor};
 /// it bounds the work wasted on a cancelled statement.
 const TIME_SLICE: Duration = Duration::from_millis(250);
 
-/// A request also stops after the page that brings its result to this size.
-const OUTPUT_BYTES: usize = 1 << 20;
+tunable! {
+    /// A request also stops after the page that brings its result to this size.
+    const OUTPUT_BYTES: usize = 1 << 20, small = 64;
+}
 
 /// Memory reserved for a request: a stored page, its decoded form, and the result.
-const WORKING_BYTES: usize = 2 * limits::SCAN_PAGE_BYTES + OUTPUT_BYTES;
+const WORKING_BYTES: usize = 2 * limits::SCAN_PAGE_BYTES + OUTPUT_BYTES.usual();
 
 /// Cancelling a statement does not reach its fragments. So a slow fragment times out, and the gateway does the work.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,7 +88,7 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest, cancel: &CancelHandle) -> 
             rows.append(&batch);
             rows.len() + rows.columns().iter().map(Column::heap_size).sum::<usize>()
         };
-        if held >= OUTPUT_BYTES || began.elapsed() >= TIME_SLICE {
+        if OUTPUT_BYTES.is_reached_by(held) || began.elapsed() >= TIME_SLICE {
             break;
         }
         crate::supervisor::yield_turn(false, cancel).await?;

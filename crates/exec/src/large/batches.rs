@@ -94,7 +94,7 @@ impl Unread {
                 bytes +=
                     value.reference.bytes().min(part.map_or(usize::MAX, |part| part.bytes.end + PIECE_BYTES));
             }
-            if bytes > BATCH_BYTES && row > self.next {
+            if BATCH_BYTES.is_exceeded_by(bytes) && row > self.next {
                 return row;
             }
         }

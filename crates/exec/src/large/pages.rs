@@ -6,12 +6,13 @@ use meridian_datum::large::{has_references, inline};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys as keys;
 use meridian_kv_api::{KvTxn, Locking, ScanPage, ScanRequest};
-use meridian_types::{Key, KeyValues, Span, limits};
+use meridian_types::{Key, KeyValues, Span};
 
 use super::pieces;
 use super::read::{Source, damaged};
 use crate::context::Statement;
 use crate::ops::BATCH_BYTES;
+use crate::ops::PAGE_ROWS;
 use crate::table::{IndexReader, corrupted, pieces_span};
 
 /// Puts the large values that `reader` wants into the rows of a page, which `txn` has read from `span` in ascending
@@ -28,7 +29,7 @@ pub fn inline_page<'a>(
         }
         let (mut places, mut wanted, mut bytes, mut rows) = (Vec::new(), Vec::new(), 0, 0);
         for (key, value) in page.rows.iter() {
-            if bytes >= BATCH_BYTES {
+            if BATCH_BYTES.is_reached_by(bytes) {
                 page.resume = Some(span.starting_at(Key::copy_from(key)));
                 break;
             }
@@ -72,8 +73,7 @@ pub(crate) async fn check_pieces(
             break;
         }
         stmt.checkpoint().await?;
-        let request =
-            ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking: Locking::SHARED };
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking: Locking::SHARED };
         let page = stmt.wait(stmt.rows().scan(request)).await?;
         for (key, value) in page.rows.iter() {
             if keys::pieces::contains(key) {

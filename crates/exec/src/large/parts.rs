@@ -10,6 +10,7 @@ use meridian_datum::{Batch, DataType, Datum, Result, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 use meridian_plan::modify::PointSelect;
+use meridian_tuning::shortcut;
 use meridian_types::{Key, Span};
 
 use super::pieces::{self, PIECE_BYTES};
@@ -17,6 +18,11 @@ use super::{load_batch, mentioned, read};
 use crate::context::{Ctx, Statement};
 use crate::eval::Row;
 use crate::ops;
+
+shortcut! {
+    /// Only the pieces that an expression looks at are read of a large value.
+    const PARTS_ONLY;
+}
 
 /// The bytes of a column's values that are looked at.
 #[derive(Clone, Debug)]
@@ -128,7 +134,10 @@ impl Part {
             let (rows, column) = (batch.len(), batch.column(self.column));
             let values: Vec<StandIn> = (0..rows).filter_map(|row| StandIn::at(column, row)).collect();
             // The pieces come in one message.
-            if values.is_empty() || self.bytes.len() > 4 * ops::BATCH_BYTES {
+            if values.is_empty()
+                || self.bytes.len() > 4 * ops::BATCH_BYTES.usual()
+                || !PARTS_ONLY.is_allowed()
+            {
                 return Ok(false);
             }
             let Some(parts) = self.read(stmt, &values).await? else { return Ok(false) };

@@ -41,7 +41,7 @@ impl Source<'_> {
                 tokio::task::yield_now().await;
             }
             let (mut asked, mut asked_bytes) = (Vec::new(), 0);
-            while asked_bytes < BATCH_BYTES && next + asked.len() < wanted.len() {
+            while !BATCH_BYTES.is_reached_by(asked_bytes) && next + asked.len() < wanted.len() {
                 let (at, number, bytes) = wanted[next + asked.len()];
                 // A request goes either to the store or to the session's temporary tables.
                 if is_temporary(&values[at]) != is_temporary(&values[wanted[next].0]) {

@@ -8,9 +8,10 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{Key, Span, limits};
+use meridian_types::{Key, Span};
 
 use crate::context::Statement;
+use crate::ops::PAGE_ROWS;
 
 /// Calls a function. A NULL among the arguments makes nothing happen, as in PostgreSQL.
 pub(crate) async fn call(stmt: &Statement, call: AdvisoryCall, args: &[Datum]) -> Result<Datum> {
@@ -43,7 +44,7 @@ async fn scan(stmt: &Statement, txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key,
     let mut rest = Some(span);
     let mut all = Vec::new();
     while let Some(span) = rest {
-        let limit = limits::SCAN_PAGE_ROWS;
+        let limit = PAGE_ROWS.get();
         let request = ScanRequest { span, reverse: false, limit, locking: Locking::SHARED };
         let page = stmt.wait(txn.scan(request)).await?;
         all.extend(page.rows);

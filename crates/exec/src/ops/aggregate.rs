@@ -110,7 +110,7 @@ impl<'a> AggregateOp<'a> {
                 }
                 (batch, keys) = (batch.gather(&rows), keys.gather(&rows));
             }
-            if self.plan.input_sorted && sets[0].groups.len() >= BATCH_ROWS {
+            if self.plan.input_sorted && BATCH_ROWS.is_reached_by(sets[0].groups.len()) {
                 let last = batch.len() - 1;
                 let is_other = |row: &usize| !keys.columns().iter().all(|key| key.eq_rows(*row, key, last));
                 if let Some(end) = (0..last).rfind(is_other).map(|row| row + 1) {
@@ -138,8 +138,8 @@ impl<'a> AggregateOp<'a> {
             if self.rows_max != usize::MAX {
                 let bytes: usize =
                     keys.iter().map(Column::heap_size).chain(inputs.iter().map(CallInput::heap_size)).sum();
-                self.rows_max =
-                    (super::BATCH_BYTES * len / bytes.max(1)).clamp(1, 8 * self.rows_max.min(BATCH_ROWS));
+                self.rows_max = (super::BATCH_BYTES.get() * len / bytes.max(1))
+                    .clamp(1, 8 * self.rows_max.min(BATCH_ROWS.get()));
             }
             for set in &mut sets {
                 self.ctx.stmt.checkpoint().await?;

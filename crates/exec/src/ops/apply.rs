@@ -92,7 +92,7 @@ async fn run_row(ctx: Ctx<'_>, apply: &Apply, left: &Batch, row: usize, slot: &S
         Batch::new(left.columns().iter().map(|c| c.gather(&repeated)).chain(right).collect(), len)
     };
     let width: usize = left.columns().iter().map(|c| c.get(row).heap_size()).sum();
-    let rows_max = (super::BATCH_BYTES / width.max(1)).max(1);
+    let rows_max = (super::BATCH_BYTES.get() / width.max(1)).max(1);
     let mut right = build(Ctx { outer: &args, ..ctx }, &apply.right)?;
     let mut has_match = false;
     'right: while let Some(batch) = right.next().await? {

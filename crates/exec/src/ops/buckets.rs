@@ -55,7 +55,8 @@ impl Lane {
         (reverse, limit, locking): (bool, usize, Locking),
     ) -> Result<()> {
         while self.rows.is_empty() && !self.spans.is_empty() {
-            let count = if self.has_short_spans && locking.lock == ReadLock::None { POINTS_MAX } else { 1 };
+            let count =
+                if self.has_short_spans && locking.lock == ReadLock::None { POINTS_MAX.get() } else { 1 };
             let mut spans = self.spans.split_off(self.spans.len().saturating_sub(count));
             spans.reverse();
             let pages = if spans.len() == 1 {

@@ -5,9 +5,15 @@ use std::borrow::Cow;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::SortKey;
 use meridian_plan::{Expr, as_sort_key};
+use meridian_tuning::shortcut;
 
 use super::partial::is_self_contained;
 use crate::eval::Scope;
+
+shortcut! {
+    /// Rows behind the last one of a Top-N sort are dropped before they are sorted.
+    const CUTOFF;
+}
 
 /// Drops the rows that do not sort before a known row. Of equal rows a stable sort keeps the earlier ones.
 #[derive(Clone)]
@@ -28,7 +34,7 @@ impl Cutoff {
 
     /// The rows that may sort before the last one. With `exprs`, the sort's input is that projection of these rows.
     pub(super) fn keep(&self, scope: Scope<'_>, exprs: Option<&[Expr]>, batch: Batch) -> Result<Batch> {
-        let Some(last) = &self.last else { return Ok(batch) };
+        let Some(last) = self.last.as_ref().filter(|_| CUTOFF.is_allowed()) else { return Ok(batch) };
         let mut before: Vec<u32> = Vec::new();
         let mut tied: Vec<u32> = (0..batch.len() as u32).collect();
         for key in &self.keys {

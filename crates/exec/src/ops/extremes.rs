@@ -6,9 +6,15 @@ use meridian_datum::collation::Collator;
 use meridian_datum::{AggregateFn, Batch, Column, Datum, Result};
 use meridian_plan::physical::{AggregateCall, Aggregation};
 use meridian_plan::{Expr, as_sort_key};
+use meridian_tuning::shortcut;
 
 use super::partial::is_self_contained;
 use crate::eval::Scope;
+
+shortcut! {
+    /// Texts are compared with the best key so far, and get no keys of their own.
+    const BEST_KEYS_ONLY;
+}
 
 /// A call of `min` or `max` over sort keys.
 pub(super) struct CollatedExtreme<'a> {
@@ -26,7 +32,11 @@ impl<'a> CollatedExtreme<'a> {
             _ => return None,
         };
         let (text, collator) = as_sort_key(arg)?;
-        is_self_contained(text).then_some(CollatedExtreme { text, collator, better })
+        (is_self_contained(text) && BEST_KEYS_ONLY.is_allowed()).then_some(CollatedExtreme {
+            text,
+            collator,
+            better,
+        })
     }
 
     /// The same for a call that takes all rows, in any order.

@@ -225,7 +225,7 @@ impl<'a> ProjectOp<'a> {
         let scope = self.ctx.scope_with(&resolved);
         let types: Vec<_> = self.exprs.iter().map(Expr::ty).collect();
         let (mut out, mut bytes) = (Batch::with_capacity(&types, 0), 0);
-        while row < batch.len() && bytes < super::BATCH_BYTES {
+        while row < batch.len() && !super::BATCH_BYTES.is_reached_by(bytes) {
             scope.eval.interruptible(|| {
                 let values = self
                     .exprs
@@ -283,7 +283,8 @@ impl Operator for ProjectOp<'_> {
             }
             let Some(out) = self.compute().await? else { return Ok(None) };
             if self.rows_max != usize::MAX {
-                self.rows_max = rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS);
+                self.rows_max =
+                    rows_like(&out).min(self.rows_max.saturating_mul(8)).min(super::BATCH_ROWS.get());
                 self.ctx.stmt.checkpoint().await?;
             }
             self.out = Pieces::of(out);

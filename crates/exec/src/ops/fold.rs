@@ -5,9 +5,15 @@ use std::sync::Arc;
 use meridian_datum::{Column, Datum, Result, SqlError, SqlState};
 use meridian_plan::Expr;
 use meridian_plan::physical::Folding;
+use meridian_tuning::shortcut;
 
 use crate::context::Ctx;
 use crate::eval::Row;
+
+shortcut! {
+    /// A user's aggregate appends to its state without a call of its function.
+    const APPEND_IN_PLACE;
+}
 
 /// What a user's aggregate has gathered.
 pub(super) struct Folded {
@@ -53,6 +59,7 @@ impl Folded {
             return Ok(());
         }
         if appends(&folding.step)
+            && APPEND_IN_PLACE.is_allowed()
             && let Datum::Array(array) = &mut self.value
             && Arc::make_mut(array).try_extend(&values[1..2])
         {

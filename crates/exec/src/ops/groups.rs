@@ -3,6 +3,7 @@
 use std::hash::Hasher;
 
 use meridian_datum::{Batch, Column, DataType};
+use meridian_tuning::tunable;
 
 /// A quick hash for values that no adversary needs to be kept from: collisions cost time, not correctness, and the
 /// finaliser spreads low entropy over all bits.
@@ -60,8 +61,10 @@ pub(crate) fn hash_rows(columns: &[&Column], len: usize) -> Vec<u64> {
 
 const EMPTY: u32 = u32::MAX;
 
-/// A table with fewer rows is in the processor's cache.
-const CACHED_ROWS: usize = 1 << 13;
+tunable! {
+    /// A table with fewer rows is in the processor's cache.
+    const CACHED_ROWS: usize = 1 << 13, eager = 2;
+}
 
 /// Chains of row numbers by hash.
 #[derive(Debug)]
@@ -123,7 +126,7 @@ impl Chains {
     /// for all together and without branches, so that their cache misses overlap.
     pub(super) fn searches(&self, hashes: &[u64]) -> Vec<Link> {
         let mut searches: Vec<Link> = hashes.iter().map(|hash| self.search(*hash)).collect();
-        for _ in 0..if self.len() < CACHED_ROWS { 0 } else { 2 } {
+        for _ in 0..if CACHED_ROWS.is_reached_by(self.len()) { 2 } else { 0 } {
             for search in &mut searches {
                 let link = self.links[(search.next as usize).min(self.len() - 1)];
                 let moves = (search.next != EMPTY) & (link.hash != search.hash);
@@ -192,7 +195,8 @@ impl GroupTable {
     /// The numbers of all rows. Those that were not there get the next ones, in their order.
     pub(super) fn insert_all(&mut self, columns: &[&Column], len: usize) -> Vec<u32> {
         let hashes = hash_rows(columns, len);
-        let searches = if self.len() < CACHED_ROWS { Vec::new() } else { self.chains.searches(&hashes) };
+        let searches =
+            if CACHED_ROWS.is_reached_by(self.len()) { self.chains.searches(&hashes) } else { Vec::new() };
         let number = |(row, hash): (usize, u64)| match searches.get(row) {
             Some(found) if found.next != EMPTY && self.is_in(found.next, columns, row) => found.next,
             _ => self.insert_hashed(columns, row, hash).0,
@@ -254,7 +258,7 @@ mod tests {
 
     #[test]
     fn searches_of_a_large_table_find_all_rows_of_their_hash() {
-        let (mut chains, rows) = (Chains::with_capacity(0), 2 * CACHED_ROWS as u32);
+        let (mut chains, rows) = (Chains::with_capacity(0), 2 * CACHED_ROWS.get() as u32);
         // Four hashes share each chain.
         let hash = |row: u32| u64::from(((row / 2 % 4) << 30) | (row / 8));
         (0..rows)

@@ -3,6 +3,7 @@
 use meridian_datum::{Batch, Column, Result};
 use meridian_plan::physical::{HashJoin, Operator};
 use meridian_plan::{Expr, Plan};
+use meridian_tuning::tunable;
 
 use super::filter::project;
 use super::groups::{Chains, Link, columns_of, hash_rows};
@@ -13,9 +14,11 @@ use crate::context::Ctx;
 /// Rows that are hashed between two looks for a cancellation.
 const STEP_ROWS: usize = 1 << 16;
 
-/// A scan of other nodes' rows sends them the filters that it has when it begins. With more rows than these that is worth more than
-/// beginning beside the right input.
-const ROWS_WORTH_A_ROUND_TRIP: f64 = 16_384.0;
+tunable! {
+    /// A scan of other nodes' rows sends them the filters that it has when it begins. With more rows than these that is worth more than
+    /// beginning beside the right input.
+    const ROWS_WORTH_A_ROUND_TRIP: f64 = 16_384.0, eager = 0.0;
+}
 
 /// Keys of both sides and the hash table over the right ones.
 pub(super) struct HashKeys<'a> {
@@ -151,7 +154,7 @@ impl HashJoinOp {
             with_null: Vec::new(),
             filters,
             probes: rows_to_narrow(&join.left),
-            holds_back_left: filters && rows_to_narrow(&join.left) > ROWS_WORTH_A_ROUND_TRIP,
+            holds_back_left: filters && ROWS_WORTH_A_ROUND_TRIP.is_exceeded_by(rows_to_narrow(&join.left)),
         };
         JoinOp::new(ctx, join.kind, &join.left, &join.right, join.on.as_ref(), Some(keys))
     }

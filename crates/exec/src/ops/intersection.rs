@@ -9,6 +9,7 @@ use std::time::Instant;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::{IndexJoin, Intersection};
 use meridian_plan::{Operator as Op, OperatorStats, Plan};
+use meridian_tuning::tunable;
 use meridian_types::limits::SCAN_PAGE_ROWS;
 
 use super::groups::{GroupTable, columns_of, hash_rows};
@@ -16,8 +17,10 @@ use super::{BoxOperator, Next, Operator, Pieces, build, concat};
 use crate::context::Ctx;
 use crate::memory::Share;
 
-/// The most entries that are read ahead. With more, the other scans are read to their ends if they fit into memory.
-const AHEAD_ROWS_MAX: usize = 1 << 16;
+tunable! {
+    /// The most entries that are read ahead. With more, the other scans are read to their ends if they fit into memory.
+    const AHEAD_ROWS_MAX: usize = 1 << 16, small = 2;
+}
 
 /// A scan is abandoned once it has this many times the entries that would pay.
 const PATIENCE: f64 = 2.0;
@@ -82,8 +85,11 @@ impl<'a> IntersectionOp<'a> {
     async fn begin(&mut self) -> Result<()> {
         let (plan, width) = (self.plan, self.join.key.len());
         let likely = if let Op::Scan(scan) = &self.join.input.op { scan.likely } else { None };
-        let enough = likely.map_or(AHEAD_ROWS_MAX, |rows| rows.clamp(1, SCAN_PAGE_ROWS));
+        let enough = likely.map_or(AHEAD_ROWS_MAX.get(), |rows| rows.clamp(1, SCAN_PAGE_ROWS));
         let Some(mut entries) = self.read_ahead(enough).await? else { return Ok(()) };
+        if likely.is_none() && entries.len() >= enough {
+            AHEAD_ROWS_MAX.note_crossing();
+        }
         let first = entries.len() as f64;
         for scan in &plan.scans {
             // The rows that would be fetched without this scan.

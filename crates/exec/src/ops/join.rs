@@ -274,7 +274,7 @@ impl<'a> JoinOp<'a> {
     /// The candidate pairs of left rows from `probe.row` on, until there are enough; moves `probe.row`.
     fn candidates(&self, probe: &mut Probe) -> Pairs {
         let mut pairs = Pairs::default();
-        while probe.row < probe.batch.len() && pairs.left.len() < PAIRS_MAX {
+        while probe.row < probe.batch.len() && !PAIRS_MAX.is_reached_by(pairs.left.len()) {
             let row = probe.row;
             match &self.keys {
                 Some(keys) => keys.candidates(&probe.keys, row, probe.searches[row], &mut pairs.right),

@@ -11,11 +11,14 @@ use std::sync::Arc;
 use meridian_datum::large::StandIn;
 use meridian_datum::{Batch, Column, DataType};
 use meridian_plan::Expr;
+use meridian_tuning::tunable;
 
 use super::groups::{columns_of, hash_row, hash_rows};
 
-/// Keys that lie so close together have a bit each.
-const EXACT_MAX: u64 = 1 << 23;
+tunable! {
+    /// Keys that lie so close together have a bit each.
+    const EXACT_MAX: u64 = 1 << 23, small = 3;
+}
 
 /// Others have so many bits for each key, of which it sets one: one in so many other values passes.
 const BITS_OF_A_KEY: usize = 16;
@@ -23,12 +26,16 @@ const BITS_OF_A_KEY: usize = 16;
 /// Fewer would save nothing.
 const BITS_MIN: usize = 4_096;
 
-/// With more keys the bits fit into no cache, and looking at them costs what probing does.
-const KEYS_MAX: usize = 1 << 20;
+tunable! {
+    /// With more keys the bits fit into no cache, and looking at them costs what probing does.
+    const KEYS_MAX: usize = 1 << 20, small = 6;
 
-/// Keys are hashed once more for a filter only if it is expected to see so many times their number, and as many rows as
-/// a page has.
-const PROBES_OF_A_HASHED_KEY: usize = 4;
+    /// Keys that must be hashed get a filter only if so many rows are expected to probe each of them.
+    const PROBES_OF_A_HASHED_KEY: f64 = 4.0, eager = 0.0;
+
+    /// The same for all keys together: the rows of a page.
+    const HASHED_PROBES_MIN: f64 = meridian_types::limits::SCAN_PAGE_ROWS as f64, eager = 0.0;
+}
 
 /// Rows of a batch that show whether hashing all of them pays.
 const SAMPLE_ROWS: usize = 32;
@@ -82,8 +89,11 @@ impl JoinFilter {
     /// For about `probes` rows in which `key` has to be one of `keys`.
     pub(super) fn new(key: &Expr, keys: &Column, probes: f64) -> Option<JoinFilter> {
         let (column, is_hashed) = (column_of(key)?, !matches!(keys, Column::Int(..)));
-        let probes_min = (PROBES_OF_A_HASHED_KEY * keys.len()).max(meridian_types::limits::SCAN_PAGE_ROWS);
-        if keys.len() > KEYS_MAX || (is_hashed && probes < probes_min as f64) {
+        let pays = || {
+            HASHED_PROBES_MIN.is_reached_by(probes)
+                && PROBES_OF_A_HASHED_KEY.is_reached_by(probes / keys.len().max(1) as f64)
+        };
+        if KEYS_MAX.is_exceeded_by(keys.len()) || (is_hashed && !pays()) {
             return None;
         }
         let numbers = numbers(keys);
@@ -93,7 +103,9 @@ impl JoinFilter {
             range => range,
         };
         let (spread, bits) = match range.end().abs_diff(*range.start()) {
-            width if width < EXACT_MAX.min(1_024 * keys.len() as u64 + 2) => ((1, 0), width as usize + 1),
+            width if width < 1_024 * keys.len() as u64 + 2 && !EXACT_MAX.is_reached_by(width) => {
+                ((1, 0), width as usize + 1)
+            }
             _ => {
                 let bits = (keys.len() * BITS_OF_A_KEY).next_power_of_two().max(BITS_MIN);
                 ((0x9e37_79b9_7f4a_7c15, 64 - bits.trailing_zeros()), bits)

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use meridian_datum::{Batch, Result};
 use meridian_kv_api::{LockWait, Locking, ReadLock};
 use meridian_plan::physical::{LockRows, RowMark};
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use super::filter::project;
@@ -16,8 +17,10 @@ use crate::context::Ctx;
 use crate::foreign_keys::ReferencedEntries;
 use crate::table::IndexWriter;
 
-/// Further candidates in a SKIP LOCKED request, so that rows of other workers cost no round trip each.
-const SPARE: usize = 64;
+tunable! {
+    /// Further candidates in a SKIP LOCKED request, so that rows of other workers cost no round trip each.
+    const SPARE: usize = 64, small = 1;
+}
 
 pub(super) struct LockRowsOp<'a> {
     ctx: Ctx<'a>,
@@ -87,14 +90,19 @@ impl<'a> LockRowsOp<'a> {
         let all = || last.iter().chain(keys.iter().flatten());
         self.ascending =
             all().is_sorted().then(|| (rows + keys.iter().flatten().count(), all().next_back().cloned()));
-        self.ascending.is_some() && rows >= ROWS_MAX
+        self.ascending.is_some() && ROWS_MAX.is_reached_by(rows)
     }
 
     /// Tries the next candidates, and returns those that are now locked.
     async fn lock_next(&mut self) -> Result<Batch> {
         let (first, others) = self.plan.marks.split_first().expect("the operator has something to lock");
-        let spare = if first.locking.wait == LockWait::SkipLocked { SPARE } else { 0 };
-        let count = self.wanted.saturating_add(spare).min(self.candidates.len() - self.next);
+        let left = self.candidates.len() - self.next;
+        let spare = if first.locking.wait == LockWait::SkipLocked {
+            SPARE.cap(left.saturating_sub(self.wanted))
+        } else {
+            0
+        };
+        let count = self.wanted.saturating_add(spare).min(left);
         let mut rows = self.candidates.slice(self.next..self.next + count);
         let mut keys = self.keys(first, &rows).await?;
         // The store counts keys and LIMIT counts rows, so spare rows must have one key each.

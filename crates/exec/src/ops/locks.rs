@@ -9,14 +9,18 @@ use std::collections::BTreeMap;
 
 use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking, ScanRequest};
-use meridian_types::{FamilyMember, Key, Span, limits};
+use meridian_tuning::tunable;
+use meridian_types::{FamilyMember, Key, Span};
 
 use super::points::POINTS_MAX;
 use crate::context::Statement;
+use crate::ops::PAGE_ROWS;
 
-/// From so many rows on, a scan locks those of a page together with all that lies between them: a lock of each row takes memory
-/// at the leader.
-pub(super) const ROWS_MAX: usize = 10_000;
+tunable! {
+    /// From so many rows on, a scan locks those of a page together with all that lies between them: a lock of each row takes memory
+    /// at the leader.
+    pub(super) const ROWS_MAX: usize = 10_000, small = 4;
+}
 
 /// Locks found rows, which are in order, and the keys between them. Other members of a family stay free.
 pub(super) async fn lock_between(stmt: &Statement, keys: &[Key], locking: Locking) -> Result<()> {
@@ -27,7 +31,7 @@ pub(super) async fn lock_between(stmt: &Statement, keys: &[Key], locking: Lockin
     }
     let mut rest: Vec<Span> = bounds.into_values().map(|(first, last)| Span::around(first, last)).collect();
     while let Some(span) = rest.pop() {
-        let limit = limits::SCAN_PAGE_ROWS;
+        let limit = PAGE_ROWS.get();
         let request = ScanRequest { span, reverse: false, limit, locking: locking.found() };
         rest.extend(stmt.wait(stmt.rows().scan(request)).await?.resume);
     }
@@ -44,7 +48,7 @@ pub(super) async fn lock_found(
     let locking = locking.found();
     let mut have = Vec::with_capacity(keys.len());
     let mut wanted = usize::try_from(most).unwrap_or(usize::MAX);
-    for chunk in keys.chunks(POINTS_MAX) {
+    for chunk in keys.chunks(POINTS_MAX.piece_of(keys.len())) {
         let keys = chunk.to_vec();
         let values = if locking.wait == LockWait::SkipLocked {
             stmt.wait(stmt.rows().lock_free(keys, locking, wanted)).await?

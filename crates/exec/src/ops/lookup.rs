@@ -10,7 +10,8 @@ use meridian_introspection::CatalogFunction;
 use meridian_kv_api::{Locking, ReadLock, ScanRequest, SpansRequest};
 use meridian_plan::physical::{IndexJoin, LookupJoin, Spans};
 use meridian_plan::{Expr, Operator as Op, fixed_columns};
-use meridian_types::{Key, Span, limits};
+use meridian_tuning::tunable;
+use meridian_types::{Key, Span};
 
 use super::filter::{keep, passing, project};
 use super::groups::{GroupTable, columns_of};
@@ -26,10 +27,13 @@ use crate::context::{Ctx, Statement};
 use crate::fragment::RowsAlong;
 use crate::large;
 use crate::node_memory::Holding;
+use crate::ops::PAGE_ROWS;
 use crate::table::{Decoded, IndexReader, IndexWriter, Narrowing, in_region, narrow_by_parents};
 
-/// A semi or anti join with a condition first reads so many entries of each key.
-const FIRST_ENTRIES: usize = 4;
+tunable! {
+    /// A semi or anti join with a condition first reads so many entries of each key.
+    const FIRST_ENTRIES: usize = 4, small = 1;
+}
 
 /// The next rows of an input: a whole batch, unless the rows that they lead to may be wide.
 async fn next_piece(
@@ -38,7 +42,7 @@ async fn next_piece(
     (points, reader): (&PointReader, &IndexReader),
     pace: &mut Pace,
 ) -> Result<Option<Batch>> {
-    let rows = if points.at_once() == POINTS_MAX { usize::MAX } else { points.at_once() };
+    let rows = if points.at_once() == POINTS_MAX.get() { usize::MAX } else { points.at_once() };
     let rows = rows.min(reader.page_rows()).min(pace.rows().unwrap_or(usize::MAX));
     let mut piece = rest.take(rows);
     if piece.is_none() {
@@ -259,14 +263,13 @@ impl Inner {
         entries: &mut Batch,
     ) -> Result<Vec<usize>> {
         let mut ends = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(POINTS_MAX) {
+        for keys in keys.chunks(POINTS_MAX.piece_of(keys.len())) {
             let spans = keys.iter().map(|key| self.keys.span_of(key)).collect();
             for mut page in stmt.wait(stmt.rows().scan_many(spans, locking)).await? {
                 self.reader.read_all(page.rows.iter(), entries)?;
                 while let Some(span) = page.resume {
                     stmt.checkpoint().await?;
-                    let request =
-                        ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
+                    let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking };
                     page = stmt.wait(stmt.rows().scan(request)).await?;
                     self.reader.read_all(page.rows.iter(), entries)?;
                 }
@@ -285,7 +288,7 @@ impl Inner {
         locking: Locking,
     ) -> Result<(Batch, Vec<usize>, Vec<Option<Span>>)> {
         let (mut entries, mut ends, mut rests) = (self.reader.batch(spans.len()), Vec::new(), Vec::new());
-        for spans in spans.chunks(POINTS_MAX) {
+        for spans in spans.chunks(POINTS_MAX.piece_of(spans.len())) {
             let request = SpansRequest { spans: spans.to_vec(), reverse: false, limit, locking };
             for page in stmt.wait(stmt.rows().scan_spans(request)).await? {
                 self.reader.read_all(page.rows.iter(), &mut entries)?;
@@ -551,7 +554,7 @@ impl<'a> LookupJoinOp<'a> {
     async fn probe(&mut self, left: &Batch, of_row: &[Option<usize>], spans: Vec<Span>) -> Result<Vec<bool>> {
         let (stmt, plan, keys) = (self.ctx.stmt, self.plan, spans.len());
         let mut open: (Vec<usize>, Vec<Span>) = ((0..keys).collect(), spans);
-        let mut limit = if plan.on.is_some() { FIRST_ENTRIES } else { 1 };
+        let mut limit = if plan.on.is_some() { FIRST_ENTRIES.get() } else { 1 };
         let mut matched = vec![false; left.len()];
         while !open.0.is_empty() {
             stmt.checkpoint().await?;
@@ -564,7 +567,7 @@ impl<'a> LookupJoinOp<'a> {
             let mut next = 0;
             while next < left.len() {
                 let mut pairs = Pairs::default();
-                while next < left.len() && pairs.left.len() < PAIRS_MAX {
+                while next < left.len() && !PAIRS_MAX.is_reached_by(pairs.left.len()) {
                     if let Some(key) = of_row[next].filter(|_| !matched[next]) {
                         pairs.right.extend(of_key[key].clone());
                         pairs.left.resize(pairs.right.len(), next as u32);
@@ -584,7 +587,10 @@ impl<'a> LookupJoinOp<'a> {
             }
             let rests = open.0.into_iter().zip(rests).filter(|(key, _)| is_wanted[*key]);
             open = rests.filter_map(|(key, rest)| Some((key, rest?))).unzip();
-            limit = limits::SCAN_PAGE_ROWS.min(8 * limit);
+            if !open.0.is_empty() {
+                FIRST_ENTRIES.note_crossing();
+            }
+            limit = PAGE_ROWS.cap(8 * limit);
         }
         Ok(matched)
     }
@@ -593,7 +599,7 @@ impl<'a> LookupJoinOp<'a> {
     async fn join(&mut self) -> Result<Joined> {
         let Found { left, right, matches, next } = &mut self.found;
         let (mut pairs, from) = (Pairs::default(), *next);
-        while *next < left.len() && pairs.left.len() < PAIRS_MAX {
+        while *next < left.len() && !PAIRS_MAX.is_reached_by(pairs.left.len()) {
             pairs.right.extend(matches[*next].clone());
             pairs.left.resize(pairs.right.len(), *next as u32);
             *next += 1;

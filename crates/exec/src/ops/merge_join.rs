@@ -53,7 +53,7 @@ impl<'a> MergeJoinOp<'a> {
         let ((left, from), (right, at)) = (&self.left, &mut self.right);
         let keys: Vec<_> = self.plan.keys.iter().map(|(l, r)| (left.column(*l), right.column(*r))).collect();
         let (mut pairs, mut row) = (Pairs::default(), *from);
-        while row < left.len() && pairs.left.len() < PAIRS_MAX {
+        while row < left.len() && !PAIRS_MAX.is_reached_by(pairs.left.len()) {
             if !keys.iter().any(|(key, _)| key.is_null(row)) {
                 let order = |at: usize| {
                     let mut orders = keys.iter().map(|(l, r)| r.cmp_rows(at, l, row));

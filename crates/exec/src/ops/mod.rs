@@ -67,6 +67,7 @@ use std::sync::Arc;
 use meridian_datum::{Batch, Result};
 use meridian_plan::physical::SetOpKind;
 use meridian_plan::{Expr, Operator as Op, Plan};
+use meridian_tuning::tunable;
 
 use crate::context::Ctx;
 use crate::dml;
@@ -90,15 +91,20 @@ pub(crate) use table_function::computed_rows;
 pub(crate) use twins::TwinRows;
 pub(crate) use virtual_scan::CatalogRows;
 
-/// Rows that an operator gathers before it hands them on.
-pub(crate) const BATCH_ROWS: usize = 1024;
+tunable! {
+    /// Rows that an operator gathers before it hands them on.
+    pub(crate) const BATCH_ROWS: usize = 1024, small = 2;
 
-/// Bytes that a batch should not exceed where an operator makes rows larger or more.
-pub(crate) const BATCH_BYTES: usize = 4 << 20;
+    /// Rows that a scan asks the store for at once.
+    pub(crate) const PAGE_ROWS: usize = meridian_types::limits::SCAN_PAGE_ROWS, small = 2;
+
+    /// Bytes that a batch should not exceed where an operator makes rows larger or more.
+    pub(crate) const BATCH_BYTES: usize = 4 << 20, small = 1 << 10;
+}
 
 /// How many rows like those of a batch fit into [`BATCH_BYTES`]; one at least.
 pub(crate) fn rows_like(batch: &Batch) -> usize {
-    (BATCH_BYTES / (batch.heap_size() / batch.len().max(1)).max(1)).max(1)
+    (BATCH_BYTES.get() / (batch.heap_size() / batch.len().max(1)).max(1)).max(1)
 }
 
 /// An operator's next rows.
@@ -334,7 +340,7 @@ impl Pieces {
 
     /// The next piece.
     pub(crate) fn next(&mut self) -> Option<Batch> {
-        self.take(BATCH_ROWS)
+        self.take(BATCH_ROWS.piece_of(self.batch.len() - self.next))
     }
 
     /// The next piece, of so many rows at most, and of about [`BATCH_BYTES`].
@@ -345,11 +351,11 @@ impl Pieces {
             return None;
         }
         // A page of a scan stays whole.
-        let is_page = to - from == self.batch.len() && self.batch.heap_size() <= 2 * BATCH_BYTES;
+        let is_page = to - from == self.batch.len() && self.batch.heap_size() <= 2 * BATCH_BYTES.get();
         let to = if is_page {
             to
         } else {
-            from + self.batch.rows_within((from as u32..to as u32).map(Some), BATCH_BYTES)
+            from + self.batch.rows_within((from as u32..to as u32).map(Some), BATCH_BYTES.get())
         };
         self.next = to;
         if from == 0 && to == self.batch.len() {

@@ -6,12 +6,15 @@ use meridian_datum::{Batch, Column, Result};
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 use meridian_plan::physical::JoinKind;
+use meridian_tuning::tunable;
 
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::context::Ctx;
 
-/// Pairs that are looked at together.
-pub(super) const PAIRS_MAX: usize = 4096;
+tunable! {
+    /// Pairs that are looked at together.
+    pub(super) const PAIRS_MAX: usize = 4096, small = 3;
+}
 
 /// Stands for the right row of a left one without a match.
 const NO_ROW: u32 = u32::MAX;
@@ -28,8 +31,8 @@ impl Pairs {
     fn batch(&self, left: &Batch, right: &Batch, from: usize, rows_max: usize) -> Batch {
         let present = |row: &u32| (*row != NO_ROW).then_some(*row);
         let to = self.left.len().min(from + rows_max);
-        let to = from + left.rows_within(self.left[from..to].iter().map(present), BATCH_BYTES);
-        let to = from + right.rows_within(self.right[from..to].iter().map(present), BATCH_BYTES);
+        let to = from + left.rows_within(self.left[from..to].iter().map(present), BATCH_BYTES.get());
+        let to = from + right.rows_within(self.right[from..to].iter().map(present), BATCH_BYTES.get());
         let (lefts, rights) = (&self.left[from..to], &self.right[from..to]);
         let mut columns: Vec<Column> = left.columns().iter().map(|c| c.gather(lefts)).collect();
         if rights.contains(&NO_ROW) {
@@ -73,7 +76,7 @@ pub(super) async fn filter_found_pairs(
         if from > 0 {
             ctx.stmt.checkpoint().await?;
         }
-        let batch = pairs.batch(left, right, from, 2 * PAIRS_MAX);
+        let batch = pairs.batch(left, right, from, 2 * PAIRS_MAX.get());
         let passed = match unread {
             Some(locking) => crate::large::passing(ctx, Some(on), &batch, locking).await?,
             None => super::filter::passing(ctx, Some(on), &batch).await?,
@@ -144,8 +147,12 @@ impl Joined {
             return None;
         }
         let no_columns = Batch::default();
-        let batch =
-            self.pairs.batch(left, if self.has_right { right } else { &no_columns }, self.next, BATCH_ROWS);
+        let batch = self.pairs.batch(
+            left,
+            if self.has_right { right } else { &no_columns },
+            self.next,
+            BATCH_ROWS.get(),
+        );
         self.next += batch.len();
         Some(batch)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_datum::Result;
 use meridian_kv_api::Locking;
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use super::BATCH_BYTES;
@@ -12,8 +13,10 @@ use crate::context::Statement;
 use crate::fragment::RowsAlong;
 use crate::table::{Hit, Homes, Prefix, Search, Through};
 
-/// Most keys in one request.
-pub(super) const POINTS_MAX: usize = 1024;
+tunable! {
+    /// Most keys in one request.
+    pub(super) const POINTS_MAX: usize = 1024, small = 3;
+}
 
 /// Keys in the first request, when the row size is still unknown.
 const FIRST_POINTS: usize = 64;
@@ -27,7 +30,7 @@ pub(super) struct PointReader {
 
 impl PointReader {
     pub(super) fn new() -> Self {
-        PointReader { at_once: FIRST_POINTS, along: None }
+        PointReader { at_once: FIRST_POINTS.min(POINTS_MAX.get()), along: None }
     }
 
     /// How many keys the next message should have.
@@ -37,8 +40,9 @@ impl PointReader {
 
     /// Adjusts the request size after `keys` keys have returned `bytes` bytes.
     pub(super) fn learn(&mut self, keys: usize, bytes: usize) {
-        self.at_once =
-            (keys * BATCH_BYTES).checked_div(bytes).map_or(POINTS_MAX, |keys| keys.clamp(1, POINTS_MAX));
+        self.at_once = (keys * BATCH_BYTES.get())
+            .checked_div(bytes)
+            .map_or(POINTS_MAX.get(), |keys| keys.clamp(1, POINTS_MAX.get()));
     }
 
     /// Looks up unique values of a regional index, each by the keys that it may have.

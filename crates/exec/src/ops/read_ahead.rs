@@ -19,6 +19,7 @@ use meridian_datum::{Batch, Result};
 use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanPage, ScanRequest, SpansRequest, Stretch, trips};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
+use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span};
 use tokio::sync::mpsc;
 
@@ -32,11 +33,13 @@ use crate::run::AbortOnDrop;
 use crate::supervisor::inherit;
 use crate::table::IndexReader;
 
-/// Pages that a scan reads by itself.
-pub(super) const OWN_PAGES: usize = 2;
+tunable! {
+    /// Pages that a scan reads by itself.
+    pub(super) const OWN_PAGES: usize = 2, small = 1;
 
-/// A scan that is expected to read so many rows asks other nodes for fragments from its first page on.
-pub(super) const REMOTE_ROWS_MIN: f64 = 1_000.0;
+    /// A scan that is expected to read so many rows asks other nodes for fragments from its first page on.
+    pub(super) const REMOTE_ROWS_MIN: f64 = 1_000.0, eager = 0.0;
+}
 
 /// Shards that work for one scan at a time.
 const REMOTE_SHARDS: usize = 8;
@@ -51,8 +54,10 @@ const REMOTE_PAGES: usize = 4;
 const PAGES_AT_ONCE: usize = 8;
 const BYTES_AT_ONCE: usize = 10 << 20;
 
-/// A page with less of both is too quick for a task of its own, and says little about the next ones.
-const DIVIDED_ROWS_MIN: usize = 2_048;
+tunable! {
+    /// A page with less of both is too quick for a task of its own, and says little about the next ones.
+    const DIVIDED_ROWS_MIN: usize = 2_048, small = 2;
+}
 const DIVIDED_BYTES_MIN: usize = 1 << 20;
 
 /// What is done with a scan's pages, besides its filter.
@@ -300,7 +305,7 @@ impl Rows {
     fn behind(self: &Arc<Self>, page: &KeyValues, rest: Span, later: &VecDeque<Part>) -> Vec<Part> {
         let unfinished = later.iter().take_while(|part| matches!(part, Part::Reading(_))).count();
         let count = self.pages_at_once.min(BYTES_AT_ONCE / page.bytes().max(1));
-        let is_long = page.len() >= DIVIDED_ROWS_MIN || page.bytes() >= DIVIDED_BYTES_MIN;
+        let is_long = DIVIDED_ROWS_MIN.is_reached_by(page.len()) || page.bytes() >= DIVIDED_BYTES_MIN;
         // Cached pages are not worth a task, and a scan that fills the cache should leave whole pages there.
         if count < 2
             || unfinished > count

@@ -7,7 +7,8 @@ use meridian_catalog::{Direction, IndexDesc, IndexId};
 use meridian_datum::{Batch, Datum, Result, SqlError};
 use meridian_kv_api::{LockWait, Locking, ReadLock, ScanRequest};
 use meridian_plan::physical::Scan;
-use meridian_types::{Key, KeyValues, Span, limits};
+use meridian_tuning::tunable;
+use meridian_types::{Key, KeyValues, Span};
 
 use super::buckets::Merged;
 use super::filter::{keep, limit_value};
@@ -17,14 +18,16 @@ use super::partial::Partial;
 use super::points::{PointReader, by_value};
 use super::read_ahead::{self, BytesRead, Page, ReadAhead, Work};
 use super::short_spans::{SHORT_ROWS, ShortSpans};
-use super::{BATCH_ROWS, JoinFilter, Next, Operator};
+use super::{BATCH_ROWS, JoinFilter, Next, Operator, PAGE_ROWS};
 use crate::context::Ctx;
 use crate::fragment::RowsAlong;
 use crate::large::{self, Unread};
 use crate::table::{Decoded, Homes, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
-/// A batch of partitioned DML locks fewer rows than this one by one.
-const DENSE_ROWS_MIN: usize = 64;
+tunable! {
+    /// A batch of partitioned DML locks fewer rows than this one by one.
+    const DENSE_ROWS_MIN: usize = 64, eager = 1;
+}
 
 pub(super) struct ScanOp<'a> {
     ctx: Ctx<'a>,
@@ -149,7 +152,7 @@ impl<'a> ScanOp<'a> {
         let is_limited = self.wanted != u64::MAX || self.scan.likely.is_some();
         // A long scan is better served by fragments, which ask the regions side by side too.
         let is_long = !is_limited
-            && self.scan.read >= read_ahead::REMOTE_ROWS_MIN
+            && read_ahead::REMOTE_ROWS_MIN.is_reached_by(self.scan.read)
             && self.ctx.stmt.planned.is_read_only;
         let is_merged =
             (self.scan.ordered && prefix.buckets() > 0) || (is_spread && (self.scan.ordered || !is_long));
@@ -209,7 +212,7 @@ impl<'a> ScanOp<'a> {
     /// `true` if so many spans are better read together. A read that locks must not run ahead of a LIMIT.
     fn are_short(&self, spans: usize) -> bool {
         spans > 1
-            && self.scan.read <= SHORT_ROWS * spans as f64
+            && !SHORT_ROWS.is_exceeded_by(self.scan.read / spans as f64)
             && (self.locks_matches || self.locking.lock == ReadLock::None)
     }
 
@@ -222,7 +225,7 @@ impl<'a> ScanOp<'a> {
             None if drops => grown(page_limit(self.wanted, true)),
             None => page_limit(self.wanted, false),
         };
-        limit.min(limits::SCAN_PAGE_ROWS).min(self.reader.page_rows())
+        PAGE_ROWS.cap(limit).min(self.reader.page_rows())
     }
 
     /// Reads the next encoded rows and counts them in the statistics. `None` at the end.
@@ -331,8 +334,9 @@ impl<'a> ScanOp<'a> {
     fn read_ahead(&mut self) {
         let State::Ranges(spans, pages) = &mut self.state else { return };
         let is_whole = self.wanted == u64::MAX && self.scan.likely.is_none();
-        let is_due = *pages == read_ahead::OWN_PAGES;
-        let is_long = is_due || (*pages == 0 && is_whole && self.scan.read >= read_ahead::REMOTE_ROWS_MIN);
+        let is_due = *pages <= read_ahead::OWN_PAGES.get() && read_ahead::OWN_PAGES.is_reached_by(*pages);
+        let is_long =
+            is_due || (*pages == 0 && is_whole && read_ahead::REMOTE_ROWS_MIN.is_reached_by(self.scan.read));
         if self.locking.lock != ReadLock::None || self.primary.is_some() || self.locks_matches {
             return;
         }
@@ -375,7 +379,7 @@ impl<'a> ScanOp<'a> {
 
     /// Decodes and filters a page. Returns the passing rows and their primary keys.
     async fn matching(&self, rows: &KeyValues) -> Result<(Batch, Vec<Key>)> {
-        let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS));
+        let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS.get()));
         let mut places = Vec::with_capacity(rows.len());
         for (place, (key, value)) in rows.iter().enumerate() {
             if self.reader.read(key, value, &mut batch)? == Decoded::Row {
@@ -402,10 +406,11 @@ impl<'a> ScanOp<'a> {
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
         // A batch of partitioned DML soon commits, and one lock is much cheaper than one for most rows of a page.
-        let is_dense =
-            keys.len() >= DENSE_ROWS_MIN.max(rows.len() / 2) && self.ctx.stmt.window_of(self.scan).is_some();
+        let is_dense = keys.len() >= rows.len() / 2
+            && self.ctx.stmt.window_of(self.scan).is_some()
+            && DENSE_ROWS_MIN.is_reached_by(keys.len());
         // A page of short spans leaves out much that lies between its rows.
-        let is_many = (self.found >= ROWS_MAX || is_dense)
+        let is_many = (ROWS_MAX.is_reached_by(self.found) || is_dense)
             && self.primary.is_none()
             && !matches!(self.state, State::Short(..));
         self.found += keys.len();
@@ -443,7 +448,7 @@ impl<'a> ScanOp<'a> {
     }
 
     fn decode<'r>(&self, rows: impl ExactSizeIterator<Item = (&'r [u8], &'r [u8])>) -> Result<Batch> {
-        let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS));
+        let mut batch = self.reader.batch(rows.len().min(4 * BATCH_ROWS.get()));
         self.reader.read_all(rows, &mut batch)?;
         Ok(batch)
     }
@@ -483,7 +488,7 @@ pub(super) fn only(batch: Batch, have: &[bool]) -> Batch {
 
 /// Rows to ask for in one page.
 fn page_limit(wanted: u64, filtered: bool) -> usize {
-    let most = limits::SCAN_PAGE_ROWS;
+    let most = PAGE_ROWS.usual();
     match usize::try_from(wanted) {
         Ok(n) if !filtered => n.clamp(1, most),
         // A filter may drop rows, but a small limit is seldom worth a large page.

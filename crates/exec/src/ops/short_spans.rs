@@ -4,13 +4,16 @@ use std::collections::VecDeque;
 
 use meridian_datum::Result;
 use meridian_kv_api::{Locking, ScanPage, ScanRequest, SpansRequest};
+use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span};
 
 use super::points::POINTS_MAX;
 use crate::context::Statement;
 
-/// Spans that are expected to have more rows are read one after the other, and may be read ahead.
-pub(super) const SHORT_ROWS: f64 = 256.0;
+tunable! {
+    /// Spans that are expected to have more rows are read one after the other, and may be read ahead.
+    pub(super) const SHORT_ROWS: f64 = 256.0, eager = f64::INFINITY;
+}
 
 /// The rows of some spans, in order.
 pub(super) struct ShortSpans {
@@ -31,7 +34,7 @@ impl ShortSpans {
         if reverse {
             spans.reverse();
         }
-        let at_once = wanted.clamp(1, POINTS_MAX);
+        let at_once = wanted.clamp(1, POINTS_MAX.get());
         ShortSpans { unread: spans.into_iter(), reverse, pages: VecDeque::new(), resume: None, at_once }
     }
 
@@ -53,7 +56,7 @@ impl ShortSpans {
             if spans.is_empty() {
                 return Ok(None);
             }
-            self.at_once = POINTS_MAX.min(4 * self.at_once);
+            self.at_once = POINTS_MAX.get().min(4 * self.at_once);
             self.pages = stmt
                 .wait(stmt.rows().scan_spans(SpansRequest { spans, reverse, limit, locking }))
                 .await?

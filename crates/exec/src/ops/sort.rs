@@ -3,6 +3,7 @@
 use meridian_datum::{Batch, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::SortKey;
+use meridian_tuning::tunable;
 
 use super::cutoff::Cutoff;
 use super::filter::{limit_value, offset_value};
@@ -10,8 +11,10 @@ use super::{BoxOperator, Next, Operator};
 use crate::context::Ctx;
 use crate::spill::{SortedRows, Sorter, Spent, sorted_rows};
 
-/// A Top-N sort holds so many rows beyond twice the wanted ones.
-const EXCESS_ROWS: usize = 64;
+tunable! {
+    /// A Top-N sort holds so many rows beyond twice the wanted ones.
+    const EXCESS_ROWS: usize = 64, small = 1;
+}
 
 /// Sorts all rows, stably.
 pub(super) struct SortOp<'a> {
@@ -175,7 +178,7 @@ impl<'a> TopNOp<'a> {
         let mut share = stmt.memory.share();
         let (mut kept, mut accounted): (Option<Batch>, usize) = (None, 0);
         // Sorting costs more than holding a few rows too many, so the excess may grow before it is cut.
-        let most = wanted.saturating_mul(2).saturating_add(EXCESS_ROWS);
+        let most = wanted.saturating_mul(2).saturating_add(EXCESS_ROWS.get());
         let mut cutoff = Cutoff { keys: self.keys.to_vec(), last: None, step: most };
         input.cut_off(&cutoff);
         while let Some(batch) = input.next().await? {
@@ -200,6 +203,7 @@ impl<'a> TopNOp<'a> {
                 return Ok(());
             }
             kept = Some(if all.len() >= most {
+                EXCESS_ROWS.note_crossing();
                 let mut rows = sorted_rows(self.keys, &all);
                 rows.truncate(wanted);
                 cutoff.last = Some(all.gather(&rows[wanted - 1..]));

@@ -24,7 +24,8 @@ impl<'a> ValuesOp<'a> {
 impl Operator for ValuesOp<'_> {
     fn next(&mut self) -> Next<'_> {
         Box::pin(async move {
-            let most = if self.ctx.stmt.takes_single_rows() { 1 } else { BATCH_ROWS };
+            let most =
+                if self.ctx.stmt.takes_single_rows() { 1 } else { BATCH_ROWS.piece_of(self.rows.len()) };
             let chunk = &self.rows[..self.rows.len().min(most)];
             if chunk.is_empty() {
                 return Ok(None);
@@ -38,7 +39,7 @@ impl Operator for ValuesOp<'_> {
             let mut out = Batch::with_capacity(self.types, chunk.len());
             let mut bytes = 0;
             for row in chunk {
-                if bytes >= super::BATCH_BYTES {
+                if super::BATCH_BYTES.is_reached_by(bytes) {
                     break;
                 }
                 self.rows = &self.rows[1..];

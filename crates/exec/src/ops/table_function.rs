@@ -329,7 +329,7 @@ impl<'a> TableFunctionOp<'a> {
             self.rows = Some(self.start().await?);
         }
         let (end, mut bytes) = (out.len() + most, 0);
-        while out.len() < end && bytes < super::BATCH_BYTES {
+        while out.len() < end && !super::BATCH_BYTES.is_reached_by(bytes) {
             if let Some([Rows::Moment(rows)]) = self.rows.as_deref_mut()
                 && rows.is_spent()
             {
@@ -358,7 +358,7 @@ impl Operator for TableFunctionOp<'_> {
             self.ctx.stmt.checkpoint().await?;
             // Most calls give few rows.
             let mut out = Batch::with_capacity(self.types, 16);
-            self.append_to(&mut out, BATCH_ROWS).await?;
+            self.append_to(&mut out, BATCH_ROWS.get()).await?;
             Ok((!out.is_empty()).then_some(out))
         })
     }

@@ -13,6 +13,7 @@ use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID, VIRTUAL_SCHEMAS, Virtual
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_introspection::{Rows, has_permanent_rows, virtual_rows_with};
 use meridian_plan::Expr;
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -22,8 +23,10 @@ use super::{BATCH_ROWS, Next, Operator, virtual_rows};
 use crate::context::Ctx;
 use crate::large_object;
 
-/// So many lookups cost about as much as making the built-in rows of a table.
-const LOOKUPS_FREE: usize = 32;
+tunable! {
+    /// So many lookups cost about as much as making the built-in rows of a table.
+    const LOOKUPS_FREE: usize = 32, small = 2;
+}
 /// A lookup costs about as much as making the rows of so many tables among all.
 const TABLES_PER_LOOKUP: usize = 4;
 /// So many rows cost about as much as the lookup that makes them.
@@ -59,7 +62,7 @@ impl CatalogRows {
 
 /// Whether so many lookups cost less than making a whole table.
 fn are_few(lookups: usize, catalog: &CatalogSnapshot) -> bool {
-    lookups <= LOOKUPS_FREE + catalog.table_count() / TABLES_PER_LOOKUP
+    !LOOKUPS_FREE.is_exceeded_by(lookups.saturating_sub(catalog.table_count() / TABLES_PER_LOOKUP))
 }
 
 /// Whether a condition allows no system schema. Rows about built-in objects name no other.
@@ -270,7 +273,8 @@ impl<'a> VirtualScanOp<'a> {
     fn next_batch(&mut self) -> Option<Batch> {
         let (rows, positions) =
             self.rows.iter_mut().flatten().find(|(_, positions)| !positions.as_slice().is_empty())?;
-        let taken: Vec<usize> = positions.take(BATCH_ROWS).collect();
+        // The built-in rows are thousands, so tiny batches would slow every test that asks the catalog.
+        let taken: Vec<usize> = positions.take(BATCH_ROWS.usual()).collect();
         let column = |&at: &usize| {
             let mut column = Column::with_capacity(&self.table.columns[at].ty, taken.len());
             taken.iter().for_each(|row| column.push_ref(&rows[*row][at]));

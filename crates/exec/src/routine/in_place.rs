@@ -4,11 +4,17 @@ use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, Ty};
 use meridian_plan::Expr;
 use meridian_plan::routine::syntax::{Sql, Target};
+use meridian_tuning::shortcut;
 
 use super::plans::{Calls, Form, Planned, Usage, Value};
 use super::sql::Conversion;
 use super::steps::Run;
 use super::variables::Place;
+
+shortcut! {
+    /// An assignment keeps its place and its conversion, and may append without a copy.
+    const PLANNED_ASSIGNMENT;
+}
 
 /// The longest string, as in PostgreSQL.
 const TEXT_BYTES_MAX: usize = (1 << 30) - 5;
@@ -61,7 +67,11 @@ fn appended_elements(e: &Expr, is_target: &dyn Fn(&Expr) -> bool) -> Option<(Cha
 
 impl Run<'_, '_> {
     fn plan_assignment(&self, target: &Target, planned: &Planned, value: &Value) -> Option<Assignment> {
-        let place = self.frame.place(target).ok().filter(|_| target.subscripts.is_empty())?;
+        let place = self
+            .frame
+            .place(target)
+            .ok()
+            .filter(|_| target.subscripts.is_empty() && PLANNED_ASSIGNMENT.is_allowed())?;
         let to = self.frame.type_at(place)?;
         match Conversion::between(&value.ty, &to) {
             Conversion::Planned => return None,

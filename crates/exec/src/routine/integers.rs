@@ -6,9 +6,15 @@ use meridian_datum::cast::is_no_op;
 use meridian_datum::column::kernels::{IntOp, Kernel};
 use meridian_datum::{DataType, Datum};
 use meridian_plan::Expr;
+use meridian_tuning::shortcut;
 
 use super::variables::Frame;
 use crate::eval::Columns;
+
+shortcut! {
+    /// Expressions over integers are computed without datums.
+    const MACHINE_WORDS;
+}
 
 /// `true` for an expression that [`Frame::word`] can compute.
 pub(super) fn is_integral(e: &Expr) -> bool {
@@ -19,7 +25,7 @@ pub(super) fn is_integral(e: &Expr) -> bool {
         }
         Expr::Cast { from, to, .. } => !is_no_op(from, to),
         _ => !matches!(e, Expr::And(_) | Expr::Or(_) | Expr::Not(_)),
-    })
+    }) && MACHINE_WORDS.is_allowed()
 }
 
 impl Frame<'_> {

@@ -14,6 +14,7 @@ use meridian_plan::{
     Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
     VariableType, plan_type, plan_value,
 };
+use meridian_tuning::tunable;
 
 use super::Host;
 use super::in_place::Assignment;
@@ -22,8 +23,10 @@ use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
 use crate::run_context::{PlanInputs, RunClock, RunContext, RunProfile};
 
-/// The longest text of an EXECUTE whose plan is kept. Longer ones hold lists of values, and seldom come twice.
-const COMMAND_BYTES_MAX: usize = 4096;
+tunable! {
+    /// The longest text of an EXECUTE whose plan is kept. Longer ones hold lists of values, and seldom come twice.
+    const COMMAND_BYTES_MAX: usize = 4096, small = 32;
+}
 
 /// Everything that a plan's planning has observed. Privileges follow from it, so they are checked when the plan is
 /// made.
@@ -434,7 +437,7 @@ impl<'b> Run<'_, 'b> {
         types: Vec<DataType>,
     ) -> Found<'s, Executed> {
         let executed = Executed { basis: self.basis(query.read), variables, types, query };
-        if !executed.query.planned.cacheable || executed.query.text.len() > COMMAND_BYTES_MAX {
+        if !executed.query.planned.cacheable || COMMAND_BYTES_MAX.is_exceeded_by(executed.query.text.len()) {
             return Found::Shared(Arc::new(executed));
         }
         kept.put(executed, |known| known.basis.is_outdated())

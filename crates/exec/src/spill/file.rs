@@ -71,7 +71,7 @@ impl SpillFile {
     /// How many rows like those of a batch make a block.
     pub(crate) fn block_rows(account: &MemoryAccount, like: &Batch) -> usize {
         let row_bytes = (like.heap_size() / like.len().max(1)).max(1);
-        (Self::block_bytes(account) / row_bytes).clamp(1, BLOCK_ROWS)
+        (Self::block_bytes(account) / row_bytes).clamp(1, BLOCK_ROWS.get())
     }
 
     /// Makes a file.

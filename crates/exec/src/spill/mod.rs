@@ -11,6 +11,8 @@
 //! Reading and writing happens on threads for blocking calls, a block at a time: the statement's own thread goes on with other
 //! tasks, and a statement that is cancelled does not wait for the disk.
 
+use meridian_tuning::tunable;
+
 mod file;
 mod folder;
 mod order;
@@ -24,8 +26,10 @@ pub(crate) use rows::{LEVELS, Part, Partitions, RowStore, StoredRows};
 pub(crate) use sorter::{SortedRows, Sorter};
 pub use tape::Tape;
 
-/// Rows of a block, at most: operators expect batches of a few thousand.
-const BLOCK_ROWS: usize = 4096;
+tunable! {
+    /// Rows of a block, at most: operators expect batches of a few thousand.
+    const BLOCK_ROWS: usize = 4096, small = 16;
+}
 
 /// What an operator has needed, for EXPLAIN ANALYZE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -5,11 +5,14 @@ use std::ops::Range;
 
 use meridian_datum::{Batch, Column, Result};
 use meridian_plan::physical::SortKey;
+use meridian_tuning::tunable;
 
 use crate::context::Statement;
 
-/// Rows that are sorted, or merged, between two looks for a cancellation.
-const STEP_ROWS: usize = 1 << 15;
+tunable! {
+    /// Rows that are sorted, or merged, between two looks for a cancellation.
+    const STEP_ROWS: usize = 1 << 15, small = 2;
+}
 
 /// Compares two rows.
 pub(crate) fn compare(keys: &[SortKey], a: &Batch, row_a: usize, b: &Batch, row_b: usize) -> Ordering {
@@ -108,7 +111,7 @@ impl<'b> Order<'b> {
 
     /// Moves the first rows of two sorted lists to `out`, at most [`STEP_ROWS`], until one list is empty.
     fn merge(&self, a: &mut &[Rank], b: &mut &[Rank], out: &mut Vec<Rank>) {
-        for _ in 0..STEP_ROWS {
+        for _ in 0..STEP_ROWS.get() {
             let (Some((first_a, rest_a)), Some((first_b, rest_b))) = (a.split_first(), b.split_first())
             else {
                 return;
@@ -134,12 +137,13 @@ pub(crate) fn sorted_rows(keys: &[SortKey], batch: &Batch) -> Vec<u32> {
 /// The same for a batch of any size: a merge sort that stops when the statement is cancelled.
 pub(super) async fn sort_rows(stmt: &Statement, keys: &[SortKey], batch: &Batch) -> Result<Vec<u32>> {
     let (order, mut ranks) = Order::rank(keys, batch);
-    for run in ranks.chunks_mut(STEP_ROWS) {
+    let step = STEP_ROWS.piece_of(ranks.len());
+    for run in ranks.chunks_mut(step) {
         order.sort(run);
         stmt.checkpoint().await?;
     }
     let mut merged = Vec::new();
-    let mut sorted = STEP_ROWS;
+    let mut sorted = step;
     while sorted < ranks.len() {
         merged.clear();
         merged.reserve_exact(ranks.len());

@@ -82,7 +82,8 @@ impl Writer {
             }
             None => self.gathered.insert(batch),
         };
-        if gathered.heap_size() >= SpillFile::block_bytes(&stmt.memory) || gathered.len() >= super::BLOCK_ROWS
+        if gathered.heap_size() >= SpillFile::block_bytes(&stmt.memory)
+            || super::BLOCK_ROWS.is_reached_by(gathered.len())
         {
             self.end(stmt, file).await?;
         }

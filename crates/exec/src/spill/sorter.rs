@@ -10,6 +10,7 @@ use std::cmp::Ordering;
 
 use meridian_datum::{Batch, Column, Result};
 use meridian_plan::physical::SortKey;
+use meridian_tuning::tunable;
 
 use super::Spent;
 use super::file::{SpillFile, Stretch};
@@ -18,8 +19,10 @@ use crate::context::Statement;
 use crate::memory::Share;
 use crate::ops::BATCH_ROWS;
 
-/// The most runs that are merged at once: beyond it, comparisons cost more than another pass saves.
-const FAN_IN_MAX: usize = 64;
+tunable! {
+    /// The most runs that are merged at once: beyond it, comparisons cost more than another pass saves.
+    const FAN_IN_MAX: usize = 64, small = 4;
+}
 
 /// What sorting a row needs besides the row, in bytes.
 const ROW_BYTES: usize = 16;
@@ -126,7 +129,7 @@ impl<'k> Sorter<'k> {
     async fn merge(&mut self, stmt: &Statement) -> Result<Merge<'k>> {
         // A block is in memory twice while it is read.
         let room = stmt.memory.least_share() / (2 * SpillFile::block_bytes(&stmt.memory).max(self.row_bytes));
-        let fan_in = room.clamp(2, FAN_IN_MAX);
+        let fan_in = room.clamp(2, FAN_IN_MAX.piece_of(self.runs.len()));
         self.share.grow(2 * fan_in * SpillFile::block_bytes(&stmt.memory))?;
         let mut file = self.file.take().expect("runs are in a file");
         self.spent.disk = file.bytes();
@@ -161,15 +164,15 @@ impl SortedRows<'_> {
     pub(crate) async fn next(&mut self, stmt: &Statement) -> Result<Option<Batch>> {
         match &mut self.rows {
             Rows::Held { batch, order, next } => {
-                let rows = &order[*next..order.len().min(*next + BATCH_ROWS)];
+                let rows = &order[*next..order.len().min(*next + BATCH_ROWS.get())];
                 let rows =
-                    &rows[..batch.rows_within(rows.iter().copied().map(Some), crate::ops::BATCH_BYTES)];
+                    &rows[..batch.rows_within(rows.iter().copied().map(Some), crate::ops::BATCH_BYTES.get())];
                 *next += rows.len();
                 Ok((!rows.is_empty()).then(|| batch.gather(rows)))
             }
             Rows::Merged(merge) => {
                 let file = merge.file.take().expect("the last merge has the file");
-                let rows = merge.next(stmt, &file, BATCH_ROWS).await;
+                let rows = merge.next(stmt, &file, BATCH_ROWS.get()).await;
                 merge.file = Some(file);
                 rows
             }

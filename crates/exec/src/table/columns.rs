@@ -3,7 +3,13 @@
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Column, DataType, Datum, encode_values};
+use meridian_tuning::shortcut;
 use meridian_types::KeyValues;
+
+shortcut! {
+    /// Decoded columns stay with their cached page.
+    const KEPT_COLUMNS;
+}
 
 /// Less than one part of so many of a page is decoded by itself, since the page may be gone before the rest is asked for.
 const PART_MIN: usize = 8;
@@ -57,7 +63,7 @@ pub(super) fn of_kept(
     sources: &[Source],
     decode: impl FnOnce(&KeyValues) -> Option<Batch>,
 ) -> Option<Batch> {
-    let (page, some, derived) = rows.derived()?;
+    let (page, some, derived) = rows.derived().filter(|_| KEPT_COLUMNS.is_allowed())?;
     let find = |source: &Source| derived.find(|kept: &KeptColumn| kept.source.is(source));
     let found: Option<Vec<Column>> =
         sources.iter().map(|source| Some(find(source)?.values.slice(some.clone()))).collect();

@@ -311,7 +311,7 @@ impl IndexReader {
 
     /// The most rows to read at a time. The store limits a page's stored bytes, but decoded rows can be much larger.
     pub(crate) fn page_rows(&self) -> usize {
-        (crate::ops::BATCH_BYTES / self.unstored_bytes.max(1))
+        (crate::ops::BATCH_BYTES.get() / self.unstored_bytes.max(1))
             .clamp(1, meridian_types::limits::SCAN_PAGE_ROWS)
     }
 

@@ -4,6 +4,7 @@ use meridian_catalog::{Direction, IndexDesc};
 use meridian_datum::{Datum, Result};
 use meridian_keys::KeyBuilder;
 use meridian_plan::physical::{Scan, SpanBound, SpanKey, SpanRange, Spans};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
 
 use super::key::{Prefix, key_direction};
@@ -11,8 +12,10 @@ use super::{IndexWriter, Narrowing, in_region, narrow_by_parents};
 use crate::context::Ctx;
 use crate::ops::index_of;
 
-/// The most keys that several arrays are multiplied out to.
-const COMBINATIONS_MAX: usize = 16_384;
+tunable! {
+    /// The most keys that several arrays are multiplied out to.
+    const COMBINATIONS_MAX: usize = 16_384, small = 3;
+}
 
 /// What is to be read of an index.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -122,7 +125,7 @@ impl Builder<'_> {
             }
             product =
                 product.saturating_mul(self.ctx.constant(e).await?.as_array().map_or(0, |array| array.len()));
-            if is_multiplied && product > COMBINATIONS_MAX {
+            if is_multiplied && COMBINATIONS_MAX.is_exceeded_by(product) {
                 return Ok(Some(&columns[..at]));
             }
             is_multiplied = true;

@@ -9,6 +9,7 @@ use meridian_catalog::TableId;
 use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking, ScanRequest};
 use meridian_plan::physical::Scan;
+use meridian_tuning::tunable;
 use meridian_types::{FamilyMember, Span, SpanSet};
 
 use crate::context::Statement;
@@ -16,8 +17,10 @@ use crate::table::{IndexReader, IndexWriter, KeySpans, evaluate_spans};
 
 pub(crate) use moves::{Moves, note_moves};
 
-/// With more spans than this in one table, a walk covers all keys between them.
-const SPANS_MAX: usize = 64;
+tunable! {
+    /// With more spans than this in one table, a walk covers all keys between them.
+    const SPANS_MAX: usize = 64, small = 2;
+}
 
 /// The rows that one batch may change. It does not apply to the statements of triggers and foreign keys.
 #[derive(Clone, Debug)]
@@ -112,7 +115,7 @@ pub async fn spans_to_walk(stmt: &Statement, tables: &BTreeSet<TableId>) -> Resu
             KeySpans::Ranges(ranges) => ranges,
         };
         match spans.as_slice() {
-            [first, .., last] if spans.len() > SPANS_MAX => {
+            [first, .., last] if SPANS_MAX.is_exceeded_by(spans.len()) => {
                 all.insert(first.hull(last));
             }
             _ => spans.into_iter().for_each(|span| all.insert(span)),

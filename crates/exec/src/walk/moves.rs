@@ -60,7 +60,7 @@ impl Moves {
             let stored = stmt.cancel.guard(Checkpoint::get(&*stmt.txn, job, Locking::SHARED)).await?;
             let Some(checkpoint) = stored.map_err(|e| e.into_sql(sql_error))? else { continue };
             let mut are_due = Vec::with_capacity(keys.len());
-            for chunk in keys.chunks(WRITE_ROWS) {
+            for chunk in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
                 let wanted = chunk.iter().map(|key| checkpoint.note_key(job, key)).collect();
                 let notes = stmt.wait(stmt.txn.multi_get(wanted, Locking::EXCLUSIVE)).await?;
                 let mut removals = Vec::new();

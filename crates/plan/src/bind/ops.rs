@@ -6,6 +6,7 @@ use meridian_datum::{
     CastContext, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
     lookup_operator,
 };
+use meridian_tuning::tunable;
 use sqlparser::ast::{self, BinaryOperator};
 
 use super::expr::{Clause, Cx, conjunction, disjunction, negate, position, strip_nested};
@@ -316,7 +317,7 @@ impl Binder<'_> {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
                 && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))
-                && (v.heap_size() <= FOLDED_BYTES_MAX || !function.def.expands())
+                && !(function.def.expands() && FOLDED_BYTES_MAX.is_exceeded_by(v.heap_size()))
             {
                 return Expr::Const(v, function.result_type.clone());
             }
@@ -643,5 +644,7 @@ pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String> {
     .to_owned())
 }
 
-/// A larger value that a function makes of constants is made when the statement runs, since plans are kept.
-const FOLDED_BYTES_MAX: usize = 1 << 20;
+tunable! {
+    /// A larger value that a function makes of constants is made when the statement runs, since plans are kept.
+    const FOLDED_BYTES_MAX: usize = 1 << 20, small = 16;
+}

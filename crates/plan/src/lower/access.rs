@@ -3,6 +3,7 @@
 
 use meridian_catalog::{Direction, IndexDesc, IndexState, TableDesc};
 use meridian_datum::{DataType, Result};
+use meridian_tuning::tunable;
 
 use super::collated;
 use super::dominance::{is_dominated, prefer_partial};
@@ -52,8 +53,10 @@ impl Path<'_> {
     }
 }
 
-/// For a path with fewer rows, no plan of several scans is considered.
-pub(super) const FEW_ROWS: f64 = 100.0;
+tunable! {
+    /// For a path with fewer rows, no plan of several scans is considered.
+    pub(super) const FEW_ROWS: f64 = 100.0, eager = 0.0;
+}
 
 /// The part of a table that a bound is taken to leave whose value is unknown. A needless index scan costs some times
 /// more than reading the table, but a needless table scan may cost thousands of times more than the index.
@@ -111,7 +114,7 @@ impl Lowerer<'_> {
         if let Some(nearest) = self.nearest(get, conds, demand, best.cost)? {
             return Ok(nearest);
         }
-        if best.rows > FEW_ROWS
+        if FEW_ROWS.is_exceeded_by(best.rows)
             && let Some(lowered) = self.decided_once(get, conds, demand, choices)?
         {
             return Ok(lowered);
@@ -269,7 +272,7 @@ impl Lowerer<'_> {
             let is_known_range =
                 matches!(&spans.spans, Spans::Ranges(ranges) if ranges.iter().all(|r| r.equal.is_empty()));
             if is_known_range
-                && fetched > FEW_ROWS
+                && FEW_ROWS.is_exceeded_by(fetched)
                 && !get.for_update
                 && !self.has_unknown_bound(&spans.spans)
             {

@@ -1,6 +1,7 @@
 //! Aggregates that can be had for less: page by page, or once for several that are equal.
 
 use meridian_kv_api::ReadLock;
+use meridian_tuning::tunable;
 
 use super::Lowerer;
 use crate::PlanMethod;
@@ -10,11 +11,13 @@ use crate::physical::{
 };
 use crate::same::same_expr;
 
-/// With more groups, the states of a page cost more to merge than its rows do to aggregate.
-const GROUPS_OF_A_PAGE_MAX: f64 = 256.0;
+tunable! {
+    /// With more groups, the states of a page cost more to merge than its rows do to aggregate.
+    const GROUPS_OF_A_PAGE_MAX: f64 = 256.0, eager = f64::INFINITY;
 
-/// Fewer rows are not worth a second step, nor a comparison of plans.
-const ROWS_MIN: f64 = 8_192.0;
+    /// Fewer rows are not worth a second step, nor a comparison of plans.
+    const ROWS_MIN: f64 = 8_192.0, eager = 0.0;
+}
 
 /// Each aggregate is compared with so many others at most.
 const KNOWN_MAX: usize = 64;
@@ -25,9 +28,9 @@ impl Lowerer<'_> {
         match &input.op {
             Operator::Project { input, .. } => self.pays_by_pages(input, groups),
             Operator::Scan(scan) => {
-                let is_long = scan.read >= ROWS_MIN && scan.limit.is_none() && !scan.for_update;
+                let is_long = ROWS_MIN.is_reached_by(scan.read) && scan.limit.is_none() && !scan.for_update;
                 is_long
-                    && groups <= GROUPS_OF_A_PAGE_MAX
+                    && !GROUPS_OF_A_PAGE_MAX.is_exceeded_by(groups)
                     && self.est.guide.enabled.has(PlanMethod::PartialAggregate)
             }
             _ => false,
@@ -54,10 +57,10 @@ impl Lowerer<'_> {
 
 fn is_costly(plan: &Plan) -> bool {
     match &plan.op {
-        Operator::Scan(scan) => scan.read >= ROWS_MIN,
+        Operator::Scan(scan) => ROWS_MIN.is_reached_by(scan.read),
         Operator::Project { input, .. } | Operator::Filter { input, .. } => is_costly(input),
         Operator::HashJoin(join) => is_costly(&join.left) || is_costly(&join.right),
-        _ => plan.rows >= ROWS_MIN,
+        _ => ROWS_MIN.is_reached_by(plan.rows),
     }
 }
 

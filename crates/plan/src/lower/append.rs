@@ -1,6 +1,7 @@
 //! The rows of partitions, or of the arms of UNION ALL, one after the other.
 
 use meridian_datum::{Result, Volatility};
+use meridian_tuning::tunable;
 
 use super::{Demand, Lowered, Lowerer, arrange, filtered, plan};
 use crate::expr::Expr;
@@ -8,8 +9,10 @@ use crate::logical::{ColId, ColSet, LogicalSetOp, Order, Rel};
 use crate::physical::{Operator, Plan, SetOpKind};
 use crate::same::same_expr;
 
-/// So many partitions share a check of their common range.
-const FAN_OUT: usize = 12;
+tunable! {
+    /// So many partitions share a check of their common range.
+    const FAN_OUT: usize = 12, eager = 2;
+}
 
 impl Lowerer<'_> {
     /// What is asked of the rows is asked of each partition: only the columns that are needed, and as many rows as are wanted.
@@ -31,7 +34,10 @@ impl Lowerer<'_> {
         let op = Operator::SetOp { kind: SetOpKind::Union, all: true, appends, is_lazy, left, right };
         let mut plan = plan(op, types, rows);
         let (checks, inputs) = common_checks(&plan);
-        if inputs >= FAN_OUT && !checks.is_empty() && self.is_enabled(crate::PlanMethod::OneTimeFilter) {
+        if FAN_OUT.is_reached_by(inputs)
+            && !checks.is_empty()
+            && self.is_enabled(crate::PlanMethod::OneTimeFilter)
+        {
             plan = filtered(plan, crate::bind::conjunction(checks));
         }
         plan

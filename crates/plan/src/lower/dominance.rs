@@ -33,7 +33,7 @@ pub(super) fn prefer_partial(paths: &mut Vec<Path<'_>>) {
     let is_sure = |path: &&Path<'_>| {
         path.index.predicate.is_some()
             && path.order.is_some()
-            && path.read <= FEW_ROWS
+            && path.read <= FEW_ROWS.usual()
             && path.cost < cost::SHUNNED
     };
     let Some(sure) = paths.iter().filter(is_sure).min_by(|a, b| a.cost.total_cmp(&b.cost)) else { return };

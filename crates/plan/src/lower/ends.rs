@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use meridian_datum::Result;
+use meridian_tuning::tunable;
 
 use super::limit::limited;
 use super::{Demand, Lowered, Lowerer, count, plan};
@@ -12,8 +13,10 @@ use crate::logical::{ColId, LogicalAggregate, Order, Rel};
 use crate::optimize::{foremost, strip_relabel};
 use crate::physical::{Aggregate, AggregateCall, Aggregation, JoinKind, Operator};
 
-/// With more aggregates, the rows are read once for all.
-const ENDS_MAX: usize = 16;
+tunable! {
+    /// With more aggregates, the rows are read once for all.
+    const ENDS_MAX: usize = 16, small = 2;
+}
 
 impl Lowerer<'_> {
     /// `None` unless an index serves each of the aggregates.
@@ -31,7 +34,7 @@ impl Lowerer<'_> {
         };
         let are_ends = a.keys.is_empty()
             && a.sets.is_none()
-            && aggs.len() <= ENDS_MAX
+            && !ENDS_MAX.is_exceeded_by(aggs.len())
             && aggs.iter().all(|(_, call)| is_end(call));
         if !(are_ends && self.is_enabled(PlanMethod::IndexEnds))
             || self.retries == 0

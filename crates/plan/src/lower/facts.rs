@@ -1,6 +1,7 @@
 //! The constraints that conditions put on the key columns of an index.
 
 use meridian_datum::{ArrayValue, DataType, Datum};
+use meridian_tuning::tunable;
 
 use super::spans::is_value;
 use crate::PlanMethod;
@@ -9,8 +10,10 @@ use crate::expr::Expr;
 use crate::logical::{ColId, Get};
 use crate::optimize::{Guide, strip_relabel};
 
-/// A longer list becomes an array, so that its plan has one span.
-const LIST_MAX: usize = 64;
+tunable! {
+    /// A longer list becomes an array, so that its plan has one span.
+    const LIST_MAX: usize = 64, small = 2;
+}
 
 /// A constraint that a condition puts on one column.
 #[derive(Clone, Debug)]
@@ -101,7 +104,7 @@ impl Facts<'_> {
             }
             Expr::InSet { input, set, negated: false, .. } => {
                 let ((col, exact), ty) = (self.column(input)?, input.ty());
-                let fact = if set.len() > LIST_MAX && !ty.is_array() {
+                let fact = if LIST_MAX.is_exceeded_by(set.len()) && !ty.is_array() {
                     let array = Datum::Array(ArrayValue::new(ty.clone(), set.to_vec()).into());
                     Fact::AnyOf(Expr::Const(array, DataType::array(ty)))
                 } else {
@@ -192,7 +195,8 @@ impl Facts<'_> {
         let ty = values.first()?.ty();
         let ty = if ty.is_integer() { DataType::Int8 } else { ty };
         let is_element = |value: &Expr| value.ty() == ty || value.ty().is_integer() && ty.is_integer();
-        let fact = if values.len() > LIST_MAX && !ty.is_array() && values.iter().all(is_element) {
+        let fact = if LIST_MAX.is_exceeded_by(values.len()) && !ty.is_array() && values.iter().all(is_element)
+        {
             Fact::AnyOf(Expr::Array { elements: values, ty: DataType::array(ty) })
         } else {
             Fact::In(values)

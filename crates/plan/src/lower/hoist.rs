@@ -4,6 +4,7 @@
 //! table's row is such a value once it stands in a row of its own, which the scan follows as a lateral join does.
 
 use meridian_datum::{DataType, Result};
+use meridian_tuning::tunable;
 
 use super::join::output;
 use super::lock_rows::unused_col;
@@ -13,8 +14,10 @@ use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Rel, UnplannedKind};
 use crate::physical::{Apply, JoinKind, Operator};
 
-/// A subquery with more rows is no list of keys.
-const KEYS_MAX: f64 = 1_000.0;
+tunable! {
+    /// A subquery with more rows is no list of keys.
+    const KEYS_MAX: f64 = 1_000.0, eager = f64::INFINITY;
+}
 
 /// Conditions with columns in the places of some operands.
 pub(super) struct Hoisted {
@@ -66,7 +69,7 @@ impl Lowerer<'_> {
         if function.def.name != "="
             || ty.is_array()
             || subquery.rel.free_cols().intersects(own)
-            || self.est.rows(&subquery.rel) > KEYS_MAX
+            || KEYS_MAX.is_exceeded_by(self.est.rows(&subquery.rel))
         {
             return None;
         }

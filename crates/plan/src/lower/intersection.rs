@@ -43,7 +43,7 @@ impl Lowerer<'_> {
         let least = paths.first().expect("a table has a primary index").cost;
         // Guessed selectivities say too little about the entries of a second index.
         let may_pay = paths.len() > 2
-            && least > FEW_ROWS * cost::FETCH
+            && least > FEW_ROWS.get() * cost::FETCH
             && self.is_enabled(PlanMethod::IndexIntersection)
             && self.is_enabled(PlanMethod::IndexUnion)
             && self.snapshot.statistics(get.table.id).is_some_and(|known| known.has_columns());
@@ -68,7 +68,7 @@ impl Lowerer<'_> {
         let own = &paths[first];
         // A scan that stops early is a bet on where its matches lie. An intersection does not make it a safer one.
         let stops_early = own.read < own.rows;
-        if own.fetched <= FEW_ROWS || (stops_early && (first > 0 || own.search.is_some())) {
+        if !FEW_ROWS.is_exceeded_by(own.fetched) || (stops_early && (first > 0 || own.search.is_some())) {
             return None;
         }
         let mut stored = readable(get, own.index);

@@ -3,6 +3,7 @@
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 use meridian_kv_api::Locking;
+use meridian_tuning::tunable;
 
 use super::access::{stored_columns, types_of};
 use super::merge::Merging;
@@ -18,8 +19,10 @@ use crate::steering::PlanMethod;
 /// An equality between the sides: left expression, right expression.
 pub(super) type Pair = (Expr, Expr);
 
-/// A left join keeps its left side in memory where the right one has more rows than this, and several times as many.
-const TURNED_ROWS: f64 = 10_000.0;
+tunable! {
+    /// A left join keeps its left side in memory where the right one has more rows than this, and several times as many.
+    const TURNED_ROWS: f64 = 10_000.0, eager = 0.0;
+}
 
 /// A lookup for EXISTS is taken to read entries until so many should have passed its conditions. Keys without a match
 /// read all of theirs.
@@ -199,7 +202,8 @@ impl Lowerer<'_> {
             // Queries rely on the order of a sorted subquery, although SQL does not promise it.
             JoinKind::Left
                 if (!demand.order.is_empty() || super::limit::sort_keys(left).is_empty())
-                    && r.plan.rows > TURNED_ROWS.max(4.0 * l.plan.rows) =>
+                    && r.plan.rows > 4.0 * l.plan.rows
+                    && TURNED_ROWS.is_exceeded_by(r.plan.rows) =>
             {
                 self.hash(JoinKind::Right, r, l, swapped, &rest, rows)
             }

@@ -8,6 +8,7 @@
 use meridian_catalog::{IndexId, TableDesc};
 use meridian_datum::Result;
 use meridian_kv_api::Locking;
+use meridian_tuning::tunable;
 
 use super::access::{stored_columns, types_of};
 use super::{Demand, Lowered, Lowerer, plan, project};
@@ -16,15 +17,17 @@ use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Rel};
 use crate::physical::{JoinKind, LookupJoin, Operator, Plan};
 
-/// Fetching fewer rows takes less time than planning again.
-const ROWS_MIN: f64 = 50.0;
+tunable! {
+    /// Fetching fewer rows takes less time than planning again.
+    const ROWS_MIN: f64 = 50.0, eager = 0.0;
+}
 
 impl Lowerer<'_> {
     /// `plain` is the plan of a LIMIT or a DISTINCT ON. It stays unless a table can be read by its entries alone.
     pub(super) fn or_late_fetch(&mut self, rel: &Rel, demand: Demand, plain: Lowered) -> Result<Lowered> {
         let drops_many = match &plain.plan.op {
             Operator::TopN { input, .. } | Operator::DistinctOn { input, .. } => {
-                input.rows >= ROWS_MIN && input.rows >= 2.0 * self.est.rows(rel)
+                ROWS_MIN.is_reached_by(input.rows) && input.rows >= 2.0 * self.est.rows(rel)
             }
             _ => false,
         };

@@ -8,6 +8,7 @@
 
 use meridian_datum::{DataType, Datum, Result};
 use meridian_kv_api::Locking;
+use meridian_tuning::tunable;
 
 use super::rel::sorted;
 use super::{Demand, Lowered, Lowerer, count, lost_column, position};
@@ -19,8 +20,10 @@ use crate::optimize::Input;
 use crate::physical::{FrameBound, JoinKind, Operator, Plan, WindowCall, WindowFunction};
 use crate::same::same_expr;
 
-/// A [`Operator::Head`] must save all but this part of the rows.
-const HEAD_PART: f64 = 0.125;
+tunable! {
+    /// A [`Operator::Head`] must save all but this part of the rows.
+    const HEAD_PART: f64 = 0.125, eager = f64::INFINITY;
+}
 
 /// The longest part of an order that is looked for in indexes.
 const PREFIX_MAX: usize = 3;
@@ -145,7 +148,7 @@ impl Lowerer<'_> {
             let keys: Vec<&Expr> = keys.map(|(_, key)| key).collect();
             let group = all / self.est.groups(&keys, Input::Rels(&[input]), all);
             let rows = group + wanted * if counts_groups { group } else { 1.0 };
-            if rows > all * HEAD_PART {
+            if HEAD_PART.is_exceeded_by(rows / all) {
                 break;
             }
             let mut demand = Demand {

@@ -4,6 +4,7 @@
 //! inner sides with joins, groups or unions. Each run has a fixed cost, so it suits few outer rows.
 
 use meridian_datum::Result;
+use meridian_tuning::tunable;
 
 use super::access::sort_cost;
 use super::join::{Lookups, equalities};
@@ -14,8 +15,10 @@ use crate::logical::Rel;
 use crate::optimize::{Input, cost, is_harmless, restricted, said_by_all_arms};
 use crate::physical::JoinKind;
 
-/// A run must cost less than this part of the whole inner side. Wrong estimates then cannot make the join quadratic.
-const RUN_PART: f64 = 0.25;
+tunable! {
+    /// A run must cost less than this part of the whole inner side. Wrong estimates then cannot make the join quadratic.
+    const RUN_PART: f64 = 0.25, eager = f64::INFINITY;
+}
 
 /// Trying the condition of a nested loop on one pair of rows.
 const PAIR: f64 = 0.5;
@@ -79,7 +82,7 @@ impl Lowerer<'_> {
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
         let narrowed = restricted(inner.clone(), pushed, &self.est);
         let once = if is_probe { cost::SEEK } else { reading * self.est.cost(&narrowed) };
-        if once > whole * RUN_PART || runs * (run + once) >= otherwise {
+        if RUN_PART.is_exceeded_by(once / whole) || runs * (run + once) >= otherwise {
             return Ok(None);
         }
         let mut lowered =

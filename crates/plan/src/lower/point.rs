@@ -2,13 +2,23 @@
 
 use std::sync::Arc;
 
+use meridian_tuning::shortcut;
+
 use crate::expr::Expr;
 use crate::modify::{InsertSource, Modify, ModifyAction, PointDelete, PointSelect, PointUpdate};
 use crate::physical::{Operator, Plan, Scan, SpanKey, Spans};
 use crate::planned::StatementPlan;
 
+shortcut! {
+    /// A statement on one primary key runs without operators.
+    const POINT_PLANS;
+}
+
 /// Returns a point plan if the statement qualifies, and otherwise the operator tree.
 pub(crate) fn shorten(plan: Plan) -> StatementPlan {
+    if !POINT_PLANS.is_allowed() {
+        return StatementPlan::Query(plan);
+    }
     match plan.op {
         Operator::Scan(scan) if point_key(&scan).is_some() => {
             let exprs = identity(&scan, &plan.types);

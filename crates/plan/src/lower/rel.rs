@@ -396,7 +396,7 @@ impl Lowerer<'_> {
         };
         let mut lowered = self.rel(input, below)?;
         if !lowered.ordered
-            && lowered.plan.rows > super::access::FEW_ROWS
+            && super::access::FEW_ROWS.is_exceeded_by(lowered.plan.rows)
             && self.is_enabled(PlanMethod::IncrementalSort)
             && let Some((_, first)) = keys.split_last()
         {

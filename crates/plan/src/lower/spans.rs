@@ -6,6 +6,7 @@
 
 use meridian_catalog::{Direction, IndexDesc, TableDesc};
 use meridian_datum::Datum;
+use meridian_tuning::tunable;
 
 use super::facts::{Fact, Facts, Known};
 use crate::expr::Expr;
@@ -13,11 +14,13 @@ use crate::logical::{ColId, Get};
 use crate::optimize::Guide;
 use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 
-/// The most spans that lists and disjunctions expand to. Further conditions stay in the filter.
-const SPANS_MAX: usize = 4_096;
+tunable! {
+    /// The most spans that lists and disjunctions expand to. Further conditions stay in the filter.
+    const SPANS_MAX: usize = 4_096, small = 4;
 
-/// The limit after an array, whose length is unknown at planning time and multiplies the spans.
-const SPANS_BY_ARRAY_MAX: usize = 16;
+    /// The limit after an array, whose length is unknown at planning time and multiplies the spans.
+    const SPANS_BY_ARRAY_MAX: usize = 16, small = 1;
+}
 
 /// The spans of an index.
 pub(super) struct IndexSpans {
@@ -117,8 +120,11 @@ fn walk(index: &IndexDesc, keys: &[ColId], known: &[Known]) -> IndexSpans {
         let equal = on_col().find(|k| matches!(k.fact, Fact::Equal(_)));
         let list = on_col().find(|k| match &k.fact {
             Fact::In(v) => {
-                prefixes.len().saturating_mul(v.len())
-                    <= if before_array.is_some() { SPANS_BY_ARRAY_MAX } else { SPANS_MAX }
+                let spans = prefixes.len().saturating_mul(v.len());
+                !match before_array {
+                    Some(_) => SPANS_BY_ARRAY_MAX.is_exceeded_by(spans),
+                    None => SPANS_MAX.is_exceeded_by(spans),
+                }
             }
             Fact::AnyOf(_) => true,
             _ => false,
@@ -274,7 +280,7 @@ fn disjunction(
     gather_arms(&conds[at], &[], &mut arms);
     let (mut ranges, mut is_whole) = (Vec::new(), true);
     let mut consumed: Vec<usize> = (0..conds.len()).collect();
-    let ranges_max = SPANS_MAX.max(arms.len());
+    let ranges_max = SPANS_MAX.get().max(arms.len());
     for arm in &mut arms {
         let mut all = known.to_vec();
         all.extend(facts.of_all(arm.iter().copied(), conds.len()));

@@ -1,6 +1,7 @@
 //! `a = 1 OR b = 2`: each arm finds primary keys in an index of its own, and the rows of their union are fetched once.
 
 use meridian_datum::Result;
+use meridian_tuning::tunable;
 
 use super::access::{FEW_ROWS, Path, sort_cost};
 use super::{Demand, Lowered, Lowerer, union};
@@ -10,11 +11,13 @@ use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::optimize::cost;
 
-/// The most scans of a union.
-const ARMS_MAX: usize = 32;
+tunable! {
+    /// The most scans of a union.
+    const ARMS_MAX: usize = 32, small = 3;
 
-/// The most conditions of a table that are tried.
-const TRIED_MAX: usize = 8;
+    /// The most conditions of a table that are tried.
+    const TRIED_MAX: usize = 8, small = 2;
+}
 
 /// The paths for the arms of one condition.
 pub(super) struct IndexUnion<'t> {
@@ -34,10 +37,10 @@ impl Lowerer<'_> {
         best: &Path<'_>,
     ) -> Result<Option<IndexUnion<'t>>> {
         let mut found: Option<IndexUnion<'t>> = None;
-        if best.cost <= FEW_ROWS || !self.is_enabled(PlanMethod::IndexUnion) {
+        if !FEW_ROWS.is_exceeded_by(best.cost) || !self.is_enabled(PlanMethod::IndexUnion) {
             return Ok(None);
         }
-        for at in (0..conds.len()).filter(|at| matches!(conds[*at], Expr::Or(_))).take(TRIED_MAX) {
+        for at in (0..conds.len()).filter(|at| matches!(conds[*at], Expr::Or(_))).take(TRIED_MAX.get()) {
             let least = found.as_ref().map_or(best.cost, |found| found.cost);
             found = self.union_of(get, (conds, at), demand.must_sort, least)?.or(found);
         }
@@ -106,9 +109,9 @@ fn grouped_arms(get: &Get, cond: &Expr) -> Option<Vec<Expr>> {
     let mut groups: Vec<(Vec<ColId>, Vec<&Expr>)> = Vec::new();
     for arm in arms {
         let cols: Vec<ColId> = arm.cols().iter().filter(|col| get.cols.contains(col)).collect();
-        match groups.iter().position(|(known, _)| *known == cols && arms.len() > TRIED_MAX) {
+        match groups.iter().position(|(known, _)| *known == cols && TRIED_MAX.is_exceeded_by(arms.len())) {
             Some(at) => groups[at].1.push(arm),
-            None if groups.len() == ARMS_MAX => return None,
+            None if ARMS_MAX.is_reached_by(groups.len()) => return None,
             None => groups.push((cols, vec![arm])),
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, ColumnStatistics, TableRef};
 use meridian_datum::{DataType, Datum, EvalContext};
 use meridian_introspection::CatalogFunction;
+use meridian_tuning::tunable;
 
 use super::guide::Guide;
 use super::sample::{kept_by, others, settled};
@@ -17,8 +18,10 @@ use crate::logical::ColId;
 use crate::same::same_expr;
 use crate::steering::CustomSetting;
 
-/// With fewer rows one plan is as good as another.
-const ROWS_MIN: f64 = 1_000.0;
+tunable! {
+    /// With fewer rows one plan is as good as another.
+    const ROWS_MIN: f64 = 1_000.0, eager = 0.0;
+}
 
 /// Equality is worth a look where a value is so many times as frequent as one that is not common, or as another common one.
 const SKEW: f64 = 4.0;
@@ -164,7 +167,7 @@ impl Guide {
             (Some((_, most)), Some((_, least))) => *most > SKEW * least,
             _ => false,
         };
-        if rows >= ROWS_MIN
+        if ROWS_MIN.is_reached_by(rows)
             && (is_skewed || !conds.iter().any(is_equality))
             && let Some(mut notes) = self.notes()
         {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use meridian_catalog::{Bound, Edge, PartitionMap, Strategy, ValueBound};
 use meridian_datum::calendar::US_PER_DAY;
 use meridian_datum::{DataType, Datum, lookup_function, lookup_operator};
+use meridian_tuning::tunable;
 
 use super::time_range::time_range;
 use super::{Estimator, strip_relabel};
@@ -19,8 +20,10 @@ use crate::collated;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Order, Rel};
 
-/// Values of a list that a parameter is compared with.
-const LIST_MAX: usize = 64;
+tunable! {
+    /// Values of a list that a parameter is compared with.
+    const LIST_MAX: usize = 64, small = 2;
+}
 
 /// What a look into a partition costs, in rows read in order.
 const LOOKUP_COST: f64 = 8.0;
@@ -438,7 +441,7 @@ impl Place {
         }
         for c in compared.iter().filter(|c| c.constant().is_none()) {
             match self.bound() {
-                Bound::List(values) if c.operator == "=" && values.len() <= LIST_MAX => {
+                Bound::List(values) if c.operator == "=" && !LIST_MAX.is_exceeded_by(values.len()) => {
                     let arms = values.iter().filter(|v| !v.is_null()).map(|v| c.against("=", v.clone()));
                     if let Some(arms) = arms.collect::<Option<Vec<Expr>>>() {
                         out.push(crate::bind::disjunction(arms));
@@ -467,7 +470,7 @@ impl Place {
     /// The same for `key IN ($1, $2)` and `key = ANY ($1)`.
     fn ask_list(&self, get: &Get, cond: &Expr) -> Option<Expr> {
         let (key, array) = match cond {
-            Expr::Or(arms) if arms.len() <= LIST_MAX => {
+            Expr::Or(arms) if !LIST_MAX.is_exceeded_by(arms.len()) => {
                 let of_arm = |arm: &Expr| {
                     let mut asked = Vec::new();
                     self.ask(get, arm.conjuncts(), &mut asked);
@@ -498,7 +501,7 @@ impl Place {
             })
         };
         match self.bound() {
-            Bound::List(values) if values.len() <= LIST_MAX => values
+            Bound::List(values) if !LIST_MAX.is_exceeded_by(values.len()) => values
                 .iter()
                 .map(|value| any(value, "="))
                 .collect::<Option<Vec<Expr>>>()

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use meridian_datum::DataType;
+use meridian_tuning::tunable;
 
 use super::estimate::{Estimator, equality_columns};
 use super::guide::aliases;
@@ -24,8 +25,10 @@ use crate::expr::Expr;
 use crate::logical::{ColSet, Rel};
 use crate::physical::JoinKind;
 
-/// Inputs whose orders are all looked at: a set of ten has 29,000 cuts, which takes some milliseconds.
-const SEARCHED_MAX: usize = 10;
+tunable! {
+    /// Inputs whose orders are all looked at: a set of ten has 29,000 cuts, which takes some milliseconds.
+    const SEARCHED_MAX: usize = 10, small = 3;
+}
 
 /// An input of the joins.
 pub(super) struct Part {
@@ -172,12 +175,12 @@ pub(super) fn order(
     }
     let mut semis = semis;
     let mut left = Vec::new();
-    if parts.len() + semis.len() > SEARCHED_MAX || parts.len() + semis.len() < 3 {
+    if SEARCHED_MAX.is_exceeded_by(parts.len() + semis.len()) || parts.len() + semis.len() < 3 {
         left = std::mem::take(&mut semis);
     }
     let mut semis: Vec<Beside> = semis.into_iter().map(|s| Beside::new(s, est)).collect();
-    if parts.len() > SEARCHED_MAX {
-        parts = reduce(parts, SEARCHED_MAX, &conditions, est);
+    if SEARCHED_MAX.is_exceeded_by(parts.len()) {
+        parts = reduce(parts, SEARCHED_MAX.get(), &conditions, est);
     }
     loop {
         if parts.len() == 1 && semis.is_empty() {

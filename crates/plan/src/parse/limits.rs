@@ -5,6 +5,7 @@
 //! third, a chain of joins, is a list in the syntax tree; the binder counts it, with what it puts in place of names.
 
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_tuning::tunable;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -30,10 +31,12 @@ struct Level {
     chain: usize,
 }
 
-/// From here on a statement is planned on a stack of its own.
-const DEEP_NESTING: usize = 20;
-const DEEP_CHAIN: usize = 60;
-const DEEP_CONDITIONS: usize = 300;
+tunable! {
+    /// From here on a statement is planned on a stack of its own.
+    const DEEP_NESTING: usize = 20, small = 4;
+    const DEEP_CHAIN: usize = 60, small = 6;
+    const DEEP_CONDITIONS: usize = 300, small = 4;
+}
 
 /// Refuses a statement that would be too deep; says whether it is deep.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
@@ -127,11 +130,11 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<bool> {
         if too_deep {
             return Err(too_complex());
         }
-        is_deep |= levels.len() > DEEP_NESTING
-            || prefixes > DEEP_NESTING
-            || set_operations > DEEP_CHAIN
-            || level.conditions > DEEP_CONDITIONS
-            || level.chain > DEEP_CHAIN;
+        is_deep |= DEEP_NESTING.is_exceeded_by(levels.len())
+            || DEEP_NESTING.is_exceeded_by(prefixes)
+            || DEEP_CHAIN.is_exceeded_by(set_operations)
+            || DEEP_CONDITIONS.is_exceeded_by(level.conditions)
+            || DEEP_CHAIN.is_exceeded_by(level.chain);
     }
     Ok(is_deep)
 }

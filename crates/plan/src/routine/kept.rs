@@ -3,8 +3,12 @@
 use std::any::Any;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-/// The number of alternatives in one place. A trigger's function needs one for each table and event.
-const OTHERS_MAX: usize = 64;
+use meridian_tuning::tunable;
+
+tunable! {
+    /// The number of alternatives in one place. A trigger's function needs one for each table and event.
+    const OTHERS_MAX: usize = 64, small = 1;
+}
 
 type Made = Arc<dyn Any + Send + Sync>;
 
@@ -59,7 +63,7 @@ impl Kept {
         if !Arc::ptr_eq(&entries.first, &other) {
             let mut others = entries.others.write().unwrap_or_else(PoisonError::into_inner);
             others.retain(|made| !made.downcast_ref::<T>().is_some_and(&is_outdated));
-            if others.len() == OTHERS_MAX {
+            if OTHERS_MAX.is_reached_by(others.len()) {
                 others.remove(0);
             }
             others.push(other);

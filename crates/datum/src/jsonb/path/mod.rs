@@ -21,6 +21,8 @@ use moment::MomentType;
 pub(crate) use run::{Item, Run, is_about_document};
 pub(crate) use search::Shape;
 
+use meridian_tuning::tunable;
+
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::Result;
@@ -44,8 +46,10 @@ pub(crate) struct Path {
 impl Path {
     /// Parses a path, unless it is among the thread's last ones: a scan runs a few paths on many documents.
     pub(crate) fn cached(text: &str) -> Result<Rc<Path>> {
-        const KEPT_MAX: usize = 16;
-        const KEPT_BYTES_MAX: usize = 1024;
+        tunable! {
+            const KEPT_MAX: usize = 16, small = 1;
+            const KEPT_BYTES_MAX: usize = 1024, small = 16;
+        }
         thread_local!(static KEPT: RefCell<Vec<(String, Rc<Path>)>> = const { RefCell::new(Vec::new()) });
         let known =
             KEPT.with_borrow(|kept| kept.iter().rfind(|(own, _)| own == text).map(|(_, path)| path.clone()));
@@ -53,9 +57,9 @@ impl Path {
             return Ok(path);
         }
         let path = Rc::new(text.parse::<Path>()?);
-        if text.len() <= KEPT_BYTES_MAX {
+        if !KEPT_BYTES_MAX.is_exceeded_by(text.len()) {
             KEPT.with_borrow_mut(|kept| {
-                if kept.len() == KEPT_MAX {
+                if KEPT_MAX.is_reached_by(kept.len()) {
                     kept.remove(0);
                 }
                 kept.push((text.to_owned(), path.clone()));

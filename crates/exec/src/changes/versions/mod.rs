@@ -20,6 +20,7 @@ use meridian_catalog::TableId;
 use meridian_datum::Result;
 use meridian_keys::SystemKey;
 use meridian_stream::{Freed, Merge, Next, Output, Piece, in_order};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp};
 
 use super::{PIECE_BYTES, Progress, Stream};
@@ -30,8 +31,10 @@ use tables::{PublishedTable, PublishedTables};
 /// The source of a merge that has the marks of truncated tables.
 const MARKS: usize = 0;
 
-/// Tables are followed by themselves up to so many; beyond, neighbours are followed together.
-const SOURCES_MAX: usize = 64;
+tunable! {
+    /// Tables are followed by themselves up to so many; beyond, neighbours are followed together.
+    const SOURCES_MAX: usize = 64, small = 2;
+}
 
 #[derive(Default)]
 pub(super) struct VersionReader {
@@ -75,7 +78,7 @@ struct Running {
 impl Running {
     fn new(stretch: Stretch) -> Self {
         let mut sources: Vec<(Span, Vec<Arc<PublishedTable>>)> = vec![(SystemKey::truncations(), Vec::new())];
-        let at_once = stretch.tables.len().div_ceil(SOURCES_MAX);
+        let at_once = stretch.tables.len().div_ceil(SOURCES_MAX.piece_of(stretch.tables.len()));
         let mut tables = stretch.tables.clone();
         tables.sort_by(|a, b| a.span.cmp(&b.span));
         for table in tables {
@@ -99,7 +102,7 @@ impl Running {
             }
         }
         let (spans, sources) = sources.into_iter().unzip();
-        let merge = Merge::new(spans, stretch.after, stretch.until, PIECE_BYTES);
+        let merge = Merge::new(spans, stretch.after, stretch.until, PIECE_BYTES.get());
         Running { stretch, merge, sources, truncated: Vec::new() }
     }
 }

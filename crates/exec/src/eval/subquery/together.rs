@@ -43,7 +43,7 @@ impl Ctx<'_> {
             }));
         }
         let (mut open, mut bytes) = (open.into_iter(), 0);
-        while bytes < CACHE_BYTES_MAX
+        while !CACHE_BYTES_MAX.is_reached_by(bytes)
             && let Some(size) = batcher.size(open.len())
         {
             // The plan reads only the arguments, which come first among the inputs.

@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, join_all, try_join_all};
 use meridian_datum::{Result, SqlError};
 use meridian_kv_api::Cluster;
 use meridian_plan::{OperatorStats, Plan};
+use meridian_tuning::tunable;
 use meridian_types::{NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use prost::Message;
@@ -32,8 +33,10 @@ use crate::table::{KeySpans, evaluate_spans};
 /// After so many attempts the gateway runs the subtree itself.
 const ATTEMPTS: usize = 3;
 
-/// A stage that keeps an order may have a task for each shard. So many run at a time for each node.
-const TASKS_OF_A_NODE: usize = 2;
+tunable! {
+    /// A stage that keeps an order may have a task for each shard. So many run at a time for each node.
+    const TASKS_OF_A_NODE: usize = 2, small = 1;
+}
 
 /// A gateway that reads no rows hears of no splits and moves. So it reads the shard map again after one query in so
 /// many, and after each slow one.
@@ -258,11 +261,12 @@ impl<'a> Attempt<'a, '_> {
             let sink = wire::Sink {
                 partitions: next.map_or(1, |next| next.tasks.len() as u32),
                 route: next.and_then(|next| next.route.clone()),
-                bytes_max: is_broadcast.then_some(BROADCAST_BYTES),
+                bytes_max: is_broadcast.then_some(BROADCAST_BYTES.get()),
                 ..stage.sink.clone()
             };
             let (mut bytes, tasks): (u64, Vec<usize>) = (0, (0..placed.tasks.len()).collect());
-            for tasks in tasks.chunks(TASKS_OF_A_NODE * self.nodes.max(1)) {
+            let nodes = self.nodes.max(1);
+            for tasks in tasks.chunks(TASKS_OF_A_NODE.piece_of(tasks.len().div_ceil(nodes)) * nodes) {
                 let runs: Vec<_> =
                     tasks.iter().map(|task| self.task(number, *task, &inputs, &sink)).collect();
                 let reports = try_join_all(runs).await?;
@@ -277,7 +281,7 @@ impl<'a> Attempt<'a, '_> {
             }
             self.spent.lock().extend(stage.inputs.iter().map(|input| *input as u32));
             match stage.broadcast {
-                Some(plan) if bytes > BROADCAST_BYTES => Err(Setback::TooLarge(plan)),
+                Some(plan) if BROADCAST_BYTES.is_exceeded_by(bytes) => Err(Setback::TooLarge(plan)),
                 _ => Ok(output),
             }
         })
@@ -290,8 +294,8 @@ impl<'a> Attempt<'a, '_> {
             self.ctx.stmt.checkpoint().await?;
             bytes += blocks::size(&batch);
             // Each node's message has a copy.
-            let fits =
-                bytes as u64 <= BROADCAST_BYTES && self.ctx.stmt.memory.check(bytes * self.nodes).is_ok();
+            let fits = !BROADCAST_BYTES.is_exceeded_by(bytes as u64)
+                && self.ctx.stmt.memory.check(bytes * self.nodes).is_ok();
             if !fits || crate::large::in_batch(&batch) {
                 return Err(Setback::TooLarge(plan));
             }

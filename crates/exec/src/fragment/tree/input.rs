@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use meridian_datum::{DataType, Result};
+use meridian_tuning::tunable;
 use meridian_types::NodeId;
 use prost::Message;
 
@@ -16,8 +17,10 @@ use crate::fragment::malformed;
 use crate::ops::partial::Partial;
 use crate::ops::{Next, Operator, Pieces};
 
-/// So many tasks are asked for their first page at once. Most have no second one.
-const SOURCES_AT_ONCE: usize = 8;
+tunable! {
+    /// So many tasks are asked for their first page at once. Most have no second one.
+    const SOURCES_AT_ONCE: usize = 8, small = 1;
+}
 
 /// Sends the messages of one query, and remembers the first node that did not answer.
 pub(super) struct Link {
@@ -67,7 +70,8 @@ pub(super) struct InputOp<'a> {
 
 impl<'a> InputOp<'a> {
     pub(super) fn new(stmt: &'a Statement, link: &'a Link, input: &'a Input, types: &'a [DataType]) -> Self {
-        let (blocks, unasked) = (input.blocks.iter(), input.sources.chunks(SOURCES_AT_ONCE));
+        let (blocks, unasked) =
+            (input.blocks.iter(), input.sources.chunks(SOURCES_AT_ONCE.piece_of(input.sources.len())));
         InputOp {
             stmt,
             link,

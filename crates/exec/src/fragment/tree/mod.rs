@@ -31,6 +31,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use meridian_plan::{Operator as Op, Plan};
+use meridian_tuning::tunable;
 use smallvec::{SmallVec, smallvec};
 
 pub use host::{TaskHost, TaskServices};
@@ -40,8 +41,10 @@ pub(crate) use offer::offer;
 /// hashes of rows. Version 1 is that of a single scan's fragment.
 const VERSION: u32 = 2;
 
-/// The largest input that is sent to every task of a stage.
-const BROADCAST_BYTES: u64 = 32 << 20;
+tunable! {
+    /// The largest input that is sent to every task of a stage.
+    const BROADCAST_BYTES: u64 = 32 << 20, small = 1 << 10;
+}
 
 /// Deeper plans would exceed the recursion limit of the protobuf decoder.
 const DEPTH_MAX: usize = 32;

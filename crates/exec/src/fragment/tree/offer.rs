@@ -8,6 +8,7 @@ use meridian_datum::Result;
 use meridian_kv_api::Reads;
 use meridian_plan::physical::LookupJoin;
 use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
+use meridian_tuning::tunable;
 
 use super::cut::{Cutter, Methods};
 use super::drive::{self, Subtree};
@@ -18,8 +19,10 @@ use crate::context::{Ctx, Statement};
 use crate::ops::{self, BoxOperator, JoinFilter, Next, Nothing, Operator};
 use crate::spill::{Spent, StoredRows};
 
-/// Fewer rows reach the gateway sooner than stages can run one after another.
-const TRAFFIC_MIN: f64 = 2_000.0;
+tunable! {
+    /// Fewer rows reach the gateway sooner than stages can run one after another.
+    const TRAFFIC_MIN: f64 = 2_000.0, eager = 0.0;
+}
 
 /// A row that is read by key comes with all its columns, and so counts as several rows of a scan.
 const LOOKUP_WEIGHT: f64 = 4.0;
@@ -27,9 +30,11 @@ const LOOKUP_WEIGHT: f64 = 4.0;
 /// The assumed rows for a key that is not unique.
 const ROWS_OF_A_KEY: f64 = 4.0;
 
-/// A serializable transaction counts an index as read in full if other nodes look up keys in it. With so many keys its
-/// read set would have been coarsened anyway.
-const COARSE_LOOKUPS: f64 = 4_096.0;
+tunable! {
+    /// A serializable transaction counts an index as read in full if other nodes look up keys in it. With so many keys its
+    /// read set would have been coarsened anyway.
+    const COARSE_LOOKUPS: f64 = 4_096.0, eager = 0.0;
+}
 
 /// The estimated rows that a lookup join reads, before its condition.
 pub(super) fn rows_found(join: &LookupJoin) -> f64 {
@@ -137,7 +142,9 @@ fn has_order(plan: &Plan) -> bool {
 fn widens_read_set(stmt: &Statement, plan: &Plan, cutter: &Cutter<'_>) -> bool {
     let mut keys = 0.0;
     each_read(plan, DEPTH_MAX, &mut |_, rows, by_key| keys += if by_key { rows } else { 0.0 });
-    stmt.txn.reads() == Reads::Proved && !cutter.encoder.probed.is_empty() && keys < COARSE_LOOKUPS
+    stmt.txn.reads() == Reads::Proved
+        && !cutter.encoder.probed.is_empty()
+        && !COARSE_LOOKUPS.is_reached_by(keys)
 }
 
 /// An operator that has other nodes compute `plan`, if they can and it saves traffic.
@@ -146,7 +153,7 @@ pub(crate) fn offer<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Option<BoxOperator<'a>>
     let runs_once = ctx.outer.is_empty() && ctx.work.is_none();
     // A plain scan has fragments of its own, which stream.
     let combines = !matches!(core.op, Op::Scan(_) | Op::SetOp { .. } | Op::Sort { .. } | Op::Limit { .. });
-    let least = TRAFFIC_MIN.max(2.0 * plan.rows);
+    let least = TRAFFIC_MIN.get().max(2.0 * plan.rows);
     if !(combines && runs_once && stmt.planned.is_read_only && !stmt.planned.has_effects)
         || traffic(plan, |_| 1.0) < least
         || stmt.distribution.assignment().is_some()
@@ -157,6 +164,7 @@ pub(crate) fn offer<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Option<BoxOperator<'a>>
     {
         return None;
     }
+    TRAFFIC_MIN.note_crossing();
     distribute(ctx, plan)
 }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_datum::Result;
 use meridian_keys::KeyReader;
 use meridian_kv_api::Holders;
+use meridian_tuning::tunable;
 use meridian_types::{Key, NodeId, Span};
 
 use super::cut::{Aligned, Cutter, Home};
@@ -17,8 +18,10 @@ use crate::context::Statement;
 use crate::ops::index_of;
 use crate::table::{Prefix, key_direction};
 
-/// An exchange has two partitions, and one more for so many rows, up to the number of nodes.
-const PARTITION_ROWS: f64 = 1_000.0;
+tunable! {
+    /// An exchange has two partitions, and one more for so many rows, up to the number of nodes.
+    const PARTITION_ROWS: f64 = 1_000.0, small = 1.0;
+}
 
 /// The tasks of a stage.
 #[derive(Default)]
@@ -82,7 +85,7 @@ pub(super) async fn place(
             Home::Single => placed.tasks = placer.anywhere(1),
             Home::Hashed => {
                 let rows: f64 = stage.inputs.iter().map(|input| cutter.stages[*input].root.rows).sum();
-                placed.tasks = placer.anywhere((2.0 + rows / PARTITION_ROWS) as usize);
+                placed.tasks = placer.anywhere((2.0 + rows / PARTITION_ROWS.piece_of(rows)) as usize);
             }
             Home::Gateway(_) => {}
         }

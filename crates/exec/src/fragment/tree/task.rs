@@ -10,6 +10,7 @@ use meridian_datum::{Batch, Column, DataType, EvalContext, Result, TimeZone};
 use meridian_kv_api::{Batching, KvTxn, ReadBound, ReadOnlyOptions};
 use meridian_plan::physical::Scan;
 use meridian_plan::{Expr, Operator as Op, Plan, PlannedStatement, StatementPlan};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp};
 use prost::Message;
 
@@ -28,14 +29,16 @@ use crate::spill::{RowStore, StoredRows};
 use crate::table::{IndexWriter, KeySpans};
 use crate::{CancelHandle, Deferred, Execution, MemoryAccount, MemoryLimits};
 
-/// A page of output ends with the batch that brings it to this size.
-const PAGE_BYTES: usize = 512 << 10;
+tunable! {
+    /// A page of output ends with the batch that brings it to this size.
+    const PAGE_BYTES: usize = 512 << 10, small = 64;
 
-/// A partial aggregate passes its groups on at this size, and begins anew.
-const GROUPS_BYTES: usize = 8 << 20;
+    /// A partial aggregate passes its groups on at this size, and begins anew.
+    const GROUPS_BYTES: usize = 8 << 20, small = 256;
 
-/// Measuring the groups visits all of them, so it happens once for so much input.
-const MEASURE_EVERY_BYTES: usize = 256 << 10;
+    /// Measuring the groups visits all of them, so it happens once for so much input.
+    const MEASURE_EVERY_BYTES: usize = 256 << 10, small = 1;
+}
 
 /// The leaves of a task's plan.
 pub(crate) struct Assignment {
@@ -79,13 +82,13 @@ impl Finished {
         let (stmt, partitions) = self.output.as_ref().ok_or_else(malformed)?;
         let rows = partitions.get(partition as usize).ok_or_else(malformed)?;
         let (mut batches, mut bytes) = (Vec::new(), 0);
-        while bytes < PAGE_BYTES
+        while !PAGE_BYTES.is_reached_by(bytes)
             && let Some(batch) = rows.get(stmt, first as usize + batches.len()).await?
         {
             bytes += blocks::size(&batch);
             batches.push(batch);
         }
-        let next = (bytes >= PAGE_BYTES).then_some(first + batches.len() as u64);
+        let next = PAGE_BYTES.is_reached_by(bytes).then_some(first + batches.len() as u64);
         Ok(Page { block: ops::concat(batches).map(blocks::pack), next })
     }
 }
@@ -217,11 +220,13 @@ async fn execute(stmt: &Arc<Statement>, task: &wire::Task) -> Result<Finished> {
         } else {
             output.push(batch).await?;
         }
-        if unmeasured >= MEASURE_EVERY_BYTES {
+        if MEASURE_EVERY_BYTES.is_reached_by(unmeasured) {
             unmeasured = 0;
             let bytes = groups.as_ref().map_or(0, Groups::heap_size);
             room.resize(bytes)?;
-            if let Some(full) = groups.take_if(|_| bytes >= GROUPS_BYTES.min(stmt.memory.least_share())) {
+            if let Some(full) =
+                groups.take_if(|_| GROUPS_BYTES.is_reached_by(bytes) || bytes >= stmt.memory.least_share())
+            {
                 output.push_groups(full).await?;
             }
         }

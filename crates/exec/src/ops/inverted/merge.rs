@@ -1,16 +1,19 @@
 //! Lists of entries, merged by the primary keys that they end in.
 
 use meridian_datum::Result;
+use meridian_tuning::tunable;
 use meridian_types::{Key, KeyValues, Span};
 
 use crate::table::after_token;
 
-/// A list that has so many times as many entries as another one, from which a row must be as well, is not worth reading: the
-/// rows of the other one are looked at anyway, and each costs about as much as so many entries.
-const DENSE: usize = 8;
+tunable! {
+    /// A list that has so many times as many entries as another one, from which a row must be as well, is not worth reading: the
+    /// rows of the other one are looked at anyway, and each costs about as much as so many entries.
+    const DENSE: usize = 8, eager = 1;
 
-/// Entries of tokens that begin alike which are gathered. With more of them all rows are looked at.
-const GATHERED_MAX: usize = 1 << 18;
+    /// Entries of tokens that begin alike which are gathered. With more of them all rows are looked at.
+    const GATHERED_MAX: usize = 1 << 18, small = 4;
+}
 
 /// The entries of a token.
 #[derive(Debug)]
@@ -125,7 +128,7 @@ impl Merge {
         if list.rest.is_none() {
             list.arrange()?;
         }
-        Ok(list.gathered.iter().map(KeyValues::len).sum::<usize>() <= GATHERED_MAX)
+        Ok(!GATHERED_MAX.is_exceeded_by(list.gathered.iter().map(KeyValues::len).sum()))
     }
 
     /// Leaves out lists that are not worth reading. So rows may come that are not in all lists that they must be in.
@@ -151,7 +154,7 @@ impl Merge {
         let is_dense = |at: usize| {
             let Some(reach) = self.reach(&parts[at]).filter(|_| at != rarest) else { return false };
             let among = known[rarest].partition_point(|place| self.key(place) <= reach);
-            known[at].len() > DENSE * among.max(1)
+            DENSE.is_exceeded_by(known[at].len().div_ceil(among.max(1)))
         };
         let dense: Vec<usize> = (0..parts.len()).filter(|at| is_dense(*at)).take(*least - 1).collect();
         for at in dense.into_iter().rev() {

@@ -20,6 +20,7 @@ use meridian_datum::{Batch, Result};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::{ScanPage, ScanRequest};
 use meridian_plan::physical::{InvertedScan, Sought};
+use meridian_tuning::tunable;
 use meridian_types::{Span, limits};
 
 use self::merge::{List, Merge, Node};
@@ -31,14 +32,18 @@ use crate::table::{
     Decoded, IndexReader, IndexWriter, Narrowing, Prefix, in_region, push_token, push_token_start,
 };
 
-/// Entries in the first page of each list. Rare tokens have no more, and it shows which are rare.
-const FIRST_PAGE_ROWS: usize = 256;
+tunable! {
+    /// Entries in the first page of each list. Rare tokens have no more, and it shows which are rare.
+    const FIRST_PAGE_ROWS: usize = 256, small = 2;
+}
 /// Each page is so many times as long as the one before.
 const PAGE_GROWTH: usize = 4;
-/// Lists that are read at a time.
-const LISTS_AT_A_TIME: usize = 16;
-/// With more lists than this all rows are looked at: a page of each is kept in memory.
-const LISTS_MAX: usize = 1_024;
+tunable! {
+    /// Lists that are read at a time.
+    const LISTS_AT_A_TIME: usize = 16, small = 2;
+    /// With more lists than this all rows are looked at: a page of each is kept in memory.
+    const LISTS_MAX: usize = 1_024, small = 8;
+}
 
 /// Yields the primary keys of rows that may be meant.
 pub(super) struct InvertedScanOp<'a> {
@@ -66,7 +71,14 @@ impl<'a> InvertedScanOp<'a> {
         let table = &scan.whole.table;
         let index = index_of(table, scan.index)?;
         let reader = IndexReader::new(&ctx.stmt.catalog, table, index, &scan.whole.columns)?;
-        Ok(InvertedScanOp { ctx, scan, reader, finds: false, state: State::New, page_rows: FIRST_PAGE_ROWS })
+        Ok(InvertedScanOp {
+            ctx,
+            scan,
+            reader,
+            finds: false,
+            state: State::New,
+            page_rows: FIRST_PAGE_ROWS.get(),
+        })
     }
 
     /// Entries whose rows are read, and locked, by an operator above.
@@ -105,7 +117,9 @@ impl<'a> InvertedScanOp<'a> {
                 });
                 lists.len() - 1
             });
-            let Some(node) = node.filter(|_| lists.len() <= LISTS_MAX) else { return self.whole() };
+            let Some(node) = node.filter(|_| !LISTS_MAX.is_exceeded_by(lists.len())) else {
+                return self.whole();
+            };
             merges.push(Merge::new(node, lists));
         }
         Ok(State::Lists(merges))
@@ -138,7 +152,7 @@ impl<'a> InvertedScanOp<'a> {
         let stmt = self.ctx.stmt;
         let locking = self.scan.whole.locking;
         let locking = if self.finds { locking.to_find() } else { locking };
-        let is_first = self.page_rows == FIRST_PAGE_ROWS;
+        let is_first = self.page_rows == FIRST_PAGE_ROWS.get();
         stmt.read_nearby(&self.scan.whole.table, self.scan.index);
         loop {
             let mut wanted: Vec<((usize, usize), Span)> = Vec::new();
@@ -148,8 +162,15 @@ impl<'a> InvertedScanOp<'a> {
             if wanted.is_empty() {
                 break;
             }
+            if self.page_rows > FIRST_PAGE_ROWS.get() {
+                FIRST_PAGE_ROWS.note_crossing();
+            }
             // Statements that write or lock read one list after the other, so that they act in an order.
-            let together = if stmt.planned.is_read_only { LISTS_AT_A_TIME } else { 1 };
+            let together = if stmt.planned.is_read_only {
+                LISTS_AT_A_TIME.piece_of(wanted.len().div_ceil(merges.len()))
+            } else {
+                1
+            };
             for chunk in wanted.chunks(together * merges.len()) {
                 stmt.checkpoint().await?;
                 let read = chunk.iter().map(|(_, span)| {
@@ -180,7 +201,7 @@ impl<'a> InvertedScanOp<'a> {
     fn merged(&mut self) -> Result<Option<Batch>> {
         let State::Lists(merges) = &mut self.state else { return Ok(None) };
         let Some(merge) = merges.last_mut() else { return Ok(None) };
-        let mut batch = self.reader.batch(FIRST_PAGE_ROWS);
+        let mut batch = self.reader.batch(FIRST_PAGE_ROWS.get());
         let mut failure = Ok(());
         let goes_on = merge.next(&mut |key, value| {
             if failure.is_ok() {

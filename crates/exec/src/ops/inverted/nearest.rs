@@ -15,11 +15,12 @@ use meridian_datum::{Batch, Datum, Result};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::{ScanPage, ScanRequest};
 use meridian_plan::Expr;
-use meridian_types::{Key, Span, limits};
+use meridian_types::{Key, Span};
 
 use super::LISTS_AT_A_TIME;
 use crate::context::Ctx;
 use crate::memory::Reservation;
+use crate::ops::PAGE_ROWS;
 use crate::table::{Decoded, IndexReader, list_token, push_token, sketch_of};
 
 /// Rows whose distances are computed for each that is wanted, and some more: conditions may drop some.
@@ -193,9 +194,9 @@ impl Nearest {
         }
         while !spans.is_empty() {
             stmt.checkpoint().await?;
-            let together = spans.len().min(LISTS_AT_A_TIME * starts.len());
+            let together = spans.len().min(LISTS_AT_A_TIME.get() * starts.len());
             let read = spans.drain(..together).map(|span| {
-                let (limit, locking) = (limits::SCAN_PAGE_ROWS, meridian_kv_api::Locking::PLAIN);
+                let (limit, locking) = (PAGE_ROWS.get(), meridian_kv_api::Locking::PLAIN);
                 stmt.wait(stmt.rows().scan(ScanRequest { span, reverse: false, limit, locking }))
             });
             let pages: Vec<ScanPage> = try_join_all(read).await?;

@@ -6,15 +6,23 @@ use std::sync::{Arc, Weak};
 use meridian_catalog::{CatalogSnapshot, VirtualTable};
 use meridian_datum::Result;
 use meridian_introspection::{permanent_rows, users_rows, virtual_rows};
+use meridian_tuning::{shortcut, tunable};
 use parking_lot::Mutex;
 
 use super::whole::{Extent, Whole};
 use crate::Statement;
 
+shortcut! {
+    /// A table of the catalog serves later statements.
+    const KEPT_TABLES;
+}
+
 /// Values that a process keeps: about 64 MB, and enough for `pg_class` and `pg_type` of 5,000 tables.
 const VALUES_MAX: usize = 1_500_000;
-/// Tables that it keeps, since each scan searches the list.
-const TABLES_MAX: usize = 64;
+tunable! {
+    /// Tables that it keeps, since each scan searches the list.
+    const TABLES_MAX: usize = 64, small = 4;
+}
 
 /// Latest use first.
 static KEPT: Mutex<VecDeque<Kept>> = Mutex::new(VecDeque::new());
@@ -86,7 +94,8 @@ pub(super) fn find(stmt: &Statement, table: &VirtualTable, extent: Extent) -> Op
     let (catalog, view) = (Arc::downgrade(&stmt.catalog), View::of(stmt, table, extent));
     let mut kept = KEPT.lock();
     let is_current = |entry: &Kept| entry.catalog.as_ref().is_none_or(|own| own.ptr_eq(&catalog));
-    let at = kept.iter().position(|entry| is_current(entry) && entry.view == view)?;
+    let at =
+        kept.iter().position(|entry| is_current(entry) && entry.view == view && KEPT_TABLES.is_allowed())?;
     let entry = kept.remove(at)?;
     let whole = entry.whole.clone();
     kept.push_front(entry);
@@ -98,7 +107,7 @@ fn keep(new: Kept) {
     let (mut room, mut evicted) = (VALUES_MAX, Vec::new());
     for entry in std::iter::once(new).chain(std::mem::take(&mut *kept)) {
         let is_alive = entry.catalog.as_ref().is_none_or(|own| own.strong_count() > 0);
-        if is_alive && entry.values <= room && kept.len() < TABLES_MAX {
+        if is_alive && entry.values <= room && !TABLES_MAX.is_reached_by(kept.len()) {
             room -= entry.values;
             kept.push_back(entry);
         } else {

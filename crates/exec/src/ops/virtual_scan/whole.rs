@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_datum::Datum;
 use meridian_introspection::Rows;
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 
 use crate::ops::groups::{Chains, RowHasher};
 
-/// Comparing a column with so many values costs about as much as hashing it.
-const SEARCHES_MAX: usize = 8;
-/// The hash tables of one table. With more they would take more memory than its rows.
-const HASHES_MAX: usize = 8;
+tunable! {
+    /// Comparing a column with so many values costs about as much as hashing it.
+    const SEARCHES_MAX: usize = 8, eager = 0;
+    /// The hash tables of one table. With more they would take more memory than its rows.
+    const HASHES_MAX: usize = 8, small = 1;
+}
 
 /// A column of the table, and the values that the condition allows in it. None of them is NULL.
 pub(super) type Fixed = (usize, Vec<Datum>);
@@ -57,7 +60,7 @@ impl Whole {
         let all = 0..self.rows.len();
         let Some(((first, values), others)) = fixed.split_first() else { return all.collect() };
         let searches = values.len().max(1);
-        if self.searches.fetch_add(searches, Ordering::Relaxed) + searches <= SEARCHES_MAX {
+        if !SEARCHES_MAX.is_exceeded_by(self.searches.fetch_add(searches, Ordering::Relaxed) + searches) {
             let has = |own: &Datum| {
                 values.iter().any(|value| match (own, value) {
                     (Datum::Int(a), Datum::Int(b)) => a == b,
@@ -92,7 +95,7 @@ impl Whole {
         }
         let chains = Arc::new(chains);
         let mut known = self.hashed.lock();
-        if known.len() >= HASHES_MAX {
+        if HASHES_MAX.is_reached_by(known.len()) {
             known.clear();
         }
         known.push((columns, chains.clone()));

@@ -14,10 +14,16 @@ use std::ops::Range;
 
 use meridian_datum::{AggState, AggregateFn, Column, Datum, Result};
 use meridian_plan::physical::{Folding, FrameBound, FrameExclusion};
+use meridian_tuning::shortcut;
 
 use super::{Frame, Partition};
 use crate::context::Ctx;
 use crate::ops::fold::Folded;
+
+shortcut! {
+    /// A moving frame merges kept states, and does not take its rows in again.
+    const SLIDING_STATES;
+}
 
 /// The arguments of a call in one partition.
 pub(super) struct Framed<'a> {
@@ -92,7 +98,9 @@ impl Framed<'_> {
     /// A built-in aggregate over each frame.
     pub(super) fn aggregate(&self, f: &AggregateFn, out: &mut Column) -> Result<()> {
         let (stmt, rows) = (self.ctx.stmt, self.p.rows.clone());
-        let slides = f.is_associative() && (self.leaves_rows_behind() || self.excludes());
+        let slides = f.is_associative()
+            && (self.leaves_rows_behind() || self.excludes())
+            && SLIDING_STATES.is_allowed();
         let mut queues = [Queue::new(f), Queue::new(f), Queue::new(f)];
         let (mut memory, mut held) = (stmt.memory.reservation(), 0);
         let (mut state, mut fed) = (f.init(), rows.start..rows.start);

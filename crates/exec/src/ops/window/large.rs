@@ -317,7 +317,7 @@ impl<'a> LargePartition<'a> {
                     }
                     Kind::First(value) | Kind::Last { value, .. } | Kind::Aggregate { value, .. } => {
                         bytes += value.heap_size();
-                        if bytes > 4 * crate::ops::BATCH_BYTES {
+                        if bytes > 4 * crate::ops::BATCH_BYTES.get() {
                             self.ctx.stmt.memory.check(bytes)?;
                         }
                         column.push_ref(value);

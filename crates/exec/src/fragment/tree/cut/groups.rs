@@ -3,6 +3,7 @@
 use meridian_datum::{DataType, Datum};
 use meridian_plan::Plan;
 use meridian_plan::physical::{Aggregate, Aggregation};
+use meridian_tuning::tunable;
 
 use super::{Cutter, Demand, Home, Stream, has_subquery};
 use crate::eval::Row;
@@ -12,8 +13,10 @@ use crate::fragment::tree::wire::{Kind, Node, Sink};
 use crate::fragment::wire::{self, Expr};
 use crate::ops::partial::is_self_contained;
 
-/// So few groups are combined by a single task.
-const FEW_GROUPS: f64 = 256.0;
+tunable! {
+    /// So few groups are combined by a single task.
+    const FEW_GROUPS: f64 = 256.0, small = 1.0;
+}
 
 /// The keys, arguments and filters of an aggregate.
 fn exprs_of(node: &Node) -> impl Iterator<Item = &Expr> {
@@ -30,7 +33,7 @@ impl<'a> Cutter<'a> {
         partial: Option<wire::Aggregate>,
     ) -> Stream<'a> {
         let sink = Sink { partial, ..Sink::default() };
-        if keys == 0 || node.rows <= FEW_GROUPS || !self.methods.exchange {
+        if keys == 0 || !FEW_GROUPS.is_exceeded_by(node.rows) || !self.methods.exchange {
             self.explain(node, "gather");
             return self.send(stream, sink, Home::Single);
         }
@@ -48,7 +51,8 @@ impl<'a> Cutter<'a> {
         let mut stream = self.stream(&plan.input, &below)?;
         let has_states = !node.distinct.contains(&true) && !exprs_of(&node).any(has_subquery);
         // Ranges of whole values would give few groups only as many tasks.
-        let prefers_states = has_states && node.rows <= FEW_GROUPS && matches!(stream.home, Home::Ranges(_));
+        let prefers_states =
+            has_states && !FEW_GROUPS.is_exceeded_by(node.rows) && matches!(stream.home, Home::Ranges(_));
         if !prefers_states && stream.keep_together(&node.exprs) {
             self.explain(&node, "in place");
         } else if has_states {

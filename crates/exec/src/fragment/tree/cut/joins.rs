@@ -3,6 +3,7 @@
 use meridian_catalog::IndexId;
 use meridian_plan::Plan;
 use meridian_plan::physical::{IndexJoin, JoinKind, LookupJoin};
+use meridian_tuning::tunable;
 
 use super::{Cutter, Demand, Home, Stream, are_alike, column_of, first_column};
 use crate::fragment::tree::BROADCAST_BYTES;
@@ -15,10 +16,12 @@ const VALUE_BYTES: f64 = 16.0;
 
 /// A side is broadcast if the other one has so many times its rows, or if it has only [`FEW_ROWS`].
 const BROADCAST_RATIO: f64 = 3.0;
-const FEW_ROWS: f64 = 1_000.0;
+tunable! {
+    const FEW_ROWS: f64 = 1_000.0, small = 1.0;
 
-/// Fewer lookups are not worth another stage, and go to their shards as ordinary reads.
-const ROUTED_ROWS_MIN: f64 = 256.0;
+    /// Fewer lookups are not worth another stage, and go to their shards as ordinary reads.
+    const ROUTED_ROWS_MIN: f64 = 256.0, eager = 0.0;
+}
 
 /// Moves the columns from `from` on to the right.
 fn shift(e: &mut Expr, from: usize, by: usize) {
@@ -73,7 +76,7 @@ impl<'a> Cutter<'a> {
         // No task would know that a right row has no match in any other task.
         !matches!(kind, JoinKind::Right | JoinKind::Full)
             && self.methods.broadcast
-            && right.rows * right.types.len() as f64 * VALUE_BYTES <= BROADCAST_BYTES as f64
+            && right.rows * right.types.len() as f64 * VALUE_BYTES <= BROADCAST_BYTES.get() as f64
             && !self.large.iter().any(|large| std::ptr::eq(*large, right))
     }
 
@@ -98,7 +101,8 @@ impl<'a> Cutter<'a> {
         let pairs: Vec<(usize, usize)> =
             keys().filter_map(|(l, r)| Some((column_of(l)?, width + column_of(r)?))).collect();
         let may_exchange = is_divisible && self.methods.exchange && !matches!(right.home, Home::Gateway(_));
-        let is_small = plans.1.rows <= FEW_ROWS.max(plans.0.rows / BROADCAST_RATIO);
+        let is_small =
+            plans.1.rows <= plans.0.rows / BROADCAST_RATIO || !FEW_ROWS.is_exceeded_by(plans.1.rows);
         if is_aligned && let (Home::Ranges(own), Home::Ranges(other)) = (&mut left.home, &mut right.home) {
             own[0].scans.append(&mut other[0].scans);
             own[0].probed.append(&mut other[0].probed);
@@ -158,7 +162,7 @@ impl<'a> Cutter<'a> {
             self.explain(node, "by range");
         } else if self.methods.exchange
             && !demand.is_ordered
-            && node.rows.max(stream.node.rows) >= ROUTED_ROWS_MIN
+            && ROUTED_ROWS_MIN.is_reached_by(node.rows.max(stream.node.rows))
         {
             let sink = Sink { keys: node.exprs.clone(), ..Sink::default() };
             stream = self.send(stream.thinned(demand), sink, Home::Routed(index));

@@ -130,7 +130,7 @@ impl<'a> Run<'a> {
             let mut both: Vec<(u32, u32)> = pairs.left.into_iter().zip(pairs.right).collect();
             both.sort_by_key(|(_, row)| right.owners[*row as usize]);
             let (lefts, rights): (Vec<u32>, Vec<u32>) = both.into_iter().unzip();
-            if left.rows.rows_within(lefts.iter().copied().map(Some), super::BYTES_MAX) < lefts.len() {
+            if left.rows.rows_within(lefts.iter().copied().map(Some), super::BYTES_MAX.get()) < lefts.len() {
                 return Err(given_up());
             }
             left.rows = left.rows.gather(&lefts);

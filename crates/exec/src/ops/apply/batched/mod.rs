@@ -18,6 +18,7 @@ use std::time::Instant;
 use futures::future::BoxFuture;
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::{Operator as Op, OperatorStats, Plan};
+use meridian_tuning::tunable;
 
 use crate::context::Ctx;
 use crate::ops::window::WindowOp;
@@ -25,16 +26,22 @@ use crate::ops::{BATCH_BYTES, BATCH_ROWS};
 
 pub(crate) use suits::is_repeatable;
 
-/// Fewer outer rows are run one by one.
-pub(crate) const OWNERS_MIN: usize = 4;
-/// The first attempt is small, since a LIMIT above may want no more.
-const FIRST_OWNERS: usize = 16;
-/// The most rows that a scan or a function gives for one owner. With more, the cost of starting operators is small.
-const OWNER_ROWS_MAX: usize = 256;
+tunable! {
+    /// Fewer outer rows are run one by one.
+    pub(crate) const OWNERS_MIN: usize = 4, eager = 1;
+    /// The first attempt is small, since a LIMIT above may want no more.
+    const FIRST_OWNERS: usize = 16, small = 4;
+    /// The most outer rows of an attempt.
+    const OWNERS_MAX: usize = BATCH_ROWS.usual(), small = 4;
+    /// The most rows that a scan or a function gives for one owner. With more, the cost of starting operators is small.
+    const OWNER_ROWS_MAX: usize = 256, small = 3;
+}
 /// The size that attempts aim at, for the output of any operator.
-const AIMED_BYTES: usize = BATCH_BYTES / 2;
-/// The size at which an attempt is given up.
-const BYTES_MAX: usize = 2 * BATCH_BYTES;
+const AIMED_BYTES: usize = BATCH_BYTES.usual() / 2;
+tunable! {
+    /// The size at which an attempt is given up.
+    const BYTES_MAX: usize = 2 * BATCH_BYTES.usual(), small = 8 << 10;
+}
 /// The overhead of a row beside its values.
 const ROW_BYTES: usize = 64;
 
@@ -117,15 +124,16 @@ impl<'a> Batcher<'a> {
 
     /// How many of `available` outer rows the next attempt takes; `None` if the next row is to run alone.
     pub(crate) fn size(&mut self, available: usize) -> Option<usize> {
-        if available < OWNERS_MIN {
+        if !OWNERS_MIN.is_reached_by(available) {
             return None;
         }
         let is_on = || self.ctx.stmt.is_enabled("enable_batched_subplans");
-        let owners =
-            self.owners.unwrap_or_else(|| if suits::suits(self.plan) && is_on() { FIRST_OWNERS } else { 0 });
+        let owners = self.owners.unwrap_or_else(|| {
+            if suits::suits(self.plan) && is_on() { FIRST_OWNERS.piece_of(available) } else { 0 }
+        });
         self.owners = Some(owners);
         let size = if available < 2 * owners { available } else { owners };
-        (owners >= OWNERS_MIN).then_some(size)
+        OWNERS_MIN.is_reached_by(owners).then_some(size)
     }
 
     /// Turns the failure of an attempt into `None` and makes no more, unless the statement cannot go on.
@@ -150,13 +158,13 @@ impl<'a> Batcher<'a> {
         let Some(found) = self.unless_failed(attempt)? else { return Ok(None) };
         let found = found.limited(0, wanted);
         let cut = found.is_cut.iter().filter(|is_cut| **is_cut).count();
-        if 8 * cut > args.len() && self.filtered_rows < OWNER_ROWS_MAX {
-            (self.filtered_rows, self.owners) = (6 * self.filtered_rows, Some(FIRST_OWNERS));
+        if 8 * cut > args.len() && !OWNER_ROWS_MAX.is_reached_by(self.filtered_rows) {
+            (self.filtered_rows, self.owners) = (6 * self.filtered_rows, Some(FIRST_OWNERS.get()));
             return Ok(Some(found));
         }
         let pays = 2 * cut <= args.len();
         let fitting = args.len() * AIMED_BYTES / peak.load(Ordering::Relaxed);
-        self.owners = Some(if pays { fitting.min(8 * args.len()).min(BATCH_ROWS) } else { 0 });
+        self.owners = Some(if pays { OWNERS_MAX.cap(fitting.min(8 * args.len())) } else { 0 });
         Ok(Some(found))
     }
 }
@@ -191,7 +199,7 @@ impl<'a> Run<'a> {
     fn check_size(self, rows: usize, bytes: usize) -> Result<()> {
         let bytes = bytes + rows * ROW_BYTES;
         self.peak.fetch_max(bytes, Ordering::Relaxed);
-        if bytes > BYTES_MAX { Err(given_up()) } else { Ok(()) }
+        if BYTES_MAX.is_exceeded_by(bytes) { Err(given_up()) } else { Ok(()) }
     }
 
     /// The output of `plan`. `wanted` rows for each owner are likely to be enough.

@@ -90,7 +90,7 @@ impl<'a> Run<'a> {
         let reader =
             IndexReader::new(&stmt.catalog, &scan.table, index_of(&scan.table, scan.index)?, &scan.columns)?;
         // Rows that grow much when they are decoded need the pacing of an ordinary scan.
-        if reader.page_rows() < POINTS_MAX {
+        if !POINTS_MAX.is_reached_by(reader.page_rows()) {
             return Err(given_up());
         }
         let (_, most) = self.bounds(None, scan.limit.as_ref()).await?;
@@ -118,9 +118,10 @@ impl<'a> Run<'a> {
             }
             self.check_size(out.rows.len(), out.rows.heap_size())?;
         }
-        let limit = self.before_filter(wanted.min(most), scan.filter.is_some()).clamp(1, OWNER_ROWS_MAX);
+        let limit =
+            self.before_filter(wanted.min(most), scan.filter.is_some()).clamp(1, OWNER_ROWS_MAX.get());
         while !spans.is_empty() {
-            let later = spans.split_off(spans.len().min(POINTS_MAX));
+            let later = spans.split_off(spans.len().min(POINTS_MAX.get()));
             let request = SpansRequest {
                 spans: std::mem::replace(&mut spans, later),
                 reverse: scan.reverse,

@@ -157,7 +157,8 @@ impl<'a> Run<'a> {
         let (mut out, mut bytes) = (Grouped::empty(types, self.args.len()), 0);
         for owner in 0..self.args.len() {
             let mut op = TableFunctionOp::new(self.ctx_of(owner), function, types);
-            let (added, has_ended) = op.append_to(&mut out.rows, wanted.clamp(1, OWNER_ROWS_MAX)).await?;
+            let (added, has_ended) =
+                op.append_to(&mut out.rows, wanted.clamp(1, OWNER_ROWS_MAX.get())).await?;
             out.claim(owner);
             out.is_cut[owner] = !has_ended;
             bytes += added;

@@ -51,7 +51,7 @@ pub(super) fn suits(plan: &Plan) -> bool {
                 && suits(&apply.right)
         }
         Op::Values { rows } => {
-            rows.len() <= super::OWNER_ROWS_MAX && rows.iter().flatten().all(is_repeatable)
+            !super::OWNER_ROWS_MAX.is_exceeded_by(rows.len()) && rows.iter().flatten().all(is_repeatable)
         }
         Op::TableFunction(call) => call.args.iter().all(is_repeatable) && function_suits(&call.function),
         Op::Filter { input, condition } => is_repeatable(condition) && suits(input),
