@@ -7,7 +7,7 @@ use std::time::Duration;
 use meridian_catalog::{Authority, CatalogSnapshot, IndexId, Locality, ObjectId, SequenceDesc, TableDesc};
 use meridian_datum::{Datum, EvalContext, Result};
 use meridian_kv_api::{Cluster, Kv, KvError, KvTxn};
-use meridian_plan::{PlanStats, PlannedStatement};
+use meridian_plan::{PlanMethod, PlanStats, PlannedStatement};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -327,9 +327,9 @@ impl Statement {
         }
     }
 
-    /// `true` unless the session has turned this `enable_` setting off.
-    pub fn is_enabled(&self, setting: &str) -> bool {
-        self.session.setting(setting).is_none_or(|value| value != "off")
+    /// `true` unless the session has turned the method's `enable_` setting off.
+    pub fn is_enabled(&self, method: PlanMethod) -> bool {
+        self.session.setting(method.setting()).is_none_or(|value| value != "off") && method.is_allowed()
     }
 
     /// Waits for the store, unless the statement is cancelled first.

@@ -9,6 +9,7 @@
 
 use async_trait::boxed;
 use meridian_catalog::Timing;
+use meridian_plan::PlanMethod;
 use meridian_tuning::tunable;
 use std::cmp::Ordering;
 
@@ -199,7 +200,7 @@ impl Exclusion {
 
     /// The most entries that are checked together. Without an order, each one reads many others.
     fn at_once(&self, stmt: &Statement, entries: usize) -> usize {
-        match entries > 1 && stmt.is_enabled("enable_batched_writes") {
+        match entries > 1 && stmt.is_enabled(PlanMethod::BatchedWrites) {
             true if self.operators.is_empty() => WRITE_ROWS.get(),
             true => UNORDERED_AT_ONCE.piece_of(entries),
             false => 1,

@@ -3,6 +3,8 @@
 //! None changes a result. A disabled method is still used if there is no alternative, and a plan made for some
 //! parameter values runs with any.
 
+mod shortcuts;
+
 use std::sync::Arc;
 
 use meridian_datum::Datum;
@@ -136,6 +138,13 @@ impl PlanMethod {
         (PlanMethod::PatternSearch, "enable_pattern_search"),
         (PlanMethod::ImpliedConditions, "enable_implied_conditions"),
     ];
+
+    /// The name of its setting.
+    pub fn setting(self) -> &'static str {
+        let (method, name) = Self::SETTINGS[self as usize];
+        assert_eq!(method, self, "the settings are listed in the order of their methods");
+        name
+    }
 }
 
 /// The methods that the planner may choose freely. By default all are enabled.
@@ -157,8 +166,9 @@ impl EnabledMethods {
     }
 
     /// `true` unless a setting or a hint has disabled the method.
+    #[inline]
     pub fn has(self, method: PlanMethod) -> bool {
-        self.disabled & 1 << method as u32 == 0
+        self.disabled & 1 << method as u32 == 0 && method.is_allowed()
     }
 }
 

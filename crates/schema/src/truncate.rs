@@ -13,6 +13,7 @@ use meridian_exec::for_schema::Triggers;
 use meridian_exec::table::check_writable;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanPage, ScanRequest};
+use meridian_plan::PlanMethod;
 use meridian_types::{Gate, Key};
 
 use crate::{DdlServices, rows};
@@ -57,7 +58,7 @@ impl DdlServices {
         tables: &[TableRef],
         split_points: &mut Vec<Key>,
     ) -> Result<Vec<CatalogChange>> {
-        let may_move = statement.is_enabled("enable_quick_truncate") && may_move(statement, tables);
+        let may_move = statement.is_enabled(PlanMethod::QuickTruncate) && may_move(statement, tables);
         let (mut seen, mut movable) = (BTreeSet::new(), Vec::new());
         for table in tables {
             check_writable(table)?;

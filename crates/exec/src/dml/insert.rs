@@ -6,7 +6,7 @@ use meridian_catalog::TriggerEvent;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
-use meridian_plan::{Expr, Operator as Op, Plan};
+use meridian_plan::{Expr, Operator as Op, Plan, PlanMethod};
 use meridian_tuning::tunable;
 use meridian_types::Key;
 
@@ -299,7 +299,7 @@ fn checks_together(target: &Target<'_>, rows: &[TableRow]) -> bool {
         && table.partition.is_none()
         && target.triggers.is_none()
         && target.writer.exclusions.is_empty()
-        && target.ctx.stmt.is_enabled("enable_batched_checks")
+        && target.ctx.stmt.is_enabled(PlanMethod::BatchedChecks)
 }
 
 /// Like [`new_entries`], and checks the foreign keys in the same round trip. A unique violation comes first.

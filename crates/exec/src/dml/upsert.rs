@@ -9,7 +9,7 @@ use meridian_datum::row::update_mark::Mark;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
-use meridian_plan::{Expr, same_value};
+use meridian_plan::{Expr, PlanMethod, same_value};
 use meridian_types::Key;
 
 use super::along::keys_stay;
@@ -86,7 +86,7 @@ fn is_unobserved(target: &Target<'_>) -> bool {
         && target.writer.exclusions.is_empty()
         && target.writer.log.is_none()
         && target.is_unknown_to_routines()
-        && stmt.is_enabled("enable_batched_writes")
+        && stmt.is_enabled(PlanMethod::BatchedWrites)
 }
 
 /// Adds rows or resolves their conflicts; returns the rows that were added or changed.

@@ -6,6 +6,7 @@ use meridian_catalog::{
 };
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, SqlError, SqlState, cast, to_text};
 use meridian_kv_api::{Locking, Reads, ScanRequest};
+use meridian_plan::PlanMethod;
 use meridian_types::{Key, Span};
 
 use super::flags::{Flags, region_of};
@@ -531,7 +532,7 @@ impl<'a> Finder<'a> {
 
 /// The most keys of one request. A single key spares the lookup of the setting.
 pub(super) fn keys_at_once(stmt: &Statement, keys: usize) -> usize {
-    if keys > 1 && stmt.is_enabled("enable_batched_foreign_keys") { WRITE_ROWS.get() } else { 1 }
+    if keys > 1 && stmt.is_enabled(PlanMethod::BatchedForeignKeys) { WRITE_ROWS.get() } else { 1 }
 }
 
 /// Whether values of both types are the same in keys.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::Locking;
+use meridian_plan::PlanMethod;
 use meridian_tuning::tunable;
 use meridian_types::Key;
 
@@ -71,7 +72,7 @@ impl<'w> References<'w> {
                 .collect();
             keys.dedup();
             let mut exists = Vec::with_capacity(keys.len());
-            if self.has_many_rows && !stmt.is_enabled("enable_batched_foreign_keys") {
+            if self.has_many_rows && !stmt.is_enabled(PlanMethod::BatchedForeignKeys) {
                 for key in &keys {
                     exists.push(stmt.written_at(key.clone(), locking).await?.is_some());
                 }

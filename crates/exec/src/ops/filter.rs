@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Column, Datum, Result, SqlError, SqlState};
-use meridian_plan::Expr;
+use meridian_plan::{Expr, PlanMethod};
 
 use super::cutoff::Cutoff;
 use super::partial::Partial;
@@ -299,7 +299,7 @@ impl Operator for ProjectOp<'_> {
     fn cut_off(&mut self, cutoff: &Cutoff) {
         if let Some(own) = &mut self.cutoff {
             own.last.clone_from(&cutoff.last);
-        } else if cutoff.pays_below(self.exprs) && self.ctx.stmt.is_enabled("enable_limit_pushdown") {
+        } else if cutoff.pays_below(self.exprs) && self.ctx.stmt.is_enabled(PlanMethod::LimitPushdown) {
             self.cutoff = Some(cutoff.clone());
         }
     }

@@ -17,8 +17,8 @@ use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{Batch, Result};
 use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanPage, ScanRequest, SpansRequest, Stretch, trips};
-use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
+use meridian_plan::{Expr, PlanMethod};
 use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span};
 use tokio::sync::mpsc;
@@ -178,7 +178,7 @@ impl ReadAhead {
             && !scan.reverse
             && scan.limit.is_none()
             && scan.likely.is_none()
-            && ctx.stmt.is_enabled("enable_read_ahead");
+            && ctx.stmt.is_enabled(PlanMethod::ReadAhead);
         let rows = Arc::new(Rows {
             statement: ctx.stmt.shared()?,
             columns: work.columns.clone(),

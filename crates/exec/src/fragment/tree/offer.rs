@@ -7,7 +7,7 @@ use meridian_catalog::IndexId;
 use meridian_datum::Result;
 use meridian_kv_api::Reads;
 use meridian_plan::physical::LookupJoin;
-use meridian_plan::{Expr, Operator as Op, Plan, StatementPlan};
+use meridian_plan::{Expr, Operator as Op, Plan, PlanMethod, StatementPlan};
 use meridian_tuning::tunable;
 
 use super::cut::{Cutter, Methods};
@@ -171,9 +171,9 @@ pub(crate) fn offer<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Option<BoxOperator<'a>>
 #[cold]
 fn distribute<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Option<BoxOperator<'a>> {
     let methods = Methods {
-        broadcast: ctx.stmt.is_enabled("enable_broadcast_join"),
-        range: ctx.stmt.is_enabled("enable_range_join"),
-        exchange: ctx.stmt.is_enabled("enable_exchange"),
+        broadcast: ctx.stmt.is_enabled(PlanMethod::BroadcastJoin),
+        range: ctx.stmt.is_enabled(PlanMethod::RangeJoin),
+        exchange: ctx.stmt.is_enabled(PlanMethod::Exchange),
     };
     if !(methods.broadcast || methods.range || methods.exchange) {
         return None;

@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use futures::future::BoxFuture;
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::{Operator as Op, OperatorStats, Plan};
+use meridian_plan::{Operator as Op, OperatorStats, Plan, PlanMethod};
 use meridian_tuning::tunable;
 
 use crate::context::Ctx;
@@ -127,7 +127,7 @@ impl<'a> Batcher<'a> {
         if !OWNERS_MIN.is_reached_by(available) {
             return None;
         }
-        let is_on = || self.ctx.stmt.is_enabled("enable_batched_subplans");
+        let is_on = || self.ctx.stmt.is_enabled(PlanMethod::BatchedSubplans);
         let owners = self.owners.unwrap_or_else(|| {
             if suits::suits(self.plan) && is_on() { FIRST_OWNERS.piece_of(available) } else { 0 }
         });
