@@ -10,6 +10,7 @@ pub mod collation;
 pub mod column;
 pub mod commit_timestamp;
 pub mod compare;
+mod conformance;
 mod context;
 mod date_style;
 mod datum;

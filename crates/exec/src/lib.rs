@@ -44,6 +44,7 @@ mod cancel;
 mod carry;
 mod changes;
 mod check;
+mod checked;
 mod commit_timestamp;
 mod context;
 pub mod copy;

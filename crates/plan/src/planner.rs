@@ -351,6 +351,9 @@ fn query_statement(
     let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
     let plan = lowerer.query_for(bound.rel, &cols, parsed.keeps_keys)?;
     guide.depend_on_settings(ctx.eval);
+    if meridian_tuning::Variant::Checked.is_on() {
+        crate::validate::validate(&plan, &ctes)?;
+    }
     if parsed.is_batched {
         crate::batched::check(&plan, &ctes, &guide.walked)?;
     }

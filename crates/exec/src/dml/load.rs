@@ -284,6 +284,7 @@ async fn encode_rows<'t>(
     {
         return Ok(false);
     }
+    rows.iter().try_for_each(|row| writer.types.check(row))?;
     for index in std::iter::once(&writer.primary).chain(&writer.secondary) {
         let mut entries = EntryBuffer::default();
         if rows.iter().any(|row| index.push_entries(row, &mut entries).is_err()) {

@@ -8,6 +8,7 @@ use meridian_datum::{
     ArrayValue, Batch, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, cast,
 };
 use meridian_plan::Expr;
+use meridian_tuning::Variant;
 use smallvec::SmallVec;
 
 use super::Scope;
@@ -68,9 +69,20 @@ impl Scope<'_> {
         Ok(true)
     }
 
-    /// Leaves and operators are apart from the other forms, whose large stack frame they would pay for.
     #[inline]
     pub(super) fn scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+        if Variant::Checked.is_on() { self.checked_scalar(e, row) } else { self.unchecked_scalar(e, row) }
+    }
+
+    #[cold]
+    fn checked_scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+        let value = self.unchecked_scalar(e, row)?;
+        crate::checked::value(e, &value).map(|()| value)
+    }
+
+    /// Leaves and operators are apart from the other forms, whose large stack frame they would pay for.
+    #[inline]
+    fn unchecked_scalar(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
         match e {
             Expr::Const(Datum::Int(n), _) => Ok(Datum::Int(*n)),
             Expr::Column { index, .. } => Ok(row.get(*index)),

@@ -14,7 +14,7 @@ use meridian_datum::{
     cast_column,
 };
 use meridian_plan::{Expr, as_sort_key};
-use meridian_tuning::{shortcut, tunable};
+use meridian_tuning::{Variant, shortcut, tunable};
 use smallvec::SmallVec;
 
 use super::Scope;
@@ -258,7 +258,22 @@ impl Scope<'_> {
     }
 
     /// The value of an expression for the rows of a view.
+    #[inline]
     fn values<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
+        if Variant::Checked.is_on() { self.checked_values(e, view) } else { self.unchecked_values(e, view) }
+    }
+
+    #[cold]
+    fn checked_values<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
+        let values = self.unchecked_values(e, view)?;
+        match &values {
+            Values::Column(column) => crate::checked::column(e, column)?,
+            Values::Constant(value) => crate::checked::value(e, value)?,
+        }
+        Ok(values)
+    }
+
+    fn unchecked_values<'b>(&self, e: &Expr, view: View<'b>) -> Result<Values<'b>> {
         let len = view.len();
         meridian_budget::tick(len);
         match e {

@@ -69,6 +69,7 @@ use meridian_plan::physical::SetOpKind;
 use meridian_plan::{Expr, Operator as Op, Plan};
 use meridian_tuning::tunable;
 
+use crate::checked::CheckedOp;
 use crate::context::Ctx;
 use crate::dml;
 use crate::large::{Loaded, address};
@@ -78,6 +79,7 @@ pub(crate) use apply::batched;
 pub use buckets::Merged;
 pub use cluster::timestamptz;
 pub(crate) use cluster::virtual_rows;
+pub(crate) use cutoff::Cutoff;
 pub(crate) use filter::{keep, passing, project};
 pub(crate) use groups::hash_rows;
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
@@ -135,7 +137,7 @@ pub(crate) trait Operator: Send + Sync {
     fn limit(&mut self, _rows: usize) {}
 
     /// The Top-N sort above has no use for further rows that the cutoff drops. It may give them all the same.
-    fn cut_off(&mut self, _cutoff: &cutoff::Cutoff) {}
+    fn cut_off(&mut self, _cutoff: &Cutoff) {}
 
     /// From its first rows on it gives what `partial` makes of them instead. Only scans and projections are told so.
     fn aggregate(&mut self, _partial: &Arc<partial::Partial>) {
@@ -161,6 +163,7 @@ pub(crate) fn build<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>>
         Some(op) => op,
         None => make(ctx, plan)?,
     };
+    let op = CheckedOp::above(op, plan);
     Ok(match &ctx.stmt.stats {
         None => op,
         Some(stats) => Box::new(measured::MeasuredOp::new(op, plan, stats)),

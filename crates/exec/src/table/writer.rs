@@ -31,6 +31,7 @@ use super::stored::Stored;
 use super::successor::{Occasion, RowConverter};
 use crate::available::Stamping;
 use crate::changes::TableLog;
+use crate::checked::StoredTypes;
 use crate::context::Statement;
 use crate::exclusion::Exclusion;
 
@@ -521,6 +522,7 @@ pub struct TableWriter {
     pub secondary: Vec<IndexWriter>,
     pub(crate) exclusions: Vec<Exclusion>,
     generated: Generated,
+    pub(crate) types: StoredTypes,
     /// Updated rows get a mark. Older nodes would compute `xmin` without it.
     marks_updates: bool,
     /// Marks name their transaction, and inserted rows get one too.
@@ -563,6 +565,7 @@ impl TableWriter {
             secondary,
             exclusions,
             generated,
+            types: StoredTypes::of(table),
             marks_updates: table.has_update_marks() && catalog.has(Gate::Sql4),
             marks_transactions: table.has_update_marks() && catalog.has(Gate::Sql5),
             stamping: Stamping::of(table),
@@ -642,6 +645,7 @@ impl TableWriter {
         row: &[Datum],
         out: &mut Vec<KvWrite>,
     ) -> Result<()> {
+        self.types.check(row)?;
         let mark = stmt.filter(|_| self.marks_transactions).map(|stmt| Mark::of_insertion(&stmt.eval));
         out.extend(self.primary.claim_of(&primary_key)?);
         if self.primary.has_large(row) {
@@ -684,6 +688,7 @@ impl TableWriter {
         changed: &[usize],
         out: &mut Vec<KvWrite>,
     ) -> Result<()> {
+        self.types.check(new)?;
         let has_large = self.primary.has_large(old);
         if has_large {
             self.check_read(old, Some(changed))?;

@@ -1,0 +1,107 @@
+//! Whether a value is one of its declared type, for the variant `checked` of the tests' build.
+//!
+//! A [`Datum`] does not know its SQL type, so a wrong one shows only much later: in JSON, in a hash, or on the wire.
+
+use crate::array::ArrayValue;
+use crate::datum::Datum;
+use crate::format::natural_type;
+use crate::large::StandIn;
+use crate::plain::collated;
+use crate::record::RecordValue;
+use crate::types::DataType;
+
+/// Elements that are checked at each end of an array. A loop that appends would otherwise take quadratic time.
+const END_ELEMENTS: usize = 16;
+
+impl Datum {
+    /// Describes the value if it is none of `declared`, as in `bigint[]` or `text in field 2`.
+    pub fn misfit(&self, declared: &DataType) -> Option<String> {
+        use DataType as D;
+        let declared = declared.of_values();
+        let fits = match (self, &declared) {
+            (Datum::Null, _) => true,
+            (Datum::Text(_) | Datum::Char(_), _) if StandIn::of(self).is_some() => true,
+            (Datum::Int(n), D::Int2) => i16::try_from(*n).is_ok(),
+            (Datum::Int(n), D::Int4) => i32::try_from(*n).is_ok(),
+            (Datum::Int(n), ty) if ty.is_oid_like() => u32::try_from(*n).is_ok(),
+            (Datum::Text(text), D::Varchar(Some(most))) => text.chars().count() <= *most as usize,
+            (Datum::Text(_), D::Varchar(None) | D::Name | D::InternalChar | D::Unknown) => true,
+            (Datum::Text(_), D::Json | D::JsonPath | D::Void) => true,
+            (Datum::Array(array), ty) if ty.is_array() => return array_misfit(array, &ty.element()?),
+            (Datum::Record(row), ty) if is_row(ty) => return row_misfit(row, ty),
+            (value, ty) => natural_type(value).same_type(ty),
+        };
+        (!fits).then(|| match self {
+            Datum::Int(n) => format!("the integer {n}"),
+            Datum::Text(text) => format!("text of {} characters", text.chars().count()),
+            value => natural_type(value).to_string(),
+        })
+    }
+}
+
+fn is_row(ty: &DataType) -> bool {
+    *ty == DataType::Record || ty.is_composite()
+}
+
+fn array_misfit(array: &ArrayValue, element: &DataType) -> Option<String> {
+    let own = array.element_type().of_values();
+    // A composite value is a `record` too.
+    if !(own.same_type(element) || (*element == DataType::Record && is_row(&own))) {
+        return Some(format!("{own}[]"));
+    }
+    let (first, rest) = array.elements().split_at(array.len().min(END_ELEMENTS));
+    let mut ends = first.iter().chain(rest.iter().rev().take(END_ELEMENTS));
+    ends.find_map(|value| value.misfit(&own)).map(|found| format!("{found} in an element"))
+}
+
+fn row_misfit(row: &RecordValue, declared: &DataType) -> Option<String> {
+    let ty = row.type_within(declared);
+    // The planner passes a type to a function as a `record` without values.
+    if !ty.is_composite() || (row.is_empty() && *declared == DataType::Record) {
+        return None;
+    }
+    if row.len() != ty.fields().len() {
+        return Some(format!("a row of {} fields", row.len()));
+    }
+    // A row that is compared under collations keeps its type, and has sort keys in place of its texts.
+    let mut fields = row.iter().zip(ty.fields()).filter(|(value, _)| collated::text(value).is_none());
+    fields.find_map(|(value, field)| Some(format!("{} in field {}", value.misfit(&field.ty)?, field.name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::types::Field;
+
+    fn array(element: DataType, elements: Vec<Datum>) -> Datum {
+        Datum::Array(Arc::new(ArrayValue::new(element, elements)))
+    }
+
+    #[test]
+    fn a_scalar_needs_the_representation_and_the_range_of_its_type() {
+        assert_eq!(Datum::Int(40_000).misfit(&DataType::Int4), None);
+        assert_eq!(Datum::Null.misfit(&DataType::Uuid), None);
+        assert_eq!(Datum::Int(40_000).misfit(&DataType::Int2).unwrap(), "the integer 40000");
+        assert_eq!(Datum::Int(1).misfit(&DataType::Numeric(None)).unwrap(), "the integer 1");
+        assert_eq!(Datum::text("abc").misfit(&DataType::Varchar(Some(2))).unwrap(), "text of 3 characters");
+    }
+
+    #[test]
+    fn elements_and_fields_are_checked_too() {
+        let integers = DataType::array(DataType::Int4);
+        assert_eq!(array(DataType::Int4, vec![Datum::Int(1)]).misfit(&integers), None);
+        assert_eq!(array(DataType::Int8, vec![Datum::Int(1)]).misfit(&integers).unwrap(), "bigint[]");
+        let mut long = vec![Datum::Int(1); 100];
+        long.push(Datum::Bool(true));
+        assert_eq!(array(DataType::Int4, long).misfit(&integers).unwrap(), "boolean in an element");
+
+        let pair =
+            DataType::record_of(vec![Field::new("a", DataType::Int4), Field::new("b", DataType::Date)]);
+        let row = |values: Vec<Datum>| Datum::Record(values.into()).misfit(&pair);
+        assert_eq!(row(vec![Datum::Int(1), Datum::Date(0)]), None);
+        assert_eq!(row(vec![Datum::Int(1), Datum::Bool(true)]).unwrap(), "boolean in field b");
+        assert_eq!(row(vec![Datum::Int(1)]).unwrap(), "a row of 1 fields");
+    }
+}
