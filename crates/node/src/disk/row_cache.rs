@@ -111,18 +111,37 @@ impl Stripe {
     fn insert(&mut self, row: Box<[u8]>, entry: Entry, half: usize) -> Rows {
         self.young_bytes += row.len() + entry.stored.len() + ENTRY_BYTES;
         self.young.insert(row, entry);
+        self.turn_over(half)
+    }
+
+    /// Replaces the version of a cached row, unless that is newer. Returns the evicted rows.
+    fn update(&mut self, row: &[u8], at: Timestamp, stored: &[u8], half: usize) -> Rows {
+        // The value is copied: a slice could keep a much larger buffer alive.
+        let replace = |entry: &mut Entry| (entry.at, entry.stored) = (at, Bytes::copy_from_slice(stored));
+        if let Some(entry) = self.young.get_mut(row) {
+            if entry.at <= at {
+                self.young_bytes = self.young_bytes + stored.len() - entry.stored.len();
+                replace(entry);
+            }
+            return self.turn_over(half);
+        }
+        let Some(entry) = self.old.get_mut(row).filter(|entry| entry.at <= at) else { return Rows::new() };
+        let grows = stored.len() > entry.stored.len();
+        replace(entry);
+        // Only the young half counts new bytes.
+        match grows.then(|| self.old.remove_entry(row)).flatten() {
+            Some((row, entry)) => self.insert(row, entry, half),
+            None => Rows::new(),
+        }
+    }
+
+    /// Lets a full young half replace the old one, and returns that.
+    fn turn_over(&mut self, half: usize) -> Rows {
         if self.young_bytes <= half {
             return Rows::new();
         }
         self.old_bytes = std::mem::take(&mut self.young_bytes);
         std::mem::replace(&mut self.old, std::mem::take(&mut self.young))
-    }
-
-    fn entry(&mut self, row: &[u8]) -> Option<&mut Entry> {
-        match self.young.get_mut(row) {
-            Some(entry) => Some(entry),
-            None => self.old.get_mut(row),
-        }
     }
 
     fn forget(&mut self, row: &[u8]) {
@@ -241,10 +260,9 @@ impl RowCache {
         stripe.ticket += 1;
         match stored {
             Some(stored) if stored.len() <= STORED_BYTES_MAX => {
-                if let Some(entry) = stripe.entry(row).filter(|e| e.at <= at) {
-                    // Copy the value: a slice could keep a much larger buffer alive.
-                    (entry.at, entry.stored) = (at, Bytes::copy_from_slice(stored));
-                }
+                let evicted = stripe.update(row, at, stored, self.half);
+                drop(stripe);
+                drop(evicted);
             }
             _ => stripe.forget(row),
         }
@@ -513,6 +531,29 @@ mod tests {
         let kept: usize = cache.stripes.iter().map(rows).sum();
         assert!((64..1_000).contains(&kept), "{kept} rows of some 200 bytes in 128 KiB");
         assert!(matches!(cache.recall(&row(b"hot")), Recall::Newest { .. }));
+    }
+
+    #[test]
+    fn rows_that_grow_in_the_cache_stay_within_its_memory() {
+        const BYTES: usize = 1 << 20;
+        // Few rows stay in the young halves, and many fill the old ones too.
+        for rows in [2_000u32, 8_000] {
+            let engine = Arc::new(MemoryEngine::default());
+            let cache = RowCache::new(engine, BYTES, PageCache::new(0, 1), Gaps::new(0, 1));
+            let keys = || (0..rows).map(u32::to_be_bytes);
+            for key in keys() {
+                put(&cache, &key, 10, b"");
+                value(&cache, &key, 50);
+            }
+            keys().for_each(|key| put(&cache, &key, 20, &[7; 1_000]));
+            let held_by = |stripe: &Mutex<Stripe>| -> usize {
+                let stripe = stripe.lock();
+                stripe.young.values().chain(stripe.old.values()).map(|entry| entry.stored.len()).sum()
+            };
+            let (held, counted) = (cache.stripes.iter().map(held_by).sum::<usize>(), cache.bytes());
+            assert!(held <= counted && counted <= BYTES + STRIPES * 1_200, "{held} bytes count as {counted}");
+            assert!(keys().all(|key| value(&cache, &key, 50).is_some_and(|(at, _)| at == ts(20))));
+        }
     }
 
     /// A strong read of one shard is at its last commit, and so below an earlier read of several shards.
