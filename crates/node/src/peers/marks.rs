@@ -40,8 +40,8 @@ const KEPT: u64 = 4_096;
 /// How long a question is not repeated.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// When so many messages of one peer wait until it has agreed, only calls and answers are added: protocols send again
-/// what is dropped, but the author of a call waits for as long as the connection stands.
+/// When so many messages of one peer wait until it has agreed, only calls and their ends are added: protocols send
+/// again what is dropped, but the author of a call waits for as long as the connection stands.
 const HELD_MAX: usize = 1_024;
 
 /// What is known of another node.
@@ -170,7 +170,14 @@ impl Marks {
         let (marks, others): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|m| matches!(m, PeerMessage::Marks(_)));
         for message in others {
-            let is_awaited = matches!(message, PeerMessage::Call { .. } | PeerMessage::Answer { .. });
+            let is_awaited = matches!(
+                message,
+                PeerMessage::Call(_)
+                    | PeerMessage::Calls(_)
+                    | PeerMessage::TiedCall { .. }
+                    | PeerMessage::Cancel { .. }
+                    | PeerMessage::Answer { .. }
+            );
             if is_awaited || peer.held.len() < HELD_MAX {
                 peer.held.push(message);
             }
@@ -371,6 +378,11 @@ pub(crate) fn noted(log: &dyn Reader) -> Result<Option<Bytes>, StorageError> {
 
 #[cfg(test)]
 mod tests {
+    use meridian_rpc::Tie;
+    use meridian_rpc::peer::ShardCall;
+    use meridian_shard::{Request, Response};
+    use meridian_types::GroupId;
+
     use super::*;
 
     const A: NodeId = NodeId::new(1);
@@ -443,5 +455,24 @@ mod tests {
         assert_eq!(talk(&a, &b), None);
         assert_eq!(a.released(B), std::slice::from_ref(&cancel));
         assert_eq!(a.admit(B, vec![cancel.clone()]), [cancel]);
+    }
+
+    #[test]
+    fn no_kind_of_call_is_dropped_behind_many_held_messages() {
+        let (a, b, group) = (with_marks(&[11]), with_marks(&[21]), GroupId::new(1));
+        let request = Request::Heartbeat { ids: Vec::new() };
+        let call = ShardCall { id: 1, group, request: request.clone(), trace: None, is_low: false };
+        let tie = Tie { gateway: B, number: 1, twin: B, group, is_second: false };
+        let awaited = vec![
+            PeerMessage::Call(call.clone()),
+            PeerMessage::Calls(vec![call]),
+            PeerMessage::TiedCall { id: 2, request, tie },
+            PeerMessage::Cancel { id: 2 },
+            PeerMessage::Answer { id: 3, result: Ok(Response::Done) },
+        ];
+        a.admit(B, vec![PeerMessage::UnknownGroup { group }; HELD_MAX + 1]);
+        a.admit(B, awaited.clone());
+        assert_eq!(talk(&a, &b), None);
+        assert_eq!(a.released(B)[HELD_MAX..], awaited);
     }
 }
