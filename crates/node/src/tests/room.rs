@@ -40,6 +40,25 @@ fn a_leader_that_runs_short_of_room_gives_way() {
 }
 
 #[test]
+fn a_leader_gives_way_to_voters_that_are_only_less_short_of_room() {
+    for (own, others) in [(Room::Scarce, Room::Short), (Room::Full, Room::Short), (Room::Full, Room::Scarce)]
+    {
+        let mut cluster = cluster();
+        cluster.commit(0, GROUP, &[write("k", "x")]);
+        for i in [1, 2] {
+            set_room(&cluster, i, others);
+            let rooms = cluster.node(0).inner.disk.rooms();
+            eventually("the leader hears it", || (rooms.of_peer(node_id(i)) == others).then_some(()));
+        }
+        set_room(&cluster, 0, own);
+        eventually("another node leads", || (cluster.leader(GROUP) != 0).then_some(()));
+        eventually("a deletion is taken", || {
+            try_commit(&mut cluster, vec![Write { key: key("k"), value: None }]).ok()
+        });
+    }
+}
+
+#[test]
 fn without_room_anywhere_new_rows_are_refused_and_deletions_pass() {
     let mut cluster = cluster();
     cluster.commit(0, GROUP, &[write("k", "x")]);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   every 100 ms   looks at the disk, and which groups are to take no new rows
-//!   every 500 ms   Short:  TransferLeader to a voter whose disk has room
+//!   every 500 ms   Short:  TransferLeader to a voter whose disk has more room
 //!                  stuck:  Resign, where such a voter is there: what is under way can't be applied here
 //!   every 30 s     logs keep fewer entries
 //!   every second   space of dropped tables goes back to a disk of which less than a quarter is free
@@ -79,7 +79,7 @@ impl Upkeep {
             self.shortened.store(true, Ordering::Release);
         }
         if round.is_multiple_of(GIVE_AWAY_EVERY) {
-            self.give_leadership_away(host, *stuck >= STUCK_ROUNDS);
+            self.give_leadership_away(host, room, *stuck >= STUCK_ROUNDS);
         }
         if round.is_multiple_of(REOPEN_EVERY) && self.disk.needs_reopening() {
             let detail = "there is room again, and the engine has to be opened anew".to_owned();
@@ -147,21 +147,23 @@ impl Upkeep {
         scarce == 0 || 2 * stores > all
     }
 
-    /// A voter that could lead in this node's place.
-    fn successor(&self, host: &dyn Host, replica: &Replica) -> Option<NodeId> {
+    /// The voter with most room, among those that could lead and have more than this node's `room`. Leadership thus
+    /// never goes back and forth.
+    fn successor(&self, host: &dyn Host, replica: &Replica, room: Room) -> Option<NodeId> {
+        let room_of = |node: &NodeId| self.disk.rooms().of_peer(*node);
         let is_fit = |node: &NodeId| {
-            let has_room = host.is_live(*node) && self.disk.rooms().of_peer(*node) == Room::Ample;
             // A voter may have room only because it lags behind.
-            *node != self.node && has_room && replica.keeps_up(*node)
+            *node != self.node && host.is_live(*node) && room_of(node) < room && replica.keeps_up(*node)
         };
-        let mut voters = replica.descriptor().replicas.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
-        voters.find(|(node, _)| is_fit(node)).map(|(node, _)| *node)
+        let voters = replica.descriptor().replicas.iter().filter(|(_, kind)| *kind == MemberKind::Voter);
+        voters.map(|(node, _)| *node).filter(is_fit).min_by_key(room_of)
     }
 
-    fn give_leadership_away(&self, host: &dyn Host, is_stuck: bool) {
+    fn give_leadership_away(&self, host: &dyn Host, room: Room, is_stuck: bool) {
         for cell in host.cells().leading() {
             let core = cell.core.lock();
-            let successor = self.successor(host, &core.replica).filter(|_| core.phase == Phase::Serving);
+            let successor =
+                self.successor(host, &core.replica, room).filter(|_| core.phase == Phase::Serving);
             drop(core);
             let Some(to) = successor else { continue };
             if is_stuck {
