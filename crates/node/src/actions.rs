@@ -206,9 +206,7 @@ impl Work {
 
     fn write_data(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         self.node.counters.applies.add(1);
-        self.node.disk.write_data(batch, Durability::Buffered)?;
-        self.node.disk.rooms().note_deletions(batch);
-        Ok(())
+        self.node.disk.write_data(batch, Durability::Buffered)
     }
 
     fn apply_small(&self, gathered: &Gathered, begun: Timestamp) {
@@ -234,7 +232,8 @@ impl Work {
     fn apply_large(&self, cell: &Arc<Cell>, job: &ApplyJob) {
         let node = &self.node;
         let written = node.disk.rooms().wait(|| node.is_stopped(), || self.write_data(&job.batch));
-        let written = written.and_then(|()| if job.is_synced() { node.disk.sync_data() } else { Ok(()) });
+        let sync = || node.disk.rooms().wait(|| node.is_stopped(), || node.disk.sync_data());
+        let written = written.and_then(|()| if job.is_synced() { sync() } else { Ok(()) });
         if let (Ok(()), Some(group)) = (&written, job.absorbed) {
             node.replicas.forget_absorbed(node, group);
         }

@@ -132,18 +132,14 @@ impl Node {
             else {
                 continue;
             };
-            let (is_removed, descriptor) = {
-                let core = cell.core.lock();
-                (core.replica.is_removed(), core.replica.descriptor().clone())
-            };
+            let is_removed = cell.core.lock().replica.is_removed();
             if is_removed {
-                // The node may have stopped between a scrub's verdict and its removal (I-13).
-                inner.disk.keep_odd_rows(group, &|| false)?;
-                inner.replicas.erase(group, &descriptor.span, descriptor.generation)?;
+                inner.replicas.finish_removal(inner, &cell)?;
             } else {
                 inner.replicas.insert(inner, &cell);
             }
         }
+        inner.upkeep.find_garbage(inner);
         inner.keep_marks();
         Ok(())
     }

@@ -257,6 +257,7 @@ impl Disk {
             }
         })?;
         self.tombstones.note(batch);
+        self.rooms.note_deletions(batch);
         Ok(())
     }
 
@@ -398,7 +399,19 @@ impl Disk {
 
     pub(crate) fn discard_chunks(&self, group: GroupId) -> Result<(), StorageError> {
         let _timed = self.enter(Operation::Apply);
-        snapshot_rows::discard(&self.data, group)
+        self.delete_chunks(&local::snapshot_chunks(group), || snapshot_rows::discard(&self.data, group))
+    }
+
+    /// Runs `delete`, and has the space of the chunks given back. No other compaction would come for it.
+    fn delete_chunks(
+        &self,
+        chunks: &Span,
+        delete: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let had_any = self.data.cursor(Family::Node, chunks).first() != Ok(false);
+        delete()?;
+        self.rooms.discarded.fetch_or(had_any, Ordering::AcqRel);
+        Ok(())
     }
 
     /// True if all `count` chunks of a group can be read back.
@@ -407,7 +420,7 @@ impl Disk {
         Ok(snapshot_rows::count_chunks(&self.data, group)? == Some(count))
     }
 
-    /// Replaces the rows in `erase` by a group's chunks. On a full disk it waits for room, until `is_stopped`.
+    /// Replaces the rows in `erase` by a group's chunks, durably. On a full disk it waits for room, until `is_stopped`.
     pub(crate) fn install_chunks(
         &self,
         group: GroupId,
@@ -416,16 +429,17 @@ impl Disk {
     ) -> Result<(), StorageError> {
         let _timed = self.enter(Operation::Background);
         let write = |batch: &WriteBatch| {
-            self.rooms.note_deletions(batch);
             self.rooms.wait(&is_stopped, || self.write_data(batch, Durability::Buffered))
         };
-        snapshot_rows::install(&self.data, group, erase, &write)
+        snapshot_rows::install(&self.data, group, erase, &write)?;
+        self.rooms.discarded.store(true, Ordering::Release);
+        self.rooms.wait(&is_stopped, || self.data.sync())
     }
 
     /// Finishes or drops the snapshots that a crash has interrupted.
     pub(crate) fn recover_chunks(&self) -> Result<(), StorageError> {
         let _timed = self.enter(Operation::Background);
-        snapshot_rows::recover(&self.data)
+        self.delete_chunks(&local::all_snapshot_chunks(), || snapshot_rows::recover(&self.data))
     }
 }
 

@@ -168,7 +168,7 @@ pub(super) fn erasure_of(row: SnapshotRow) -> Option<(GroupId, Span)> {
     Some((GroupId::new(u64::from_be_bytes(*group)), span))
 }
 
-/// Puts the chunks in the place of what is in `erase`.
+/// Puts the chunks in the place of what is in `erase`. The caller syncs the engine.
 pub(crate) fn install(
     engine: &dyn Engine,
     group: GroupId,
@@ -226,8 +226,7 @@ fn put_in_place(
     versions.write(engine, write)?;
     last.delete_span(Family::Node, local::snapshot_chunks(group));
     last.delete(Family::Node, local::snapshot_complete(group));
-    write(&last)?;
-    engine.sync()
+    write(&last)
 }
 
 /// Versions that are not in place yet, in ascending order.
@@ -299,6 +298,7 @@ pub(crate) fn recover(engine: &dyn Engine) -> Result<(), StorageError> {
         }
         tracing::info!(group = group.get(), "an interrupted snapshot is installed");
         put_in_place(engine, group, &erase, &|batch| engine.write_kept(batch, Durability::Buffered))?;
+        engine.sync()?;
     }
     let mut batch = WriteBatch::new();
     batch.delete_span(Family::Node, local::all_snapshot_chunks());
@@ -363,7 +363,7 @@ pub(super) fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
 #[cfg(test)]
 mod tests {
     use meridian_mvcc::{get, put_version};
-    use meridian_storage::{CrashPoint, MemoryEngine, Mutation, NextRow};
+    use meridian_storage::{CrashPoint, MemoryEngine, Mutation};
     use meridian_types::Timestamp;
 
     use super::*;
@@ -445,10 +445,7 @@ mod tests {
         for surviving_batches in 0..8 {
             let to = engine(b"old");
             copy(&from, &to);
-            // Everything but the sync at the end.
-            let unsynced = Unsynced(&to);
-            install(&unsynced, GROUP, &[(GROUP, span())], &|b| unsynced.write_kept(b, Durability::Buffered))
-                .unwrap();
+            install(&to, GROUP, &[(GROUP, span())], &|b| to.write_kept(b, Durability::Buffered)).unwrap();
             let to = to.crash(CrashPoint { surviving_batches });
             recover(&to).unwrap();
             let values: Vec<_> = ["b", "c"].iter().map(|k| value(&to, k)).collect();
@@ -462,34 +459,5 @@ mod tests {
             assert!(!rest, "something is left aside after {surviving_batches}");
         }
         assert!(seen[0] > 0 && seen[1] > 0, "both outcomes are met: {seen:?}");
-    }
-
-    struct Unsynced<'a>(&'a MemoryEngine);
-
-    impl Reader for Unsynced<'_> {
-        fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-            self.0.get(family, key)
-        }
-        fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn meridian_storage::Cursor + 'a> {
-            self.0.cursor(family, span)
-        }
-    }
-
-    impl Engine for Unsynced<'_> {
-        fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), StorageError> {
-            self.0.write(batch, durability)
-        }
-        fn sync(&self) -> Result<(), StorageError> {
-            Ok(())
-        }
-        fn snapshot(&self) -> Box<dyn Reader + '_> {
-            self.0.snapshot()
-        }
-        fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
-            self.0.sorted_file(bytes, next)
-        }
-        fn place(&self, files: &Span) -> Result<(), StorageError> {
-            self.0.place(files)
-        }
     }
 }

@@ -17,6 +17,7 @@
 //! none begins in a span that is being erased.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_keys::local;
 use meridian_mvcc::erase_span;
@@ -31,6 +32,10 @@ use crate::background::Hurry;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::merges::ABSORBED;
+
+/// The pause between two attempts to erase a replica on a full disk. The rows go at the first, which makes room for the
+/// log's records.
+const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// True for what a replica sends that does not know that it was removed; it is taught or told.
@@ -100,18 +105,37 @@ impl Replicas {
             if host.is_stopped() || cell.is_writing() || !replicas.until_kept(&*host, &cell).await {
                 return;
             }
-            match replicas.erase(cell.group, &span, generation) {
-                Ok(()) => {
-                    replicas.cells.end_erasure(cell.group);
-                    replicas.counters.replicas_removed.add(1);
+            while !host.is_stopped() {
+                match replicas.erase(cell.group, &span, generation) {
+                    Ok(()) => {
+                        replicas.cells.end_erasure(cell.group);
+                        return replicas.counters.replicas_removed.add(1);
+                    }
+                    Err(StorageError::NoSpace { .. }) => tokio::time::sleep(ROOM_PAUSE).await,
+                    Err(error) => return host.disk_failed(&error),
                 }
-                Err(error) => host.disk_failed(&error),
             }
         });
     }
 
+    /// Erases a replica that is found removed at the start. What has to wait for room or for a repair goes on in the
+    /// background.
+    pub(crate) fn finish_removal(&self, host: &impl Parts, cell: &Arc<Cell>) -> Result<(), StorageError> {
+        let shard = cell.core.lock().replica.descriptor().clone();
+        // The node may have stopped between a scrub's verdict and its removal (I-13).
+        let kept = self.disk.keep_odd_rows(cell.group, &|| false);
+        match kept.and_then(|_| self.erase(cell.group, &shard.span, shard.generation)) {
+            Err(StorageError::NoSpace { .. } | StorageError::Damaged { .. }) => {
+                self.insert(host, cell);
+                self.remove_replica(host, cell, shard.generation);
+                Ok(())
+            }
+            erased => erased,
+        }
+    }
+
     /// Erases what a group has in both engines, the rows first: without a descriptor the replica is gone.
-    pub(crate) fn erase(&self, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
+    fn erase(&self, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
         let mut batch = WriteBatch::new();
         batch.delete_span(Family::State, local::group_span(group));
         batch.delete_span(Family::Staged, local::group_span(group));

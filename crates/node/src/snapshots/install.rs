@@ -1,7 +1,6 @@
 //! Installation of a complete snapshot: reserves its spans, replaces the data, and creates the replicas.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use meridian_rpc::peer::SnapshotPart;
 use meridian_shard::{Input, ShardDescriptor};
@@ -85,7 +84,6 @@ impl Snapshots {
             return Ok(false);
         }
         self.disk.install_chunks(group, &erase, || host.is_stopped())?;
-        self.disk.rooms().discarded.store(true, Ordering::Release);
         self.counters.snapshots_installed.add(1);
         match existing {
             Some(cell) => {

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
 use meridian_shard::Replica;
@@ -27,6 +26,13 @@ const STREAM_IS_LIVE: Duration = Duration::from_secs(5);
 /// Most groups whose last report is remembered.
 const REPORTS_MAX: usize = 4_096;
 
+/// A full disk is no failure. An installation waits for room, and chunks that stay go with the next offer.
+fn note_failure(host: &dyn Host, error: &StorageError) {
+    if !matches!(error, StorageError::NoSpace { .. }) {
+        host.disk_failed(error);
+    }
+}
+
 impl Snapshots {
     /// Discards incoming streams that have been silent for [`STREAM_TIMEOUT`].
     pub(crate) fn give_up_silent_streams(&self, host: &dyn Host) {
@@ -41,7 +47,7 @@ impl Snapshots {
     /// Deletes the chunks received for a group. Returns `false` on a disk error.
     fn discard(&self, host: &dyn Host, group: GroupId) -> bool {
         let discarded = self.disk.discard_chunks(group);
-        discarded.inspect_err(|error| host.disk_failed(error)).is_ok()
+        discarded.inspect_err(|error| note_failure(host, error)).is_ok()
     }
 
     /// Tells a peer that it talks to a replica that is not here. It will offer a snapshot, unless a split that has not
@@ -271,6 +277,7 @@ impl Snapshots {
         }
         if !snapshot_rows::are_sound(rows, &stream.groups()) {
             receiving.remove(&group);
+            self.discard(host, group);
             return self.refuse(host, from, id);
         }
         let kept = match self.disk.rooms().room() {
@@ -285,7 +292,6 @@ impl Snapshots {
                 // Not a disk failure: free the space, and let the sender offer the snapshot again.
                 tracing::warn!(group = group.get(), %error, "no room for a snapshot");
                 self.discard(host, group);
-                self.disk.rooms().discarded.store(true, Ordering::Release);
             } else {
                 host.disk_failed(&error);
             }
@@ -308,7 +314,7 @@ impl Snapshots {
         // Ends with the installation, which is bounded by the size of a shard.
         host.in_background(format!("install-{group}"), Hurry::Some, move |host| async move {
             let is_installed = snapshots.install(&*host, &complete).await.unwrap_or_else(|error| {
-                host.disk_failed(&error);
+                note_failure(&*host, &error);
                 false
             });
             drop(installing);

@@ -14,6 +14,7 @@ use meridian_shard::{
 use meridian_storage::{CrashPoint, Engine, MemoryEngine};
 use meridian_types::{Duration, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
+use super::troubled::Troubled;
 use crate::{
     Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Threads, disk::log_store, machine_time,
 };
@@ -146,6 +147,17 @@ impl Cluster {
             horizons: self.horizons.clone(),
         };
         self.nodes[i] = Some(Node::open(config, Threads::new()).unwrap());
+    }
+
+    /// Starts a node anew, with a data engine that the test controls.
+    pub(super) fn restart_troubled(&mut self, i: usize, prepare: impl FnOnce(&Troubled)) -> Arc<Troubled> {
+        if self.nodes[i].is_some() {
+            self.stop(i);
+        }
+        let data = Arc::new(Troubled::new(self.engines[i].data.clone()));
+        prepare(&data);
+        self.start_on(i, data.clone());
+        data
     }
 
     pub(super) fn stop(&mut self, i: usize) {

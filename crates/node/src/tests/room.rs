@@ -1,12 +1,14 @@
 //! Disks that fill up: who leads, what is taken, and that all goes on when there is room.
 
 use futures::executor::block_on;
+use meridian_keys::version;
 use meridian_rpc::{CallError, ShardClient};
 use meridian_shard::{Request, Response, ShardError, UnfitReason, Write};
-use meridian_storage::Room;
+use meridian_storage::{Family, Room};
 use meridian_types::{Span, Timestamp};
 
 use super::cluster::*;
+use super::membership::change;
 use super::resting::introduce;
 use crate::NodeOptions;
 
@@ -134,4 +136,44 @@ fn a_leader_whose_entries_no_quorum_stores_tells_its_clients() {
     assert_eq!(try_commit(&mut cluster, deletion), Err(CallError::Shard(ShardError::OutcomeUnknown)));
     (1..3).for_each(|i| set_room(&cluster, i, Room::Ample));
     eventually("rows are taken again", || try_commit(&mut cluster, vec![write("l", "x")]).ok());
+}
+
+#[test]
+fn the_space_of_a_removed_replica_is_given_back_also_after_a_restart() {
+    let (mut cluster, row) = (cluster(), version::versions_in(&Span::point(&key("k"))));
+    cluster.commit(0, GROUP, &[write("k", "x")]);
+    let data = cluster.restart_troubled(2, |data| data.set_free(1 << 30));
+    change(&cluster, 2, None);
+    eventually("its rows are compacted", || data.has_reclaimed(Family::Data, &row).then_some(()));
+    eventually("it is gone", || (cluster.node(2).counters().replicas_removed.get() == 1).then_some(()));
+
+    let data = cluster.restart_troubled(2, |data| {
+        data.set_free(1 << 30);
+        data.set_size(&key("k"), 1 << 30);
+    });
+    eventually("what is left is compacted", || data.has_reclaimed(Family::Data, &row).then_some(()));
+}
+
+#[test]
+fn a_removal_on_a_full_disk_erases_the_rows_and_waits_for_room() {
+    let mut cluster = cluster();
+    cluster.commit(0, GROUP, &[write("k", "x")]);
+    cluster.await_caught_up(2, GROUP);
+    let log = cluster.engines[2].log.clone();
+    // The log fills up between the replica's last write and the end of its removal.
+    let data = cluster.restart_troubled(2, |_| ());
+    data.set_shut(true);
+    let inner = &cluster.node(2).inner;
+    inner.replicas.on_not_member(inner, GROUP, 2);
+    eventually("the replica is erased", || cluster.engines[2].data.is_empty(Family::State).then_some(()));
+    log.set_room(Room::Full);
+    let syncs = data.syncs();
+    data.set_shut(false);
+    eventually("it tries again", || {
+        assert!(!cluster.node(2).is_disk_failed());
+        (data.syncs() >= syncs + 2).then_some(())
+    });
+    log.set_room(Room::Ample);
+    eventually("the removal ends", || (inner.counters.replicas_removed.get() == 1).then_some(()));
+    assert!(!cluster.node(2).is_disk_failed());
 }

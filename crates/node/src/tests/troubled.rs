@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_keys::version;
 use meridian_storage::{
-    Cursor, Durability, Engine, Family, MemoryEngine, Mutation, NextRow, Reader, StorageError, WriteBatch,
+    Cursor, Durability, Engine, Family, MemoryEngine, Mutation, NextRow, Reader, Space, StorageError,
+    WriteBatch,
 };
-use meridian_types::Span;
+use meridian_types::{Key, Span};
 use parking_lot::{Condvar, Mutex};
 
 /// An engine that makes nothing durable while its gate is shut, so that whoever asks for that waits; and that has no
@@ -16,11 +18,39 @@ pub(super) struct Troubled {
     shut: Mutex<bool>,
     changed: Condvar,
     full: Mutex<Vec<Family>>,
+    /// The free bytes of a device that tells them. They stay the same, whatever is written.
+    free: Mutex<Option<u64>>,
+    /// Spans of versions with their sizes in files, which need not have rows.
+    sizes: Mutex<Vec<(Span, u64)>>,
+    reclaimed: Mutex<Vec<(Family, Span)>>,
+    syncs: Mutex<u64>,
 }
 
 impl Troubled {
     pub(super) fn new(engine: Arc<MemoryEngine>) -> Self {
-        Troubled { engine, shut: Mutex::new(false), changed: Condvar::new(), full: Mutex::default() }
+        Troubled {
+            engine,
+            shut: Mutex::new(false),
+            changed: Condvar::new(),
+            full: Mutex::default(),
+            free: Mutex::default(),
+            sizes: Mutex::default(),
+            reclaimed: Mutex::default(),
+            syncs: Mutex::default(),
+        }
+    }
+
+    /// The device is much larger, so that the node gives the space of deleted rows back.
+    pub(super) fn set_free(&self, bytes: u64) {
+        *self.free.lock() = Some(bytes);
+    }
+
+    pub(super) fn set_size(&self, row: &Key, bytes: u64) {
+        self.sizes.lock().push((version::versions_in(&Span::point(row)), bytes));
+    }
+
+    pub(super) fn has_reclaimed(&self, family: Family, span: &Span) -> bool {
+        self.reclaimed.lock().iter().any(|(of, reclaimed)| *of == family && reclaimed.contains_span(span))
     }
 
     pub(super) fn set_shut(&self, shut: bool) {
@@ -30,6 +60,10 @@ impl Troubled {
 
     pub(super) fn set_full(&self, full: &[Family]) {
         *self.full.lock() = full.to_vec();
+    }
+
+    pub(super) fn syncs(&self) -> u64 {
+        *self.syncs.lock()
     }
 
     fn pass(&self) {
@@ -64,6 +98,7 @@ impl Engine for Troubled {
 
     fn sync(&self) -> Result<(), StorageError> {
         self.pass();
+        *self.syncs.lock() += 1;
         self.engine.sync()
     }
 
@@ -77,5 +112,18 @@ impl Engine for Troubled {
 
     fn place(&self, files: &Span) -> Result<(), StorageError> {
         self.engine.place(files)
+    }
+
+    fn space(&self) -> Space {
+        let space = self.engine.space();
+        self.free.lock().map_or(space, |free| Space { free, total: 1 << 40, ..space })
+    }
+
+    fn approximate_bytes(&self, _: Family, span: &Span) -> u64 {
+        self.sizes.lock().iter().filter(|(row, _)| span.overlaps(row)).map(|(_, bytes)| bytes).sum()
+    }
+
+    fn reclaim(&self, family: Family, span: &Span) {
+        self.reclaimed.lock().push((family, span.clone()));
     }
 }

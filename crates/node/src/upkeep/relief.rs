@@ -12,10 +12,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use meridian_keys::version;
 use meridian_paxos::MemberKind;
 use meridian_shard::{Input, Replica, Request, ShardDescriptor};
 use meridian_storage::{Family, Room, StorageError};
-use meridian_types::{NodeId, Span};
+use meridian_types::{Key, NodeId, Span, SpanSet};
 use tokio::sync::oneshot;
 
 use super::Upkeep;
@@ -182,6 +183,27 @@ impl Upkeep {
     fn holds_only_garbage(&self, span: &Span) -> bool {
         self.disk.bytes_in(span) >= GARBAGE_BYTES_MIN
             && self.disk.reader().cursor(Family::Data, span).first() == Ok(false)
+    }
+
+    /// Notes the erased rows between the replicas, at the start: the last process may not have given their space back.
+    pub(crate) fn find_garbage(&self, host: &dyn Host) {
+        let mut held = SpanSet::default();
+        for cell in host.cells().in_any_order() {
+            let core = cell.core.lock();
+            if core.replica.holds_data() {
+                held.insert(core.replica.descriptor().span.clone());
+            }
+        }
+        let (mut between, mut start) = (Vec::new(), Some(Key::MIN));
+        for shards in held.iter() {
+            between.extend(start.map(|start| Span::new(start, Some(shards.start))));
+            start = shards.end;
+        }
+        between.extend(start.map(|start| Span::new(start, None)));
+        let versions = between.iter().filter(|keys| !keys.is_empty()).map(version::versions_in);
+        versions
+            .filter(|span| self.holds_only_garbage(span))
+            .for_each(|span| self.disk.rooms().note_deleted(&span));
     }
 
     /// Gives the space of snapshots that were received back to the disk, in the background, and perhaps that of deleted rows.
