@@ -179,11 +179,6 @@ impl Readers {
                 }
                 self.check(host, &cell, &read, answer)
             }
-            // Running out of file descriptors is temporary, so the disk is not marked as failed.
-            Some(error @ StorageError::NoFiles { .. }) => {
-                tracing::warn!(%error, "a read found no file to spare");
-                Err(ShardError::Unfit { reason: UnfitReason::Disk })
-            }
             Some(error) => Err(host.read_failed(&cell, &error)),
         };
         host.deliver(waiter, answer);

@@ -192,6 +192,11 @@ impl Repairs {
                 rebuild(host, cell);
                 if host.has_peers() { ShardError::Overloaded } else { ShardError::Damaged { key: Key::MIN } }
             }
+            // Running out of file descriptors is temporary, so the disk is not marked as failed.
+            StorageError::NoFiles { .. } => {
+                tracing::warn!(%error, "a read found no file to spare");
+                ShardError::Unfit { reason: meridian_shard::UnfitReason::Disk }
+            }
             _ => {
                 host.disk_failed(error);
                 ShardError::Unfit { reason: meridian_shard::UnfitReason::Disk }

@@ -54,7 +54,12 @@ impl Replicas {
             match (&error, cell) {
                 // The repair removes the bad block, and the next attempt gets past it.
                 (StorageError::Damaged { .. }, Some(cell)) => drop(host.read_failed(cell, &error)),
-                (StorageError::Damaged { .. } | StorageError::NoSpace { .. }, _) => {}
+                (
+                    StorageError::Damaged { .. }
+                    | StorageError::NoSpace { .. }
+                    | StorageError::NoFiles { .. },
+                    _,
+                ) => {}
                 _ => host.disk_failed(&error),
             }
             false

@@ -277,3 +277,12 @@ fn a_snapshot_that_meets_a_full_disk_comes_when_there_is_room() {
         assert!(!cluster.node(2).is_disk_failed() && !cluster.node(2).is_out_of_space());
     }
 }
+
+#[test]
+fn a_background_read_that_finds_no_file_to_spare_does_not_fail_the_node() {
+    let cluster = Cluster::new(NodeOptions::default());
+    let inner = &cluster.node(0).inner;
+    let error = meridian_storage::StorageError::NoFiles { detail: "injected".to_owned() };
+    inner.repairs.read_failed(inner, &inner.replicas.cells().get(GROUP).unwrap(), &error);
+    assert!(!cluster.node(0).is_disk_failed());
+}
