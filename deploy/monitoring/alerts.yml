@@ -130,11 +130,13 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the disk is used"
           action: Add a node, or drop what is not needed.
       - alert: MeridianDiskShort
-        expr: meridian_disk_short > 0 or meridian_disk_used_bytes / meridian_disk_total_bytes > 0.9
+        expr: >-
+          meridian_disk_short > 0 or meridian_disk_used_bytes / meridian_disk_total_bytes > 0.9
+          or meridian_replicas_without_room > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is about to refuse writes, since its disk is nearly full"
+          summary: "{{ $labels.instance }} is about to refuse writes, or has no room for a replica to catch up"
           action: Make room now. The node gives its leaderships away by itself.
       - alert: MeridianWritesStopped
         expr: avg_over_time(meridian_writes_stopped[5m]) > 0.1

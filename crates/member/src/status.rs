@@ -43,6 +43,7 @@ impl Member {
         let (replicas, seconds) = self.mending.left().max(self.inheriting.left());
         status.gauges.extend([(REPLICAS_LEFT.to_owned(), replicas), (SECONDS_LEFT.to_owned(), seconds)]);
         status.gauges.push(("odd_copies".to_owned(), node.odd_copies()));
+        status.gauges.push(("replicas_without_room".to_owned(), node.replicas_without_room()));
         status.counters = node.counters().list();
         status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
         if let Some(site) = &self.site {

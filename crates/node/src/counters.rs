@@ -119,7 +119,7 @@ counters! {
     entries_recalled,
     /// Snapshots sent and installed there.
     snapshots_sent,
-    /// Snapshots that went on after a connection broke.
+    /// Snapshots that went on after a connection broke, or a message was lost.
     snapshots_resumed,
     /// Snapshots received and installed here.
     snapshots_installed,

@@ -248,6 +248,11 @@ impl Node {
         self.inner.disk.odd_copies() as u64
     }
 
+    /// The number of replicas that can't catch up, because their snapshots do not fit on the disk.
+    pub fn replicas_without_room(&self) -> u64 {
+        self.inner.snapshots.replicas_without_room() as u64
+    }
+
     /// Tells the node the version of its folder, once, and where it finds the cluster's. Until then it repairs nothing.
     pub fn allow_repairs(
         &self,

@@ -45,6 +45,11 @@ const LIMITS: &[(&str, Limit, &str)] = &[
         Limit::Above(0),
         "a scrub has found that one of its replicas differed, and it keeps those rows until an operator drops them",
     ),
+    (
+        "replicas_without_room",
+        Limit::Above(0),
+        "a replica can't catch up, because the disk lacks free space of twice the shard's size",
+    ),
     ("overloaded", Limit::Above(0), "it is overloaded, and refuses statements"),
 ];
 

@@ -7,7 +7,7 @@ use meridian_shard::{Input, ShardDescriptor};
 use meridian_storage::{StorageError, WriteBatch};
 use meridian_types::{GroupId, Slot, Span};
 
-use super::{Receiving, Snapshots};
+use super::{Claim, Receiving, Snapshots};
 use crate::disk::log_store;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
@@ -30,16 +30,22 @@ impl Snapshots {
     /// Reserves a snapshot's spans. `None` if they overlap a running installation.
     pub(super) fn claim(self: &Arc<Self>, complete: &Receiving) -> Option<Installing> {
         let spans = complete.groups().into_iter().map(|(_, span)| span).collect();
-        self.claim_spans(complete.main.descriptor.group, spans)
+        let claim = Claim { spans, stream: Some((complete.from, complete.id)), bytes: complete.bytes };
+        self.reserve(complete.main.descriptor.group, claim)
     }
 
     /// Reserves spans for a replica that is about to be created here.
     pub(crate) fn claim_spans(self: &Arc<Self>, group: GroupId, spans: Vec<Span>) -> Option<Installing> {
+        self.reserve(group, Claim { spans, stream: None, bytes: 0 })
+    }
+
+    fn reserve(self: &Arc<Self>, group: GroupId, claim: Claim) -> Option<Installing> {
         let mut installing = self.installing.lock();
-        if installing.values().flatten().any(|taken| spans.iter().any(|span| span.overlaps(taken))) {
+        let is_wanted = |taken: &Span| claim.spans.iter().any(|span| span.overlaps(taken));
+        if installing.values().any(|other| other.spans.iter().any(is_wanted)) {
             return None;
         }
-        installing.insert(group, spans);
+        installing.insert(group, claim);
         Some(Installing { snapshots: self.clone(), group })
     }
 

@@ -11,9 +11,9 @@
 //! will create the new one when it applies the split. Snapshots with overlapping spans are never installed at the same
 //! time.
 //!
-//! A stream survives a broken connection for [`STREAM_TIMEOUT`]. The sender repeats the offer with the same id, the
-//! receiver names the next chunk that it needs, and the sender resumes from the same engine snapshot. A receiver that
-//! has restarted gets the stream from the beginning.
+//! A stream survives a broken connection and lost messages for [`STREAM_TIMEOUT`]. The sender repeats the offer with the
+//! same id, the receiver names the next chunk that it needs, and the sender resumes from the same engine snapshot. A
+//! receiver that has restarted gets the stream from the beginning.
 //!
 //! A snapshot may skip over a split. The receiver's replica would then shrink without creating the other half's
 //! replica. If a majority did that, the new group would never have a quorum. So the receiver replies with its span, the
@@ -28,14 +28,15 @@
 //! voter may lack, so the sender waits until the snapshot's slot is settled.
 //!
 //! Invariant: a replica gives up part of its span only together with the creation of the replicas that now hold that
-//! part. The exception is groups of which the sender has no replica. They have a quorum without the receiver: the
-//! sender left them by a membership change, in which the receiver, still behind the split, took no part.
+//! part, unless their groups have a quorum without the receiver (`heirs`). Those send their own snapshots afterwards.
 //!
 //! The sender need not be a leader, because the receiver has no promise or accept in the new groups that it could
 //! forget (I-3). A node that was removed from a group, and has forgotten its accepts, refuses snapshots from before the
 //! removal (`removal`).
 
+mod heirs;
 mod install;
+mod listener;
 mod pace;
 mod receive;
 mod send;
@@ -64,6 +65,8 @@ enum StreamEvent {
     Reply(SnapshotVerdict),
     /// The connection broke.
     PeerLost,
+    /// No reply has come for a while, so an offer, a chunk or a reply may be lost.
+    Silence,
 }
 
 struct Sending {
@@ -80,6 +83,8 @@ struct Receiving {
     heirs: Vec<SnapshotPart>,
     /// The local replica's span when the offer was accepted.
     had: Option<Span>,
+    /// The size for which the disk must have room twice.
+    bytes: u64,
     next: u32,
     /// The monotonic time of the sender's last message.
     last_heard: Timestamp,
@@ -89,6 +94,15 @@ impl Receiving {
     fn groups(&self) -> Vec<(GroupId, Span)> {
         std::iter::once(&self.main).chain(&self.heirs).map(place_of).collect()
     }
+}
+
+/// The reservation of a running installation.
+struct Claim {
+    spans: Vec<Span>,
+    /// The sender and the id of its stream; `None` for a replica that begins empty.
+    stream: Option<(NodeId, u64)>,
+    /// The size of the rows that it has yet to write.
+    bytes: u64,
 }
 
 fn place_of(part: &SnapshotPart) -> (GroupId, Span) {
@@ -112,8 +126,10 @@ pub(crate) struct Snapshots {
     arrivals: Mutex<Option<VecDeque<Arrival>>>,
     /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
     receiving: Mutex<BTreeMap<GroupId, Receiving>>,
-    /// The spans reserved by running installations.
-    installing: Mutex<BTreeMap<GroupId, Vec<Span>>>,
+    /// The running installations.
+    installing: Mutex<BTreeMap<GroupId, Claim>>,
+    /// The groups whose last offer was too large for the disk, with its monotonic time.
+    without_room: Mutex<BTreeMap<GroupId, Timestamp>>,
     /// When each unknown group was reported last, by the oscillator.
     reported: Mutex<BTreeMap<GroupId, u64>>,
     pace: Mutex<Pace>,
@@ -139,6 +155,7 @@ impl Snapshots {
             arrivals: Mutex::default(),
             receiving: Mutex::default(),
             installing: Mutex::default(),
+            without_room: Mutex::default(),
             reported: Mutex::default(),
             pace: Mutex::default(),
         }
@@ -180,6 +197,13 @@ impl Snapshots {
                 .try_for_each(|group| self.disk.discard_chunks(group))?;
         }
         work()
+    }
+
+    /// The number of replicas that can't catch up, because their snapshots do not fit on the disk.
+    pub(crate) fn replicas_without_room(&self) -> usize {
+        let (mut groups, now) = (self.without_room.lock(), self.clock.mono());
+        groups.retain(|_, offered| now.since(*offered) < STREAM_TIMEOUT.into());
+        groups.len()
     }
 
     pub(crate) fn is_installing(&self) -> bool {

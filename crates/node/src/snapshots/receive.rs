@@ -144,6 +144,9 @@ impl Snapshots {
         bytes: u64,
     ) {
         let group = main.descriptor.group;
+        if self.installs_stream(group, from, id) {
+            return;
+        }
         if !self.wants(host, &main) {
             return self.refuse(host, from, id);
         }
@@ -162,8 +165,8 @@ impl Snapshots {
         }
         // A snapshot needs its size twice. The copy of an odd replica's rows needs it a third time.
         let is_odd = host.cells().get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted());
-        if !self.disk.rooms().holds_snapshot(if is_odd { bytes.saturating_add(bytes / 2) } else { bytes }) {
-            tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
+        let bytes = if is_odd { bytes.saturating_add(bytes / 2) } else { bytes };
+        if !self.has_room(group, bytes) {
             return self.refuse(host, from, id);
         }
         let had = host.cells().get(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
@@ -192,8 +195,37 @@ impl Snapshots {
         if is_installing || !self.discard(host, group) {
             return self.refuse(host, from, id);
         }
-        receiving.insert(group, Receiving { from, id, main, heirs, had, next: 0, last_heard });
+        receiving.insert(group, Receiving { from, id, main, heirs, had, bytes, next: 0, last_heard });
         self.reply(host, from, id, SnapshotVerdict::Received(0));
+    }
+
+    /// True for a stream whose chunks are all here. Its sender repeats itself until the installation answers.
+    fn installs_stream(&self, group: GroupId, from: NodeId, id: u64) -> bool {
+        self.installing.lock().get(&group).is_some_and(|claim| claim.stream == Some((from, id)))
+    }
+
+    /// True if a group's snapshot fits on the disk, beside those under way. Installations that filled the disk together
+    /// would wait for each other's room.
+    fn has_room(&self, group: GroupId, bytes: u64) -> bool {
+        let rooms = self.disk.rooms();
+        if !rooms.holds_snapshot(bytes) {
+            let earlier = self.without_room.lock().insert(group, self.clock.mono());
+            if earlier.is_none() {
+                tracing::warn!(
+                    group = group.get(),
+                    bytes,
+                    "no room for a snapshot, which needs its size twice"
+                );
+            }
+            return false;
+        }
+        self.without_room.lock().remove(&group);
+        let receiving = self.receiving.lock();
+        let coming = receiving.iter().filter(|(other, _)| **other != group).map(|(_, stream)| stream.bytes);
+        // The chunks of an installation have taken their half already.
+        let installing =
+            self.installing.lock().values().map(|claim| claim.bytes / 2).fold(0, u64::saturating_add);
+        rooms.holds_snapshot(coming.chain([installing]).fold(bytes, u64::saturating_add))
     }
 
     /// False if a replica created from this snapshot would lack entries that the local log has truncated. That can
@@ -267,12 +299,15 @@ impl Snapshots {
         (sequence, last): (u32, bool),
         rows: &[SnapshotRow],
     ) {
+        if self.installs_stream(group, from, id) {
+            return;
+        }
         let mut receiving = self.receiving.lock();
         let Some(stream) = receiving.get_mut(&group).filter(|r| r.from == from && r.id == id) else {
             return self.refuse(host, from, id);
         };
         if stream.next != sequence {
-            // A chunk was lost or repeated in a reconnection. The sender's next offer finds the position.
+            // A chunk was lost or repeated. The sender's next offer finds the position.
             return;
         }
         if !snapshot_rows::are_sound(rows, &stream.groups()) {

@@ -9,13 +9,14 @@ use meridian_keys::version;
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
 use meridian_storage::{Family, Reader, StorageError};
-use meridian_types::{GroupId, NodeId, Span};
+use meridian_types::{GroupId, NodeId};
 use tokio::sync::mpsc;
 
+use super::listener::Listener;
 use super::{STREAM_TIMEOUT, Sending, Snapshots, StreamEvent, place_of};
 use crate::background::Hurry;
+use crate::disk::Disk;
 use crate::disk::snapshot_rows::{Chunks, Contents, Place};
-use crate::disk::{Disk, groups};
 use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::Cell;
@@ -37,7 +38,7 @@ const SETTLED_PAUSE: Duration = Duration::from_millis(5);
 
 /// Why a stream ended without an installed snapshot.
 #[derive(Debug, thiserror::Error)]
-enum StreamError {
+pub(super) enum StreamError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("receiver does not want it")]
@@ -112,7 +113,7 @@ impl Snapshots {
         let snapshots = self.clone();
         // Ends when the peer is lost for too long or the node stops.
         host.in_background(format!("snapshot-{group}-{to}"), Hurry::Some, move |host| async move {
-            match snapshots.stream(&*host, id, group, to, events).await {
+            match snapshots.stream(&*host, id, group, to, Listener::new(events)).await {
                 Ok(()) => snapshots.counters.snapshots_sent.add(1),
                 Err(error) => {
                     tracing::info!(group = group.get(), to = to.get(), %error, "snapshot not installed");
@@ -134,7 +135,7 @@ impl Snapshots {
         id: u64,
         group: GroupId,
         to: NodeId,
-        mut events: StreamEvents,
+        mut events: Listener,
     ) -> Result<(), StreamError> {
         let (snapshot, is_quiet) = {
             let installing = self.installing.lock();
@@ -145,45 +146,48 @@ impl Snapshots {
         self.until_settled(host, &main, to).await?;
         let mut beside = None;
         let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&self.disk)).sum();
-        let mut size = bytes(&parts);
+        let mut size: u64 = bytes(&parts);
         self.offer(host, to, id, main.clone(), None, size);
-        // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
+        // Start positions of the chunks that the receiver may ask for: the first, and all after the last acknowledged.
         let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
-        let mut received = match next_event(&mut events).await? {
-            StreamEvent::Reply(SnapshotVerdict::Received(next)) => next,
-            StreamEvent::Reply(SnapshotVerdict::Narrows(_)) if !is_quiet => return Err(StreamError::Busy),
-            StreamEvent::Reply(SnapshotVerdict::Narrows(span)) => {
-                let heirs = heirs(&*snapshot, group, &span, to)?;
-                for heir in &heirs {
-                    parts.push(Contents::of(&*snapshot, heir, self.node, to)?);
+        let mut received = loop {
+            match events.next().await.ok_or(StreamError::Lost)? {
+                StreamEvent::Reply(SnapshotVerdict::Received(next)) => break next,
+                StreamEvent::Reply(SnapshotVerdict::Narrows(_)) if !is_quiet => {
+                    return Err(StreamError::Busy);
                 }
-                beside = Some(SnapshotBeside { span, parts: heirs });
-                size = bytes(&parts);
-                self.offer(host, to, id, main.clone(), beside.clone(), size);
-                0
-            }
-            StreamEvent::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
-            StreamEvent::Reply(SnapshotVerdict::Installed) | StreamEvent::PeerLost => {
-                return Err(StreamError::Lost);
+                StreamEvent::Reply(SnapshotVerdict::Narrows(span)) => {
+                    let (heirs, contents): (Vec<_>, Vec<_>) =
+                        self.heirs(&*snapshot, (group, size), &span, to)?.into_iter().unzip();
+                    parts.extend(contents);
+                    beside = Some(SnapshotBeside { span, parts: heirs });
+                    size = bytes(&parts);
+                    self.offer(host, to, id, main.clone(), beside.clone(), size);
+                    break 0;
+                }
+                StreamEvent::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
+                StreamEvent::Reply(SnapshotVerdict::Installed) | StreamEvent::PeerLost => {
+                    return Err(StreamError::Lost);
+                }
+                StreamEvent::Silence => self.offer(host, to, id, main.clone(), None, size),
             }
         };
         let mut chunks = Chunks::new(&*snapshot, parts);
         let is_paced = self.pace.lock().holds_back(&main.descriptor, to);
-        let mut sequence = 0;
+        let mut sequence: u32 = 0;
         let mut is_waiting = beside.is_some();
         loop {
-            let is_open = !is_waiting && sequence - received < WINDOW;
-            let begin = chunks.at.clone();
+            let is_open = !is_waiting && sequence.saturating_sub(received) < WINDOW;
             if is_open && let Some((rows, last)) = chunks.next()? {
                 if is_paced {
                     self.keep_pace(&rows).await;
                 }
-                begins.insert(sequence, begin);
                 host.send(to, PeerMessage::SnapshotChunk { id, group, sequence, rows, last });
                 sequence += 1;
+                begins.insert(sequence, chunks.at.clone());
                 continue;
             }
-            match next_event(&mut events).await? {
+            match events.next().await.ok_or(StreamError::Lost)? {
                 StreamEvent::Reply(SnapshotVerdict::Received(next)) if is_waiting => {
                     is_waiting = false;
                     chunks.at = begins.get(&next).ok_or(StreamError::Lost)?.clone();
@@ -194,13 +198,17 @@ impl Snapshots {
                     begins.retain(|sequence, _| *sequence == 0 || *sequence >= received);
                 }
                 StreamEvent::Reply(SnapshotVerdict::Installed) => return Ok(()),
+                // It answers a repetition of the first offer.
+                StreamEvent::Reply(SnapshotVerdict::Narrows(span))
+                    if beside.as_ref().is_some_and(|beside| beside.span == span) => {}
                 StreamEvent::Reply(SnapshotVerdict::Refused | SnapshotVerdict::Narrows(_)) => {
                     return Err(StreamError::Refused);
                 }
-                StreamEvent::PeerLost => {
-                    self.connected(host, to).await?;
-                    // Drop the events of the old connection.
-                    while events.try_recv().is_ok() {}
+                event @ (StreamEvent::PeerLost | StreamEvent::Silence) => {
+                    if matches!(event, StreamEvent::PeerLost) {
+                        self.connected(host, to).await?;
+                        events.clear();
+                    }
                     self.counters.snapshots_resumed.add(1);
                     is_waiting = true;
                     self.offer(host, to, id, main.clone(), beside.clone(), size);
@@ -279,16 +287,9 @@ impl Snapshots {
     }
 }
 
-type StreamEvents = mpsc::UnboundedReceiver<StreamEvent>;
-
-async fn next_event(events: &mut StreamEvents) -> Result<StreamEvent, StreamError> {
-    let next = tokio::time::timeout(STREAM_TIMEOUT, events.recv()).await;
-    next.ok().flatten().ok_or(StreamError::Lost)
-}
-
 impl Contents {
     /// The size on the sender's disk.
-    fn approximate_bytes(&self, disk: &Disk) -> u64 {
+    pub(super) fn approximate_bytes(&self, disk: &Disk) -> u64 {
         match self {
             Contents::Rows(_, span) => disk.bytes_in(&version::versions_in(span)),
             Contents::Given(_) => 0,
@@ -297,7 +298,7 @@ impl Contents {
 
     /// The contents to send to `to`: the group's rows, or only its position if `to` holds no data. Fails if the local
     /// replica has no data, or is odd.
-    fn of(
+    pub(super) fn of(
         reader: &dyn Reader,
         part: &SnapshotPart,
         from: NodeId,
@@ -322,25 +323,7 @@ impl Contents {
     }
 }
 
-fn part_of(reader: &dyn Reader, group: GroupId) -> Result<Option<SnapshotPart>, StorageError> {
+pub(super) fn part_of(reader: &dyn Reader, group: GroupId) -> Result<Option<SnapshotPart>, StorageError> {
     let recovered = meridian_shard::recover(reader, group)?;
     Ok(recovered.map(|r| SnapshotPart { descriptor: r.descriptor, applied: r.applied }))
-}
-
-/// The other local groups that lie within `span` and have `to` as a member.
-fn heirs(
-    reader: &dyn Reader,
-    group: GroupId,
-    span: &Span,
-    to: NodeId,
-) -> Result<Vec<SnapshotPart>, StorageError> {
-    let mut found = Vec::new();
-    for other in groups(reader, Family::State)?.into_iter().filter(|other| *other != group) {
-        let Some(part) = part_of(reader, other)? else { continue };
-        let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == to);
-        if is_member && span.contains_span(&part.descriptor.span) {
-            found.push(part);
-        }
-    }
-    Ok(found)
 }

@@ -14,6 +14,7 @@ use meridian_shard::{
 use meridian_storage::{CrashPoint, Engine, MemoryEngine};
 use meridian_types::{Duration, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
+use super::lossy::{Losses, Lossy};
 use super::troubled::Troubled;
 use crate::{
     Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Threads, disk::log_store, machine_time,
@@ -47,6 +48,7 @@ impl Engines {
 
 pub(super) struct Cluster {
     pub(super) network: Arc<LocalNetwork>,
+    pub(super) losses: Losses,
     pub(super) engines: Vec<Engines>,
     pub(super) nodes: Vec<Option<Arc<Node>>>,
     /// Of all nodes: their engines sweep nothing.
@@ -95,6 +97,7 @@ impl Cluster {
     fn on(latency: LatencyTable, n: usize, options: NodeOptions) -> Self {
         let mut cluster = Cluster {
             network: LocalNetwork::new(latency),
+            losses: Losses::default(),
             engines: (0..n).map(|_| Engines::new()).collect(),
             nodes: (0..n).map(|_| None).collect(),
             horizons: Arc::default(),
@@ -140,7 +143,10 @@ impl Cluster {
             data,
             log: self.engines[i].log.clone(),
             clock: self.clock.clone(),
-            transport: self.network.transport(node_id(i), "here"),
+            transport: Arc::new(Lossy {
+                transport: self.network.transport(node_id(i), "here"),
+                losses: self.losses.clone(),
+            }),
             seed: self.starts,
             // Peers differ, and so do the starts of one node.
             options: NodeOptions { turns: 1 << (self.starts % 3), ..self.options },

@@ -27,10 +27,19 @@ fn on_three_of(nodes: usize) -> Cluster {
 
 /// Asks the leader until it has done it.
 pub(super) fn change(cluster: &Cluster, i: usize, kind: Option<MemberKind>) -> ShardDescriptor {
+    change_in(cluster, GROUP, i, kind)
+}
+
+pub(super) fn change_in(
+    cluster: &Cluster,
+    group: GroupId,
+    i: usize,
+    kind: Option<MemberKind>,
+) -> ShardDescriptor {
     eventually("the members change", || {
-        let leader = cluster.leader(GROUP);
+        let leader = cluster.leader(group);
         let request = Request::ChangeReplica { node: node_id(i), kind, generation: None };
-        match block_on(cluster.node(leader).call(node_id(leader), GROUP, request)) {
+        match block_on(cluster.node(leader).call(node_id(leader), group, request)) {
             Ok(Response::Changed { descriptor }) => Some(descriptor),
             Err(CallError::Shard(
                 ShardError::Overloaded | ShardError::NotLeader { .. } | ShardError::OutcomeUnknown,
@@ -129,7 +138,7 @@ fn a_read_only_replica_that_was_away_while_it_was_removed_asks_and_cleans_up() {
     assert!(holds_nothing(&cluster.engines[3].data));
 }
 
-fn split(cluster: &Cluster, at: &str, new_group: GroupId) {
+pub(super) fn split(cluster: &Cluster, at: &str, new_group: GroupId) {
     eventually("the shard splits", || {
         let leader = cluster.leader(GROUP);
         let request = Request::Split { at: key(at), new_group, generation: None, is_lean: true };
