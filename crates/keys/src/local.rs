@@ -576,6 +576,21 @@ pub fn odd_chunk(group: GroupId, found: Timestamp, chunk: u32) -> Bytes {
     [&odd_key(NODE_ODD_CHUNK, group, found)[..], &chunk.to_be_bytes()[..]].concat().into()
 }
 
+/// Node: the parts of all odd copies.
+pub fn all_odd_chunks() -> Span {
+    Span::prefix(&Key::copy_from(&[NODE_ODD_CHUNK]))
+}
+
+/// The group, the time and the number of [`odd_chunk`].
+pub fn decode_odd_chunk(key: &[u8]) -> Result<(GroupId, Timestamp, u32), KeyError> {
+    let mut r = KeyReader::new(key);
+    expect_kind(&mut r, NODE_ODD_CHUNK)?;
+    let (group, found) = (GroupId::new(read_u64(&mut r)?), Timestamp::from_nanos(read_u64(&mut r)?));
+    let chunk = read_u32(&mut r)?;
+    r.expect_end()?;
+    Ok((group, found, chunk))
+}
+
 /// Node: all parts of an [`odd_copy`], in order.
 pub fn odd_chunks(group: GroupId, found: Timestamp) -> Span {
     Span::prefix(&Key::new(odd_key(NODE_ODD_CHUNK, group, found)))

@@ -47,7 +47,13 @@ pub fn salvage_odd_rows<'a>(
         let folder = Folder::open(unlock_stopped(path, keys).await?)?;
         let copies = odd_rows::copies(&*folder.data).map_err(failed)?;
         for copy in &copies {
-            let state = if copy.is_pending() { "not rebuilt yet" } else { "its rows are kept" };
+            let state = if copy.is_pending() {
+                "not rebuilt yet"
+            } else if copy.is_damaged() {
+                "its rows are kept, but a bad block may have taken some"
+            } else {
+                "its rows are kept"
+            };
             eprintln!("shard {}, found odd at {}: {state}", copy.group, date(copy.found));
         }
         let confirm = |warning: &str| {

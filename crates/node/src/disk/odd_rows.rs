@@ -9,7 +9,8 @@
 //!
 //! Invariant (I-13): no snapshot or removal erases the rows of a group that has a pending copy. The minority may be right.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use meridian_keys::{local, version};
@@ -31,7 +32,8 @@ pub struct OddCopy {
     pub found: Timestamp,
     /// Zero while the copy is pending, and the rows are still in the replica.
     pub chunks: u32,
-    span: Span,
+    /// `None` if the record is lost. A pending copy always has one.
+    span: Option<Span>,
 }
 
 /// One version of a kept row. Those of a row come newest first.
@@ -64,6 +66,11 @@ impl OddCopy {
         self.chunks == 0
     }
 
+    /// True if a bad block has taken the copy's record. Its last rows may then be missing.
+    pub fn is_damaged(&self) -> bool {
+        self.span.is_none()
+    }
+
     /// The versions of one chunk. The other chunks can be read even if this one fails.
     pub fn read(&self, data: &dyn Reader, chunk: u32) -> Result<Vec<OddVersion>, StorageError> {
         let stored = data.get(Family::Node, &local::odd_chunk(self.group, self.found, chunk))?;
@@ -71,17 +78,17 @@ impl OddCopy {
         Ok(rows.iter().map(OddVersion::of).collect())
     }
 
-    fn put(&self, batch: &mut WriteBatch) {
-        let span = encode_rows(&[erasure_row(&(self.group, self.span.clone()))]);
+    /// `span` is the shard's.
+    fn put(&self, span: &Span, batch: &mut WriteBatch) {
+        let span = encode_rows(&[erasure_row(&(self.group, span.clone()))]);
         let record = [&self.chunks.to_be_bytes()[..], &span[..]].concat();
         batch.put(Family::Node, local::odd_copy(self.group, self.found), record);
     }
 
-    fn decode(key: &[u8], record: &[u8]) -> Option<OddCopy> {
-        let (group, found) = local::decode_odd_copy(key).ok()?;
+    fn decode(group: GroupId, found: Timestamp, record: &[u8]) -> Option<OddCopy> {
         let (chunks, span) = record.split_first_chunk()?;
         let (_, span) = erasure_of(decode_rows(span)?.pop()?)?;
-        Some(OddCopy { group, found, chunks: u32::from_be_bytes(*chunks), span })
+        Some(OddCopy { group, found, chunks: u32::from_be_bytes(*chunks), span: Some(span) })
     }
 
     fn delete_chunks(&self, batch: &mut WriteBatch) {
@@ -98,15 +105,23 @@ fn malformed() -> StorageError {
     StorageError::Corruption { detail: "the kept rows of an odd replica".to_owned() }
 }
 
-/// The copies in a data engine, by group and time.
+/// The copies in a data engine, by group and time. Those whose records are lost are found by their chunks.
 pub fn copies(data: &dyn Reader) -> Result<Vec<OddCopy>, StorageError> {
-    let (mut cursor, mut copies) = (data.cursor(Family::Node, &local::odd_copies()), Vec::new());
+    let (mut cursor, mut copies) = (data.cursor(Family::Node, &local::odd_copies()), BTreeMap::new());
     let mut more = cursor.first()?;
     while more {
-        copies.push(OddCopy::decode(cursor.key(), cursor.value()).ok_or_else(malformed)?);
+        let (group, found) = local::decode_odd_copy(cursor.key()).map_err(|_| malformed())?;
+        copies.extend(OddCopy::decode(group, found, cursor.value()).map(|copy| ((group, found), copy)));
         more = cursor.next()?;
     }
-    Ok(copies)
+    let mut cursor = data.cursor(Family::Node, &local::all_odd_chunks());
+    let mut more = cursor.last()?;
+    while more {
+        let (group, found, last) = local::decode_odd_chunk(cursor.key()).map_err(|_| malformed())?;
+        copies.entry((group, found)).or_insert(OddCopy { group, found, chunks: last + 1, span: None });
+        more = cursor.seek_before(&local::odd_chunk(group, found, 0))?;
+    }
+    Ok(copies.into_values().collect())
 }
 
 /// Deletes the complete copies of a stopped node.
@@ -139,6 +154,8 @@ pub(super) struct OddCopies {
     all: Mutex<Vec<OddCopy>>,
     /// The length of `all`, for callers that must not wait.
     count: AtomicUsize,
+    /// The list could not be read at the start, so there may be further copies.
+    is_unreadable: AtomicBool,
 }
 
 impl Disk {
@@ -148,6 +165,7 @@ impl Disk {
         let all = match copies(self.fence.unfenced()) {
             Err(error @ (StorageError::Damaged { .. } | StorageError::Corruption { .. })) => {
                 tracing::error!(%error, "the list of the kept rows of odd replicas can't be read");
+                self.odd.is_unreadable.store(true, Ordering::Relaxed);
                 Vec::new()
             }
             all => all?,
@@ -157,9 +175,21 @@ impl Disk {
         Ok(())
     }
 
-    /// The number of copies, pending or complete.
+    /// The number of copies, pending or complete. A list that can't be read counts as one, so that the alert lasts.
     pub(crate) fn odd_copies(&self) -> usize {
-        self.odd.count.load(Ordering::Relaxed)
+        self.odd.count.load(Ordering::Relaxed) + usize::from(self.odd.is_unreadable.load(Ordering::Relaxed))
+    }
+
+    /// Gives a marked replica a pending copy, if a bad block has taken the record of its own. `found` must be the same
+    /// at each start, so that the chunks of an interrupted attempt are replaced.
+    pub(crate) fn expect_odd_copy(&self, group: GroupId, span: &Span, found: Timestamp) {
+        let mut all = self.odd.all.lock();
+        if all.iter().any(|copy| copy.group == group && !copy.is_damaged()) {
+            return;
+        }
+        all.retain(|copy| (copy.group, copy.found) != (group, found));
+        all.push(OddCopy { group, found, chunks: 0, span: Some(span.clone()) });
+        self.odd.count.store(all.len(), Ordering::Relaxed);
     }
 
     /// Stores a scrub's verdict on `node`'s replica, durably.
@@ -173,8 +203,8 @@ impl Disk {
         let (mut all, mut batch) = (self.odd.all.lock(), WriteBatch::new());
         let known = all.iter().position(|copy| copy.group == group && copy.is_pending());
         let found = known.map_or(found, |at| all[at].found);
-        let copy = OddCopy { group, found, chunks: 0, span: span.clone() };
-        copy.put(&mut batch);
+        let copy = OddCopy { group, found, chunks: 0, span: Some(span.clone()) };
+        copy.put(span, &mut batch);
         batch.put(Family::State, local::odd(group), node.get().to_be_bytes().to_vec());
         self.write_data(&batch, Durability::Synced)?;
         match known {
@@ -221,15 +251,15 @@ impl Disk {
         pending: &OddCopy,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Option<OddCopy>, StorageError> {
-        let bytes = self.bytes_in(&version::versions_in(&pending.span));
+        let span = pending.span.as_ref().expect("a pending copy has a span");
+        let bytes = self.bytes_in(&version::versions_in(span));
         let no_room = || StorageError::NoSpace { detail: format!("the rows take about {bytes} bytes") };
         let space = self.rooms.space();
         if space.total > 0 && bytes > space.free {
             return Err(no_room());
         }
         // Without the fence, so that the rest of a hole is kept too.
-        let (mut chunks, mut copy) =
-            (Chunks::of_versions(self.fence.unfenced(), &pending.span), pending.clone());
+        let (mut chunks, mut copy) = (Chunks::of_versions(self.fence.unfenced(), span), pending.clone());
         while let Some((rows, is_last)) = chunks.next()? {
             if is_stopped() {
                 return Ok(None);
@@ -245,7 +275,7 @@ impl Disk {
             );
             copy.chunks += 1;
             if is_last {
-                copy.put(&mut batch);
+                copy.put(span, &mut batch);
             }
             self.write_data(&batch, if is_last { Durability::Synced } else { Durability::Buffered })?;
         }

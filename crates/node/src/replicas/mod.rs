@@ -168,6 +168,7 @@ impl Replicas {
         replica.recover_archive(log.archive);
         if crate::odd_rows::is_marked(self.disk.reader(), group, self.node)? {
             replica.distrust_again();
+            self.disk.expect_odd_copy(group, &replica.descriptor().span, replica.last_commit());
         }
         Ok(Some(Arc::new(Cell::new(group, replica, applied))))
     }

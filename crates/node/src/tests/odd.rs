@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use futures::executor::block_on;
+use meridian_keys::local;
 use meridian_rpc::{CallError, ShardClient};
 use meridian_shard::{ReadMode, Request, Response, ShardError};
-use meridian_storage::{CrashPoint, Durability, Engine, Room, WriteBatch};
+use meridian_storage::{CrashPoint, Durability, Engine, Family, Room, WriteBatch};
 use meridian_types::Timestamp;
 
 use super::cluster::*;
@@ -100,4 +101,30 @@ fn an_operator_can_withdraw_a_verdict() {
     cluster.start(ODD);
     cluster.network.heal();
     assert_eq!((cluster.read_at(ODD, GROUP, at, "k"), cluster.node(ODD).odd_copies()), (text("few"), 0));
+}
+
+#[test]
+fn kept_rows_and_their_alert_outlast_the_loss_of_their_list() {
+    let (mut cluster, at) = differing();
+    let spoil = |cluster: &mut Cluster, harm: &dyn Fn(&mut WriteBatch, Bytes)| {
+        cluster.stop(ODD);
+        let (data, mut batch) = (&*cluster.engines[ODD].data, WriteBatch::new());
+        let copy = odd_rows::copies(data).unwrap().remove(0);
+        harm(&mut batch, local::odd_copy(copy.group, copy.found));
+        data.write(batch, Durability::Synced).unwrap();
+        cluster.start(ODD);
+        assert_eq!(cluster.node(ODD).odd_copies(), 1);
+    };
+    // The copy is still pending.
+    spoil(&mut cluster, &|batch, record| batch.delete(Family::Node, record));
+    cluster.network.heal();
+    assert_eq!(cluster.read_at(ODD, GROUP, at, "k"), text("many"));
+    assert_eq!(kept_values(&cluster), [text("few")]);
+
+    spoil(&mut cluster, &|batch, record| batch.put(Family::Node, record, b"nonsense".to_vec()));
+    assert_eq!(kept_values(&cluster), [text("few")]);
+    cluster.stop(ODD);
+    odd_rows::drop_copies(&*cluster.engines[ODD].data).unwrap();
+    cluster.start(ODD);
+    assert_eq!(cluster.node(ODD).odd_copies(), 0);
 }
