@@ -77,6 +77,13 @@ fn odd_ones(digests: &Digests) -> Vec<NodeId> {
     digests.iter().filter(|(_, digest)| !is_common(digest)).map(|(node, _)| *node).collect()
 }
 
+/// The replicas to rebuild. A verdict is stored, so there is none against all voters: it would stop the shard for good.
+fn verdict(members: &[(NodeId, MemberKind)], digests: &Digests) -> Vec<NodeId> {
+    let odd = odd_ones(digests);
+    let has_source = members.iter().any(|(node, kind)| *kind == MemberKind::Voter && !odd.contains(node));
+    if has_source { odd } else { Vec::new() }
+}
+
 impl Pass<'_> {
     async fn digest(&self, node: NodeId, kind: MemberKind, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
         // The target of a move is read-only while it receives its copy.
@@ -249,11 +256,7 @@ impl ClusterAdmin {
                 return Ok(());
             };
             *has_differed = true;
-            let mut odd = odd_ones(&digests);
-            // A verdict is stored, so one against all voters would stop the shard for good.
-            if shard.replicas.iter().all(|(node, kind)| *kind != MemberKind::Voter || odd.contains(node)) {
-                odd.clear();
-            }
+            let odd = verdict(&shard.replicas, &digests);
             let start = meridian_keys::Pretty(keys.start.as_bytes()).to_string();
             tracing::error!(group = group.get(), start, ?odd, "the replicas of a shard differ");
             (info.found, info.keys, info.odd) = (Some(pass.at), Some(keys), odd.clone());
@@ -364,6 +367,20 @@ mod tests {
         for undecided in [&[7, 8][..], &[7, 8, 9], &[7, 7, 8, 8], &[7, 7, 7]] {
             assert!(odd(undecided).is_empty(), "{undecided:?}");
         }
+    }
+
+    #[test]
+    fn read_only_replicas_do_not_outvote_all_voters() {
+        let nodes = [1, 2, 3].map(NodeId::new);
+        let digest = |checksum| Digest { checksum, rows: 1, bytes: 9, rest: None };
+        let digests: Digests = nodes.into_iter().zip([8, 7, 7].map(digest)).collect();
+        let odd = |second| {
+            let members: Vec<_> =
+                nodes.into_iter().zip([MemberKind::Voter, second, MemberKind::ReadOnly]).collect();
+            verdict(&members, &digests)
+        };
+        assert_eq!(odd(MemberKind::Voter), [nodes[0]]);
+        assert!(odd(MemberKind::ReadOnly).is_empty());
     }
 
     #[test]
