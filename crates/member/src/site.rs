@@ -10,13 +10,16 @@ use meridian_kv::Gateway;
 use meridian_kv_api::{Kv, KvError, ReadBound, ReadOnlyOptions};
 use meridian_schema::stored::{StoredRows, TextRow, public_spans, table_change};
 use meridian_site::{Describe, NamedSpan, SqlLayer};
+use meridian_tuning::tunable;
 use meridian_types::{KeyVersion, Timestamp};
 use serde_json::{Map, Value};
 
 use crate::records::kv_error;
 
-/// Catalogs that are kept while versions are described.
-const CATALOGS_MAX: usize = 32;
+tunable! {
+    /// Catalogs that are kept while versions are described.
+    const CATALOGS_MAX: usize = 32, small = 1;
+}
 
 /// The catalog as it is stored, whatever the site's role.
 pub(crate) struct StoredSql {
@@ -127,7 +130,7 @@ impl Describe for Describer {
         let moment = self.moments.range(..=version.at).next_back().or(self.moments.first());
         let moment = moment.copied().unwrap_or(version.at);
         if !self.catalogs.contains_key(&moment) {
-            if self.catalogs.len() >= CATALOGS_MAX {
+            if CATALOGS_MAX.is_reached_by(self.catalogs.len()) {
                 self.catalogs.pop_first();
             }
             let catalog = Arc::new(catalog_at(&self.gateway, moment.next()).await?);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meridian_rpc::peer::GroupClosed;
 use meridian_shard::{Input, Now, Replica, RequestId};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, NodeId};
 use parking_lot::{Condvar, Mutex};
 
@@ -32,11 +33,13 @@ const IDLE_LINKS_EVERY: u64 = 600;
 /// How many of these intervals may pass before the data engine is made durable and logs are truncated.
 const SYNC_EVERY: u64 = 100;
 
-/// Bytes of log after which that happens earlier.
-const SYNC_LOG_BYTES: usize = 64 << 20;
+tunable! {
+    /// Bytes of log after which that happens earlier.
+    const SYNC_LOG_BYTES: usize = 64 << 20, small = 32 << 10;
 
-/// Truncation in steps of so many slots: each leaves a range deletion in the log engine.
-const TRUNCATE_STEP: u64 = 500;
+    /// Truncation in steps of so many slots: each leaves a range deletion in the log engine.
+    pub(crate) const TRUNCATE_STEP: u64 = 500, small = 4;
+}
 
 /// How many of these intervals lie between two looks for versions that need not be kept any longer.
 const COLLECT_EVERY: u64 = 20;
@@ -44,8 +47,10 @@ const COLLECT_EVERY: u64 = 20;
 /// How many of these intervals lie between two looks for nodes that share no group any more.
 const PARTNERS_EVERY: u64 = 100;
 
-/// What has to look at all replicas does so less often for each so many of them.
-pub(crate) const REPLICAS_A_LOOK: usize = 1_000;
+tunable! {
+    /// What has to look at all replicas does so less often for each so many of them.
+    pub(crate) const REPLICAS_A_LOOK: usize = 1_000, small = 64;
+}
 
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
@@ -135,7 +140,8 @@ impl Inner {
             }
         }
         self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
-        let stretch = 1 + (self.replicas.cells().count() / REPLICAS_A_LOOK) as u64;
+        let replicas = self.replicas.cells().count();
+        let stretch = 1 + (replicas / REPLICAS_A_LOOK.piece_of(replicas)) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
@@ -160,11 +166,15 @@ impl Inner {
             self.upkeep.merge_small_files(self);
         }
         let written = self.counters.log_bytes.get();
-        let has_grown = written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES) as u64;
+        let has_grown =
+            written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES.get()) as u64;
+        if has_grown {
+            SYNC_LOG_BYTES.note_crossing();
+        }
         if (rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown)
             && self
                 .upkeep
-                .start(self, Job::Truncation, |upkeep, host| upkeep.truncate_logs(host, TRUNCATE_STEP))
+                .start(self, Job::Truncation, |upkeep, host| upkeep.truncate_logs(host, TRUNCATE_STEP.get()))
         {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;

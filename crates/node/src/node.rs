@@ -7,7 +7,8 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, TURNS_MAX, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
-use meridian_storage::{Durability, Engine, Space, StorageError, WriteBatch};
+use meridian_storage::{Durability, Engine, PAGE_ROWS_MIN, Space, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
 use tokio::sync::mpsc;
 
@@ -22,6 +23,14 @@ use crate::peers::traces::Traces;
 use crate::replicas::RecoveryHandler;
 use crate::replicas::cell::Cell;
 use crate::upkeep::garbage::Horizons;
+
+tunable! {
+    /// The default of [`NodeOptions::log_retain`].
+    pub(crate) const LOG_RETAIN: u64 = 4_096, small = 8;
+
+    /// The default of [`NodeOptions::window_reads_min`].
+    pub(crate) const WINDOW_READS_MIN: u64 = 2_000, eager = 0;
+}
 
 /// What a node is made of.
 pub struct NodeConfig {
@@ -82,15 +91,15 @@ impl NodeOptions {
 impl Default for NodeOptions {
     fn default() -> Self {
         NodeOptions {
-            log_retain: 4_096,
+            log_retain: LOG_RETAIN.get(),
             log_bytes: 256 << 20,
             archives_logs: true,
             backlog_bytes: 64 << 20,
             row_cache_bytes: 64 << 20,
             memory_bytes: 2 << 30,
-            page_rows_min: 64,
+            page_rows_min: PAGE_ROWS_MIN.get(),
             stalled_rounds: 100,
-            window_reads_min: 2_000,
+            window_reads_min: WINDOW_READS_MIN.get(),
             turns: 1,
         }
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use meridian_rpc::Tie;
 use meridian_rpc::peer::{Lane, PeerMessage};
 use meridian_shard::{ReadMode, ReadOp, Request, Response, ShardError};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -33,8 +34,10 @@ const WAITING_MAX: usize = 512;
 /// The first of the queues for statements of low priority.
 const LOW: usize = 2;
 
-/// An untied scan for fewer rows is not worth a change of thread.
-const LONG_ROWS: usize = 1_024;
+tunable! {
+    /// An untied scan for fewer rows is not worth a change of thread.
+    const LONG_ROWS: usize = 1_024, eager = 2;
+}
 
 /// A second request waits for the round trip to its twin, within these bounds.
 const DELAY_MIN: Duration = Duration::from_millis(1);
@@ -165,7 +168,8 @@ impl Scans {
 /// True for a call that would hold up the thread which all streams share.
 pub(crate) fn is_long(call: u64, request: &Request) -> bool {
     let Request::Read { mode: ReadMode::At(_) | ReadMode::Past { .. }, ops } = request else { return false };
-    Lane::of_call(call) == Lane::STREAM && matches!(ops[..], [ReadOp::Scan { limit_rows: LONG_ROWS.., .. }])
+    Lane::of_call(call) == Lane::STREAM
+        && matches!(ops[..], [ReadOp::Scan { limit_rows, .. }] if LONG_ROWS.is_reached_by(limit_rows))
 }
 
 impl Scans {

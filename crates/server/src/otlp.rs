@@ -11,14 +11,17 @@ use hyper::client::conn::http1;
 use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
 use meridian_trace::{Span, Value};
+use meridian_tuning::tunable;
 use serde_json::json;
 use tokio::net::TcpStream;
 
 const SEND_EVERY: Duration = Duration::from_millis(500);
 /// Spans of a request that takes longer are dropped.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Spans of one request: some megabytes at most, which collectors take by default.
-const BATCH_SPANS: usize = 512;
+tunable! {
+    /// Spans of one request: some megabytes at most, which collectors take by default.
+    const BATCH_SPANS: usize = 512, small = 8;
+}
 const PATH: &str = "/v1/traces";
 /// OTLP's `STATUS_CODE_ERROR`.
 const FAILED: u8 = 2;
@@ -69,7 +72,7 @@ async fn export(collector: Collector) {
             continue;
         }
         let mut loss = (dropped > 0).then(|| "they come faster than the collector takes them".to_owned());
-        for batch in spans.chunks(BATCH_SPANS) {
+        for batch in spans.chunks(BATCH_SPANS.piece_of(spans.len())) {
             let sent = tokio::time::timeout(ANSWER_WITHIN, send(&collector, encode(batch))).await;
             if let Err(error) = sent.unwrap_or_else(|late| Err(late.into())) {
                 loss = Some(error.to_string());

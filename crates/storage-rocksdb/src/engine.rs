@@ -474,6 +474,7 @@ impl Engine for RocksEngine {
             self.mender.hear_compactions();
         }
         self.reach.note_manifest();
+        crate::options::note_crossings(&self.db, &self.cache);
         self.probe.run().map_err(io_error)
     }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use meridian_keys::version;
 use meridian_storage::Family;
+use meridian_tuning::{Variant, tunable};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor, DB,
     DBCompressionType, DBRecoveryMode, Env, LogLevel, SliceTransform,
 };
 
@@ -24,6 +25,46 @@ const SMALL_PART: u64 = 128;
 /// More than memtables have there.
 const SMALL_MEMTABLE: usize = 65 * MIB;
 
+tunable! {
+    /// A bound on the block cache, beside its share of the memory.
+    const CACHE_BYTES_MAX: usize = usize::MAX, small = 256 << 10;
+
+    /// A bound on the memtables of rows and state. RocksDB has none below 64 KiB.
+    const MEMTABLE_BYTES_MAX: usize = usize::MAX, small = 64 << 10;
+
+    /// The same for the log, whose writes must not wait for flushes.
+    const LOG_MEMTABLE_BYTES_MAX: usize = usize::MAX, small = 256 << 10;
+
+    /// Bytes of a file of rows in the first level below zero. That level holds four.
+    const FILE_BYTES: usize = 4 * MIB, small = 4 << 10;
+
+    /// So many files of rows in level zero start a compaction. The usual number is RocksDB's.
+    const LEVEL_ZERO_FILES: i32 = 4, small = 2;
+}
+
+/// Counts the sizes that RocksDB has crossed, by its files: it compares with them out of our sight.
+pub(crate) fn note_crossings(db: &DB, cache: &SharedCache) {
+    if !Variant::Small.is_on() {
+        return;
+    }
+    // The cache evicts before it is quite full.
+    CACHE_BYTES_MAX.is_reached_by(2 * cache.used_bytes());
+    for file in db.live_files().unwrap_or_default() {
+        if file.column_family_name == Family::Log.name() {
+            LOG_MEMTABLE_BYTES_MAX.note_crossing();
+        } else if file.column_family_name == Family::Data.name() {
+            for block in [DATA_BLOCK_BYTES, SORTED_BLOCK_BYTES, METADATA_BLOCK_BYTES] {
+                block.is_exceeded_by(file.size / 8);
+            }
+            if file.level == 0 {
+                MEMTABLE_BYTES_MAX.note_crossing();
+            } else if FILE_BYTES.is_reached_by(file.size) {
+                LEVEL_ZERO_FILES.note_crossing();
+            }
+        }
+    }
+}
+
 /// The block cache that a node's engines share.
 #[derive(Clone)]
 pub struct SharedCache(pub(crate) Cache);
@@ -32,7 +73,7 @@ impl SharedCache {
     /// A cache of this many bytes of uncompressed blocks, filters and indexes.
     pub fn new(bytes: usize) -> Self {
         // Without locks, unlike the LRU cache; the charge of an entry is found out by itself.
-        SharedCache(Cache::new_hyper_clock_cache(bytes, 0))
+        SharedCache(Cache::new_hyper_clock_cache(bytes.min(CACHE_BYTES_MAX.get()), 0))
     }
 
     /// Bytes in use.
@@ -41,14 +82,16 @@ impl SharedCache {
     }
 }
 
-/// Bytes of a block of rows, before they are packed.
-const DATA_BLOCK_BYTES: usize = 8 << 10;
-/// The same in sorted files. They pass through the logs of all replicas, and larger blocks pack better. But a read of one
-/// cold row copies, checks and unpacks its whole block.
-const SORTED_BLOCK_BYTES: usize = 16 << 10;
+tunable! {
+    /// Bytes of a block of rows, before they are packed.
+    const DATA_BLOCK_BYTES: usize = 8 << 10, small = 256;
+    /// The same in sorted files. They pass through the logs of all replicas, and larger blocks pack better. But a read
+    /// of one cold row copies, checks and unpacks its whole block.
+    const SORTED_BLOCK_BYTES: usize = 16 << 10, small = 256;
 
-/// Bytes of a partition of a filter or an index.
-const METADATA_BLOCK_BYTES: usize = 4 << 10;
+    /// Bytes of a partition of a filter or an index.
+    const METADATA_BLOCK_BYTES: usize = 4 << 10, small = 128;
+}
 
 /// LZ4's acceleration above the last level, where blocks are soon rewritten. It passes quickly over bytes that do not
 /// compress, such as UUIDs and digests.
@@ -216,12 +259,12 @@ impl Options {
     }
 
     pub(crate) fn family(&self, family: Family) -> rocksdb::Options {
-        self.family_in_blocks(family, DATA_BLOCK_BYTES)
+        self.family_in_blocks(family, DATA_BLOCK_BYTES.get())
     }
 
     /// For sorted files with rows of the Data family.
     pub(crate) fn sorted_files(&self) -> Result<rocksdb::Options, rocksdb::Error> {
-        let mut options = self.family_in_blocks(Family::Data, SORTED_BLOCK_BYTES);
+        let mut options = self.family_in_blocks(Family::Data, SORTED_BLOCK_BYTES.get());
         options.set_env(&self.env()?);
         Ok(options)
     }
@@ -240,7 +283,9 @@ impl Options {
         match family {
             Family::Log => {
                 table.set_block_size(16 << 10);
-                options.set_write_buffer_size(self.memtable(self.state_memtable_bytes / 2));
+                options.set_write_buffer_size(
+                    self.memtable(self.state_memtable_bytes / 2).min(LOG_MEMTABLE_BYTES_MAX.get()),
+                );
                 options.set_max_write_buffer_number(6);
                 options.set_min_write_buffer_number_to_merge(2);
                 options.set_target_file_size_base(32 * MIB as u64);
@@ -258,7 +303,9 @@ impl Options {
             }
             Family::State | Family::Staged | Family::Node => {
                 table.set_bloom_filter(10.0, false);
-                options.set_write_buffer_size(self.memtable(self.state_memtable_bytes));
+                options.set_write_buffer_size(
+                    self.memtable(self.state_memtable_bytes).min(MEMTABLE_BYTES_MAX.get()),
+                );
                 options.set_max_write_buffer_number(4);
                 if family == Family::Node {
                     tune_for_snapshots(&mut options);
@@ -285,13 +332,14 @@ impl Options {
         crate::newest::record(options);
         options.set_prefix_extractor(row_prefix_extractor());
         options.set_memtable_prefix_bloom_ratio(0.05);
-        options.set_write_buffer_size(self.memtable(self.data_memtable_bytes));
+        options.set_write_buffer_size(self.memtable(self.data_memtable_bytes).min(MEMTABLE_BYTES_MAX.get()));
         options.set_max_write_buffer_number(4);
         // Rows of all tables are written all the time, so that a compaction from level 0 rewrites the whole next level: it is
         // better small. So are files, of which a compaction further down takes as few as it must, and which take the disk the
         // longer to delete the larger they are.
-        options.set_max_bytes_for_level_base(16 * MIB as u64);
-        options.set_target_file_size_base(4 * MIB as u64);
+        options.set_max_bytes_for_level_base(4 * FILE_BYTES.get() as u64);
+        options.set_target_file_size_base(FILE_BYTES.get() as u64);
+        options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES.get());
         options.set_target_file_size_multiplier(2);
 
         options.set_bottommost_compression_type(DBCompressionType::Lz4);
@@ -318,7 +366,7 @@ impl Options {
 fn partition_metadata(table: &mut BlockBasedOptions) {
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
-    table.set_metadata_block_size(METADATA_BLOCK_BYTES);
+    table.set_metadata_block_size(METADATA_BLOCK_BYTES.get());
     table.set_top_level_index_pinning_tier(BlockBasedTablePinningTier::All);
     table.set_partition_pinning_tier(BlockBasedTablePinningTier::None);
 }

@@ -5,19 +5,22 @@
 //! side by side.
 
 use meridian_storage::Family;
+use meridian_tuning::tunable;
 use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, LiveFile};
 
 /// RocksDB has seven.
 const LAST_LEVEL: i32 = 6;
 
-/// A file is small below this part of its level, and below this size: compactions of the last level make larger ones, so what was
-/// merged is not merged again.
-const SMALL_PART: usize = 1_024;
-const SMALL_BYTES_MAX: usize = 8 << 20;
+tunable! {
+    /// A file is small below this part of its level, and below this size: compactions of the last level make larger
+    /// ones, so what was merged is not merged again.
+    const SMALL_PART: usize = 1_024, small = 2;
+    const SMALL_BYTES_MAX: usize = 8 << 20, small = 4 << 10;
 
-/// Files that are merged at a time. The most take some seconds, which a node that stops has to wait for.
-const RUN_MIN: usize = 32;
-const RUN_MAX: usize = 128;
+    /// Files that are merged at a time. The most take some seconds, which a node that stops has to wait for.
+    const RUN_MIN: usize = 32, small = 2;
+    const RUN_MAX: usize = 128, small = 4;
+}
 
 /// Merges one run of small files, if there is one.
 pub(crate) fn merge(db: &DB, data: &ColumnFamily) {
@@ -33,9 +36,12 @@ pub(crate) fn merge(db: &DB, data: &ColumnFamily) {
 
 /// The neighbours that are to be merged next.
 fn run_of_small<F>(files: &[F], size: impl Fn(&F) -> usize) -> Option<&[F]> {
-    let small = (files.iter().map(&size).sum::<usize>() / SMALL_PART).min(SMALL_BYTES_MAX);
+    let small = SMALL_BYTES_MAX.cap(files.iter().map(&size).sum::<usize>() / SMALL_PART.get());
     let longest = files.split(|file| size(file) >= small).max_by_key(|run| run.len())?;
-    (longest.len() >= RUN_MIN).then(|| &longest[..longest.len().min(RUN_MAX)])
+    if !longest.is_empty() {
+        SMALL_PART.note_crossing();
+    }
+    RUN_MIN.is_reached_by(longest.len()).then(|| &longest[..RUN_MAX.cap(longest.len())])
 }
 
 #[cfg(test)]
@@ -51,7 +57,7 @@ mod tests {
     #[test]
     fn small_files_are_merged_where_they_are_many_and_side_by_side() {
         assert_eq!(merged(&[(1_000, 1)]), [], "few in all");
-        assert_eq!(merged(&[(2_000, 1)]), [1; RUN_MAX]);
+        assert_eq!(merged(&[(2_000, 1)]), [1; RUN_MAX.usual()]);
         assert_eq!(merged(&[(40, 1), (500, 32), (50, 4)]), [4; 50]);
         assert_eq!(merged(&[(20, 1), (500, 32), (20, 1)]), [], "they lie apart");
         assert_eq!(merged(&[(50_000, 16)]), [], "compactions make no larger ones");

@@ -14,13 +14,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{ByMember, FamilyMember, Key, ReadMostly, Span, Timestamp};
 
 /// Memory of an entry besides its key.
 const ENTRY_BYTES: usize = 64;
 
-/// A survey whose span gets more writes than this is discarded.
-const CONCURRENT_WRITES_MAX: usize = 256;
+tunable! {
+    /// A survey whose span gets more writes than this is discarded.
+    const CONCURRENT_WRITES_MAX: usize = 256, small = 1;
+
+    /// A bound on the memory of the gaps, beside the limit that their owner sets.
+    const BYTES_MAX: usize = usize::MAX, small = 8 << 10;
+}
+
+shortcut! {
+    /// Runs of deleted rows are recorded, so that scans skip them.
+    const GAPS;
+}
 
 #[derive(Clone, Debug)]
 struct Gap {
@@ -104,7 +115,7 @@ impl State {
             if watch.covers(row, owner) {
                 watch.written.push(Key::copy_from(row));
             }
-            watch.written.len() <= CONCURRENT_WRITES_MAX
+            !CONCURRENT_WRITES_MAX.is_exceeded_by(watch.written.len())
         });
         let members = owner.into_iter().flat_map(|owner| [Some(owner), Some(owner.with_all_indexes())]);
         for member in members.chain([None]) {
@@ -117,6 +128,7 @@ impl State {
     /// Halves the largest share of some memory, until all shares together fit.
     fn shrink(&mut self, bytes_max: usize, bytes: fn(&Known) -> usize, halve: fn(&mut Known)) {
         while self.known.values().map(bytes).sum::<usize>() > bytes_max {
+            BYTES_MAX.note_crossing();
             halve(self.known.values_mut().max_by_key(|known| bytes(known)).expect("there is a plain share"));
         }
     }
@@ -255,6 +267,7 @@ pub struct Survey<'a> {
 impl Gaps {
     /// Keeps gaps of at least `rows_min` rows, in about `bytes_max` of memory.
     pub fn new(bytes_max: usize, rows_min: usize) -> Self {
+        let bytes_max = bytes_max.min(BYTES_MAX.get());
         Gaps { state: ReadMostly::default(), is_in_use: AtomicBool::new(false), rows_min, bytes_max }
     }
 
@@ -364,7 +377,7 @@ impl Survey<'_> {
         let mut state = self.gaps.state.write();
         let Some(watch) = state.watches.remove(&self.watch) else { return };
         let known = state.known.entry(watch.member);
-        for run in runs.into_iter().filter(|run| run.start < run.end) {
+        for run in runs.into_iter().filter(|run| run.start < run.end && GAPS.is_allowed()) {
             known.add(run, self.gaps.rows_min);
         }
         for row in &watch.written {

@@ -47,7 +47,7 @@ pub use holes::{Hole, Holes, MarkHole, Scope, Verified};
 pub use kept_page::{KeptPage, Since};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
 pub use narrowed::Narrowed;
-pub use pages::{Filling, PageCache};
+pub use pages::{Filling, PAGE_ROWS_MIN, PageCache};
 pub use recall::{Recall, Ticket};
 pub use space::{Room, Space};
 

@@ -22,23 +22,39 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{ByMember, FamilyMember, HeldBytes, Key, ReadMostly, Span, SpanSet, limits};
 use parking_lot::Mutex;
 
 use crate::KeptPage;
 
-/// Scans that stop and go on leave small pages between others. A page that is read anew takes their place.
-const SMALL_ROWS: usize = limits::SCAN_PAGE_ROWS / 4;
+tunable! {
+    /// Scans that stop and go on leave small pages between others. A page that is read anew takes their place.
+    const SMALL_ROWS: usize = limits::SCAN_PAGE_ROWS / 4, small = 2;
 
-/// Spans that are remembered as scanned once.
-const SCANNED_MAX: usize = 4_096;
+    /// Spans that are remembered as scanned once.
+    const SCANNED_MAX: usize = 4_096, small = 8;
+}
 
 /// A page gives way to a new one when scans have read so many times what the cache holds, and not this page. Were the
 /// oldest one to go at once, a table that is a little larger than the cache would never be found in it.
 const IDLE_ROUNDS: u64 = 8;
 
-/// Rows that a filling notes. At a further write it gives up the rest of its span.
-const RACED_MAX: usize = 256;
+tunable! {
+    /// Rows that a filling notes. At a further write it gives up the rest of its span.
+    const RACED_MAX: usize = 256, small = 1;
+
+    /// The usual least number of rows of a page that is kept, and of a gap.
+    pub const PAGE_ROWS_MIN: usize = 64, eager = 1;
+
+    /// A bound on the cache, beside the limit that its owner sets.
+    const BYTES_MAX: usize = usize::MAX, small = 32 << 10;
+}
+
+shortcut! {
+    /// Scans keep their pages.
+    const KEPT_PAGES;
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -201,7 +217,7 @@ impl PageCache {
 
     /// The most bytes that it may take.
     pub fn bytes_max(&self) -> usize {
-        self.bytes_max.load(Ordering::Relaxed)
+        self.bytes_max.load(Ordering::Relaxed).min(BYTES_MAX.get())
     }
 
     /// Has another limit from now on.
@@ -263,7 +279,7 @@ impl PageCache {
     /// A span was scanned: the next time its rows are kept.
     pub fn note_scanned(&self, member: Option<FamilyMember>, versions: Span) {
         let mut state = self.state.write();
-        if state.scanned.values().map(SpanSet::len).sum::<usize>() >= SCANNED_MAX {
+        if SCANNED_MAX.is_reached_by(state.scanned.values().map(SpanSet::len).sum()) {
             state.scanned = ByMember::default();
         }
         state.scanned.entry(member).insert(versions);
@@ -276,7 +292,7 @@ impl PageCache {
 
     /// To be called before a scan that wants to keep its page looks at the engine. `None` while the cache is off.
     pub fn begin(&self, member: Option<FamilyMember>, versions: &Span) -> Option<Filling<'_>> {
-        if self.bytes_max() == 0 {
+        if self.bytes_max() == 0 || !KEPT_PAGES.is_allowed() {
             return None;
         }
         self.is_in_use.store(true, Ordering::SeqCst);
@@ -287,7 +303,7 @@ impl PageCache {
         state.pending.push(Pending { number, member, raced });
         let own = state.pages.get(member).into_iter();
         let mut later = own.flat_map(|own| own.after(versions.start.as_bytes())).take(2);
-        let next = later.find(|entry| entry.page.rows.len() >= SMALL_ROWS);
+        let next = later.find(|entry| SMALL_ROWS.is_reached_by(entry.page.rows.len()));
         Some(Filling { cache: self, number, next: next.map(|entry| Arc::clone(&entry.page)) })
     }
 
@@ -366,10 +382,10 @@ impl PageCache {
 
 impl Raced {
     fn note(&mut self, key: &[u8], row: &[u8]) {
-        if self.rows.len() < RACED_MAX {
-            self.rows.push(Key::copy_from(row));
-        } else {
+        if RACED_MAX.is_reached_by(self.rows.len()) {
             self.known.end = Some(Key::copy_from(key));
+        } else {
+            self.rows.push(Key::copy_from(row));
         }
     }
 }
@@ -381,6 +397,7 @@ impl Filling<'_> {
         // As much again for its columns.
         let bytes = 2 * bytes;
         if cache.is_above(bytes) {
+            BYTES_MAX.note_crossing();
             let mut state = cache.state.write();
             let count: usize = state.pages.values().map(|pages| pages.0.len()).sum();
             let idle = cache.tick.load(Ordering::Relaxed).saturating_sub(IDLE_ROUNDS * count as u64);
@@ -404,6 +421,7 @@ impl Filling<'_> {
             .for_each(|row| page.mark(row));
         let is_kept = raced.known.contains_span(&page.versions) && !page.is_worn();
         if is_kept {
+            PAGE_ROWS_MIN.note_crossing();
             let own = state.pages.entry(page.span.member());
             own.remove(&page.versions);
             let used = AtomicU64::new(self.cache.tick.load(Ordering::Relaxed));
@@ -476,7 +494,7 @@ mod tests {
         scan(&cache, 0, || cache.forget(&Span::ALL));
         scan(&cache, 1, || write(&cache, &[&[1, 1]]));
         scan(&cache, 2, || write(&cache, &[&[1, 2], &[3]]));
-        scan(&cache, 3, || write(&cache, &[&[3, 1][..]; RACED_MAX + 1]));
+        scan(&cache, 3, || write(&cache, &[&[3, 1][..]; RACED_MAX.usual() + 1]));
         let are_current =
             [0, 1, 2, 3].map(|page| cache.find(None, &[page]).map(|page| page.is_current(&(0..1))));
         assert_eq!(are_current, [None, Some(false), Some(true), None]);

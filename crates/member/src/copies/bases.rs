@@ -8,14 +8,17 @@ use meridian_keys::{DescriptorId, IndexId, SystemKey, TableId, index_span, syste
 use meridian_kv_api::{CopyHost, CopySet, Kv, KvError, Locking};
 use meridian_node::Horizons;
 use meridian_rpc::CopyMessage;
+use meridian_tuning::tunable;
 use meridian_types::{Span, SpanSet, Timestamp};
 use tokio::time::Instant;
 
 use super::Copies;
 use crate::records::kv_error;
 
-/// Versions of the catalog whose layouts are remembered.
-const LAYOUTS_MAX: usize = 8;
+tunable! {
+    /// Versions of the catalog whose layouts are remembered.
+    const LAYOUTS_MAX: usize = 8, small = 1;
+}
 
 /// The available tables of a database.
 pub(super) struct Tables {
@@ -63,7 +66,8 @@ impl Copies {
         };
         let mut layouts = self.layouts.lock();
         layouts.0.push_front((stored, layout.clone()));
-        layouts.0.truncate(LAYOUTS_MAX);
+        let kept = LAYOUTS_MAX.cap(layouts.0.len());
+        layouts.0.truncate(kept);
         Ok((layout, stored))
     }
 

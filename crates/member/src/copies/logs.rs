@@ -8,13 +8,16 @@ use meridian_keys::local;
 use meridian_kv_api::{CopyHost, KvError, LogRecord};
 use meridian_rpc::{CopyMessage, ShardClient};
 use meridian_storage::{Engine, Family, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Copies, unavailable};
 
-const PAGE_BYTES: usize = 1 << 20;
+tunable! {
+    const PAGE_BYTES: usize = 1 << 20, small = 64;
+}
 const ATTEMPTS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -96,7 +99,9 @@ impl Copies {
         }
         // Even an empty batch waits for the records that are queued before it.
         self.store.write_log(batch).await.map_err(unavailable)?;
-        self.store.read_log(after, PAGE_BYTES).map_err(unavailable)
+        let page = self.store.read_log(after, PAGE_BYTES.get()).map_err(unavailable)?;
+        PAGE_BYTES.is_reached_by(page.iter().map(|(key, record)| key.len() + record.len()).sum());
+        Ok(page)
     }
 
     async fn page(&self, node: NodeId, after: &Bytes, erase: bool) -> Result<Page, KvError> {

@@ -20,6 +20,7 @@ use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Placing, ROOT_GROUP, Residen
 use meridian_kv_api::{Kv, KvError};
 use meridian_node::Node;
 use meridian_session::ClusterSettings;
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, ReadMostly, Span};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -35,8 +36,10 @@ use crate::policy::{self, Policies};
 /// How often a node looks at the pieces that it has not admitted, so that few first writes have to.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The pieces that it looks at, or places, at a time.
-const LOOKS_MAX: usize = 32;
+tunable! {
+    /// The pieces that it looks at, or places, at a time.
+    const LOOKS_MAX: usize = 32, small = 4;
+}
 
 /// The node that has made a piece places it. The placer's node steps in after so long.
 const LEFT_TO_MAKER: Duration = Duration::from_secs(3);
@@ -213,8 +216,8 @@ impl Storage {
             let places = self.means.settings.places_replicas() && self.means.node.leads(ROOT_GROUP);
             let known = self.known();
             let waiting = known.stored.above(from.as_bytes()).iter().filter(|piece| !piece.is_admitted());
-            let batch: Vec<Arc<Piece>> = waiting.take(LOOKS_MAX).cloned().collect();
-            let last = batch.last().filter(|_| batch.len() == LOOKS_MAX);
+            let batch: Vec<Arc<Piece>> = waiting.take(LOOKS_MAX.get()).cloned().collect();
+            let last = batch.last().filter(|_| LOOKS_MAX.is_reached_by(batch.len()));
             from = last.and_then(|piece| piece.span.end.clone()).unwrap_or(Key::MIN);
             let mut looks = JoinSet::new();
             for piece in batch {

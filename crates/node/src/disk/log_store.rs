@@ -17,13 +17,16 @@ use meridian_paxos::{
     Archive, Command, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Persist, Recall,
 };
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Ballot, Duration, GroupId, NodeId, Slot, Span, Timestamp};
 
 /// Version of the encoding.
 const FORMAT: u8 = 1;
 
-/// Archived entries of about this size go into one message.
-const RECALL_BYTES: usize = 1 << 20;
+tunable! {
+    /// Archived entries of about this size go into one message.
+    const RECALL_BYTES: usize = 1 << 20, small = 256;
+}
 
 const NOOP: u8 = 0;
 const NORMAL: u8 = 1;
@@ -261,7 +264,10 @@ pub(crate) fn recall(
     recall: Recall,
 ) -> Result<Vec<LogEntry>, StorageError> {
     let span = local::log_entries(group, recall.from_slot, Some(recall.through.next()));
-    let entries = entries(engine, &span, RECALL_BYTES)?;
+    let entries = entries(engine, &span, RECALL_BYTES.get())?;
+    if entries.last().is_some_and(|last| last.slot < recall.through) {
+        RECALL_BYTES.note_crossing();
+    }
     // Dropping the files of deleted entries can uncover older ones, so this check comes after the read.
     let is_kept = deleted(engine, group)? < recall.from_slot
         && entries.iter().zip(recall.from_slot.get()..).all(|(entry, slot)| entry.slot.get() == slot);

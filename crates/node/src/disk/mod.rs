@@ -30,6 +30,7 @@ use meridian_storage::{
     Cached, Durability, Engine, Era, Erasures, Family, Gaps, Hole, Mutation, NextRow, PageCache, Reader,
     Scope, Space, StorageError, Verified, WriteBatch,
 };
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, Slot, Span, Timestamp};
 
 use self::damage::Fenced;
@@ -47,8 +48,10 @@ use crate::{Counters, NodeClock, NodeOptions};
 /// The most memory for spans of deleted rows.
 const GAP_BYTES_MAX: usize = 16 << 20;
 
-/// A larger batch for the data engine takes milliseconds on a good disk.
-pub(crate) const SMALL_BYTES: usize = 256 << 10;
+tunable! {
+    /// A larger batch for the data engine takes milliseconds on a good disk.
+    pub(crate) const SMALL_BYTES: usize = 256 << 10, small = 512;
+}
 
 /// The log engine and the data engine of a node, with the state of their devices.
 pub(crate) struct Disk {
@@ -247,7 +250,7 @@ impl Disk {
 
     pub(crate) fn write_data(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
         let is_small =
-            batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
+            batch.bytes() <= SMALL_BYTES.get() && !batch.moves_files() && durability == Durability::Buffered;
         let _timed = self.enter(if is_small { Operation::Apply } else { Operation::LargeWrite });
         self.erasures.note(batch, || {
             if batch.moves_files() {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use meridian_shard::{Fetch, Input, Response, Serve, ShardError, Sifted, UnfitReason};
 use meridian_storage::StorageError;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
@@ -27,14 +28,21 @@ use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Waiter};
 
-/// The most threads that one read or fetch takes. Half of the pool stays free for others.
-const PARTS_MAX: usize = 32;
+tunable! {
+    /// The most threads that one read or fetch takes. Half of the pool stays free for others.
+    const PARTS_MAX: usize = 32, small = 2;
+}
 
 /// Parts of reads that may wait for a thread. Further reads are refused as overload.
 const QUEUED_MAX: usize = 16_384;
 
 /// The pause before a fetch is repeated that has found no file descriptor to spare.
 const FILES_PAUSE: Duration = Duration::from_millis(10);
+
+shortcut! {
+    /// A read that has missed keeps the answers which memory has, and asks the disk only for the rest.
+    const SIFTING;
+}
 
 /// A read that a replica has admitted.
 #[derive(Debug)]
@@ -114,7 +122,7 @@ impl Readers {
             self.counters.cold_reads_refused.add(1);
             return host.deliver(waiter, Err(ShardError::Overloaded));
         }
-        let (sifted, rest) = read.serve.sift(&self.disk.cached()).unzip();
+        let (sifted, rest) = read.serve.sift(&self.disk.cached()).filter(|_| SIFTING.is_allowed()).unzip();
         if let Some(rest) = rest {
             read.serve = rest;
         }
@@ -130,7 +138,7 @@ impl Readers {
             return host.deliver(waiter, self.check(host, cell, &read, sifted.complete(nothing)));
         }
         self.counters.cold_reads.add(1);
-        let parts = read.serve.divide(PARTS_MAX);
+        let parts = read.serve.divide(PARTS_MAX.piece_of(read.serve.ops.len()));
         let number = {
             let mut cold = self.cold.lock();
             // Asked under the lock, so that no read is added after `stop`.
@@ -209,7 +217,7 @@ impl Readers {
     /// Runs the fetch of a step, and then steps the replica with its result.
     pub(crate) fn fetch(&self, host: &dyn Host, cell: &Arc<Cell>, fetch: Fetch) {
         self.counters.fetches.add(1);
-        let parts = fetch.divide(PARTS_MAX);
+        let parts = fetch.divide(PARTS_MAX.get());
         let left = Arc::new(AtomicUsize::new(parts.len()));
         for part in parts {
             let (cell, left) = (cell.clone(), left.clone());

@@ -21,6 +21,7 @@ use std::time::Duration;
 use meridian_keys::{change_log, is_system_key};
 use meridian_shard::{Request, Rewrite, Write};
 use meridian_storage::{Family, Mutation, Room, Space, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::Mutex;
 
@@ -31,8 +32,10 @@ const RETRY: Duration = Duration::from_millis(100);
 const LOOK_EVERY_BYTES: u64 = 16 << 20;
 const LOOK_EVERY_PART: u64 = 128;
 
-/// Spans whose deleted rows are remembered one by one. Beyond it the last one grows.
-const DELETED_SPANS_MAX: usize = 64;
+tunable! {
+    /// Spans whose deleted rows are remembered one by one. Beyond it the last one grows.
+    const DELETED_SPANS_MAX: usize = 64, small = 2;
+}
 
 /// Logs keep at most one part in so many of the disk. Their compactions need as much again, which the reserve must hold.
 const LOG_PART: u64 = 32;
@@ -203,7 +206,7 @@ impl Rooms {
         if deleted.iter().any(|known| known.contains_span(span)) {
             return;
         }
-        if deleted.len() < DELETED_SPANS_MAX {
+        if !DELETED_SPANS_MAX.is_reached_by(deleted.len()) {
             return deleted.push(span.clone());
         }
         let last = deleted.last_mut().expect("the list is full");
@@ -288,8 +291,8 @@ mod tests {
         assert_eq!(rooms.take_deleted(), [span(1, 9)]);
         (0..70).for_each(|i| rooms.note_deleted(&span(3 * i, 3 * i + 2)));
         let found = rooms.take_deleted();
-        assert_eq!(found.len(), DELETED_SPANS_MAX);
-        assert_eq!(found[DELETED_SPANS_MAX - 1], span(189, 209), "the last one covers the rest");
+        assert_eq!(found.len(), DELETED_SPANS_MAX.get());
+        assert_eq!(found[DELETED_SPANS_MAX.get() - 1], span(189, 209), "the last one covers the rest");
         assert!(rooms.take_deleted().is_empty());
     }
 }

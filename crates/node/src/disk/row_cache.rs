@@ -34,20 +34,33 @@ use meridian_storage::{
     Cursor, Durability, Engine, Family, Gaps, Mutation, NextRow, PageCache, Reader, Recall, Space,
     StorageError, Ticket, WriteBatch,
 };
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
 
 /// Number of independently locked partitions.
 const STRIPES: usize = 64;
 
-/// Larger rows are not cached: reading them costs more than finding them.
-const STORED_BYTES_MAX: usize = 4 << 10;
+tunable! {
+    /// Larger rows are not cached: reading them costs more than finding them.
+    const STORED_BYTES_MAX: usize = 4 << 10, small = 128;
+}
 
 /// Overhead per entry: the hash table slot and two allocations.
 const ENTRY_BYTES: usize = 96;
 
-/// Dropped spans that a stripe remembers apart. Older ones are merged.
-const DROPPED_MAX: usize = 32;
+tunable! {
+    /// Dropped spans that a stripe remembers apart. Older ones are merged.
+    const DROPPED_MAX: usize = 32, small = 2;
+
+    /// A bound on half a stripe, beside the cache's share of the memory.
+    const HALF_BYTES_MAX: usize = usize::MAX, small = 256;
+}
+
+shortcut! {
+    /// Rows that were read are cached.
+    const HOT_ROWS;
+}
 
 /// A row's newest version.
 struct Entry {
@@ -64,7 +77,7 @@ struct Dropped(VecDeque<(u64, Span)>);
 impl Dropped {
     fn push(&mut self, ticket: u64, versions: Span) {
         self.0.push_back((ticket, versions));
-        if self.0.len() > DROPPED_MAX
+        if DROPPED_MAX.is_exceeded_by(self.0.len())
             && let (Some((_, first)), Some((_, second))) = (self.0.pop_front(), self.0.front_mut())
         {
             second.start = first.start.min(second.start.clone());
@@ -140,6 +153,7 @@ impl Stripe {
         if self.young_bytes <= half {
             return Rows::new();
         }
+        HALF_BYTES_MAX.note_crossing();
         self.old_bytes = std::mem::take(&mut self.young_bytes);
         std::mem::replace(&mut self.old, std::mem::take(&mut self.young))
     }
@@ -174,7 +188,7 @@ impl RowCache {
     /// Caches up to `bytes` of rows. From now on all writes that change a read of `engine` must go through the cache.
     pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache, gaps: Gaps) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
-        RowCache { engine, stripes, half: bytes / STRIPES / 2, pages, gaps }
+        RowCache { engine, stripes, half: HALF_BYTES_MAX.get().min(bytes / STRIPES / 2), pages, gaps }
     }
 
     /// The memory of the cached rows, roughly.
@@ -259,7 +273,7 @@ impl RowCache {
         let mut stripe = self.stripe(row).lock();
         stripe.ticket += 1;
         match stored {
-            Some(stored) if stored.len() <= STORED_BYTES_MAX => {
+            Some(stored) if stored.len() <= STORED_BYTES_MAX.get() => {
                 let evicted = stripe.update(row, at, stored, self.half);
                 drop(stripe);
                 drop(evicted);
@@ -310,7 +324,7 @@ impl Reader for RowCache {
     }
 
     fn remember(&self, ticket: Ticket, row: &[u8], at: Timestamp, stored: &[u8]) {
-        if stored.len() > STORED_BYTES_MAX {
+        if STORED_BYTES_MAX.is_exceeded_by(stored.len()) || !HOT_ROWS.is_allowed() {
             return;
         }
         let entry = Entry { at, stored: Bytes::copy_from_slice(stored), checked: ticket.0 };

@@ -19,14 +19,18 @@ use meridian_keys::{local, version};
 use meridian_mvcc::erase_span;
 use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, Key, Span};
 
-/// Bytes of one chunk, about.
-const CHUNK_BYTES: usize = 256 << 10;
+tunable! {
+    /// Bytes of one chunk, about.
+    const CHUNK_BYTES: usize = 256 << 10, small = 1 << 10;
 
-/// Bytes of versions that make one sorted file. What is left at an end is written as it is, unless that is much, too.
-const FILE_BYTES: usize = 32 << 20;
-const FILE_BYTES_MIN: usize = 1 << 20;
+    /// Bytes of versions that make one sorted file. What is left at an end is written as it is, unless that is much,
+    /// too.
+    const FILE_BYTES: usize = 32 << 20, small = 4 << 10;
+    const FILE_BYTES_MIN: usize = 1 << 20, small = 256;
+}
 
 /// Writes a batch. It may wait for room: what was begun can't be left halfway.
 type Writer<'a> = &'a dyn Fn(&WriteBatch) -> Result<(), StorageError>;
@@ -99,7 +103,7 @@ impl<'a> Chunks<'a> {
             while more {
                 let (key, value) =
                     (Bytes::copy_from_slice(cursor.key()), Bytes::copy_from_slice(cursor.value()));
-                if bytes > 0 && bytes + key.len() + value.len() > CHUNK_BYTES {
+                if bytes > 0 && CHUNK_BYTES.is_exceeded_by(bytes + key.len() + value.len()) {
                     self.at.from = Some(key.to_vec());
                     return Ok(Some((rows, false)));
                 }
@@ -239,7 +243,7 @@ struct Versions {
 impl Versions {
     fn push(&mut self, row: SnapshotRow, engine: &dyn Engine, write: Writer<'_>) -> Result<(), StorageError> {
         // Groups come in no order.
-        if self.bytes >= FILE_BYTES || self.rows.last().is_some_and(|last| last.key >= row.key) {
+        if FILE_BYTES.is_reached_by(self.bytes) || self.rows.last().is_some_and(|last| last.key >= row.key) {
             std::mem::take(self).write(engine, write)?;
         }
         self.bytes += row.key.len() + row.value.len();
@@ -258,7 +262,10 @@ impl Versions {
 
     /// `None` where they are few, or there is no room to make one.
     fn file(&self, engine: &dyn Engine) -> Result<Option<(Span, Bytes)>, StorageError> {
-        let ([first, .., last], FILE_BYTES_MIN..) = (&self.rows[..], self.bytes) else { return Ok(None) };
+        let [first, .., last] = &self.rows[..] else { return Ok(None) };
+        if !FILE_BYTES_MIN.is_reached_by(self.bytes) {
+            return Ok(None);
+        }
         let start = version::row_prefix(&first.key).unwrap_or(&first.key);
         let span = Span::new(Key::copy_from(start), Some(Key::copy_from(&last.key).next()));
         let mut rows = self.rows.iter();
@@ -420,7 +427,7 @@ mod tests {
 
     #[test]
     fn many_versions_go_in_as_files_and_an_empty_span_is_not_erased() {
-        let large = vec![7; FILE_BYTES_MIN];
+        let large = vec![7; FILE_BYTES_MIN.get()];
         let (from, to) = (engine(&large), MemoryEngine::new());
         copy(&from, &to);
         let files = std::cell::Cell::new(0);

@@ -7,11 +7,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use meridian_keys::version;
 use meridian_mvcc::TOMBSTONES_PER_SAMPLE;
 use meridian_storage::{Family, Mutation, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Timestamp};
 use parking_lot::Mutex;
 
-/// Beyond this memory, every other tombstone of the sample is dropped. Long runs keep some.
-const BYTES_MAX: usize = 2 << 20;
+tunable! {
+    /// Beyond this memory, every other tombstone of the sample is dropped. Long runs keep some.
+    const BYTES_MAX: usize = 2 << 20, small = 512;
+}
 
 /// A deleted row of a table or an index.
 #[derive(Clone, Debug)]
@@ -40,7 +43,7 @@ impl State {
     fn push(&mut self, tombstone: Tombstone) {
         self.bytes += tombstone.bytes();
         self.sample.push(tombstone);
-        if self.bytes > BYTES_MAX {
+        if BYTES_MAX.is_exceeded_by(self.bytes) {
             self.sample = std::mem::take(&mut self.sample).into_iter().step_by(2).collect();
             self.bytes = self.sample.iter().map(Tombstone::bytes).sum();
         }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use meridian_keys::{IndexId, IndexKey, TableId, change_log, index_span, pieces, version};
 use meridian_mvcc::{KeptRows, Marks, Warmed};
 use meridian_shard::{ReadOp, Serve};
+use meridian_tuning::tunable;
 use meridian_types::{FamilyMember, GroupId, Span, Striped, Timestamp, limits};
 use parking_lot::Mutex;
 
@@ -21,8 +22,10 @@ use crate::replicas::cell::Cell;
 /// One in so many probes is looked at.
 const SAMPLED: u64 = 8;
 
-/// The fewest probes before an index is read.
-const PROBES_MIN: u64 = 32;
+tunable! {
+    /// The fewest probes before an index is read.
+    const PROBES_MIN: u64 = 32, eager = 1;
+}
 
 /// An index needs one probe for so many bytes of its files. Reading them costs about sixteen probes.
 const BYTES_PER_PROBE: u64 = 16 << 10;
@@ -34,8 +37,10 @@ const DOUBLINGS_MAX: u32 = 6;
 /// So many probes cost as much as the scan of a page, and so they age the cached pages as much.
 const PROBES_PER_PAGE: u64 = 128;
 
-/// Indexes whose probes are counted. At one more, all counts begin anew.
-const INDEXES_MAX: usize = 16_384;
+tunable! {
+    /// Indexes whose probes are counted. At one more, all counts begin anew.
+    const INDEXES_MAX: usize = 16_384, small = 8;
+}
 
 /// The part of an index in one shard.
 type Part = (GroupId, TableId, IndexId, Option<FamilyMember>);
@@ -131,13 +136,15 @@ impl Warming {
             .of_member(member)
             .intersect(&pass.cell.core.lock().replica.descriptor().span);
         let bytes = disk.bytes_in(&version::versions_in(&span));
-        let needed = |passes: u32| (bytes / BYTES_PER_PROBE).max(PROBES_MIN) << passes.min(DOUBLINGS_MAX);
+        let needed =
+            |passes: u32| (bytes / BYTES_PER_PROBE).max(PROBES_MIN.get()) << passes.min(DOUBLINGS_MAX);
         let mut state = self.state.lock();
         let demand = state.demand.get_mut(&pass.part)?;
         if demand.probes < needed(demand.passes) {
             demand.due = needed(demand.passes);
             return None;
         }
+        PROBES_MIN.note_crossing();
         let passes = demand.passes.saturating_add(1);
         *demand = Demand { probes: 0, due: needed(passes), passes };
         // Files are compressed, so rows take more than that in memory.
@@ -150,10 +157,11 @@ impl Warming {
 impl State {
     /// Returns whether a pass is to begin, and the number of pages whose scan would have cost as much as the probes.
     fn count(&mut self, part: Part, probes: u64) -> (bool, u64) {
-        if self.demand.len() >= INDEXES_MAX {
+        if INDEXES_MAX.is_reached_by(self.demand.len()) {
             self.demand.clear();
         }
-        let demand = self.demand.entry(part).or_insert(Demand { probes: 0, due: PROBES_MIN, passes: 0 });
+        let demand =
+            self.demand.entry(part).or_insert(Demand { probes: 0, due: PROBES_MIN.get(), passes: 0 });
         demand.probes += probes;
         let is_due = demand.probes >= demand.due && !self.is_passing;
         self.is_passing |= is_due;

@@ -20,6 +20,7 @@ use meridian_rpc::peer::{PeerMessage, SnapshotRow};
 use meridian_rpc::{Piece, PieceAnswer, PieceWanted, RepairMessage};
 use meridian_shard::Input;
 use meridian_storage::{Durability, Family, Hole, Holes, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, NodeId, Slot, Span};
 use tokio::sync::oneshot;
 
@@ -29,8 +30,10 @@ use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::Cell;
 
-/// The size of a piece, about.
-const PIECE_BYTES: u32 = 512 << 10;
+tunable! {
+    /// The size of a piece, about.
+    const PIECE_BYTES: u32 = 512 << 10, small = 256;
+}
 
 /// How long an answer may take, and how long the replica may take to reach the slot of its piece.
 const PATIENCE: std::time::Duration = CATCH_UP.saturating_mul(3);
@@ -210,7 +213,7 @@ impl Repairs {
             batch.delete_span(hole.family, hole.span.clone());
             self.disk.write_data(&batch, Durability::Buffered)?;
         }
-        let wanted = PieceWanted { applied: held.slot, max_bytes: PIECE_BYTES, ..probe.clone() };
+        let wanted = PieceWanted { applied: held.slot, max_bytes: PIECE_BYTES.get(), ..probe.clone() };
         let PieceAnswer::Sound(mut piece) = self.ask(host, source, wanted).await else { return Ok(false) };
         if piece.applied < held.slot && !host.has(Planted::RepairFromBehind) {
             return Ok(false);
@@ -232,6 +235,9 @@ impl Repairs {
                 let (family, key) = (Family::State as u32, local::dataless(cell.group));
                 piece.rows.push(SnapshotRow { family, key, value: Default::default() });
             }
+        }
+        if !piece.span.contains_span(&hole.span) {
+            PIECE_BYTES.note_crossing();
         }
         let count = piece.rows.len();
         batch.delete_span(hole.family, piece.span);

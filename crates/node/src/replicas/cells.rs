@@ -92,7 +92,7 @@ impl Cells {
     pub(crate) fn leaders_in_turn(&self, looks: &AtomicU64) -> Vec<Arc<Cell>> {
         let (leading, mut warm) = (self.leading.lock(), self.warm_leaders.lock());
         warm.retain(|group| leading.contains_key(group));
-        let turns = 1 + leading.len() / REPLICAS_A_LOOK;
+        let turns = 1 + leading.len() / REPLICAS_A_LOOK.get();
         let turn = looks.fetch_add(1, Ordering::Relaxed) as usize % turns;
         let due =
             leading.iter().enumerate().filter(|(at, (group, _))| at % turns == turn || warm.contains(*group));

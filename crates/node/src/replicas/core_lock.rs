@@ -7,12 +7,14 @@ use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
 use meridian_shard::{Published, ReadMode, Request, RequestId, Serve, Window};
+use meridian_tuning::shortcut;
 use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Replicas;
 use crate::disk::no_wait::NoWait;
 use crate::disk::readers::Admitted;
+use crate::node::WINDOW_READS_MIN;
 use crate::replicas::cell::{Cell, Core, Phase};
 
 /// One read in so many through the window takes the lock afterwards, and counts for all of them.
@@ -20,6 +22,11 @@ const COUNTED_TOGETHER: u64 = 64;
 
 /// A lock is busy if threads have found it taken so often in a second, and in a third of their attempts.
 const COLLISIONS_MIN: u64 = 20_000;
+
+shortcut! {
+    /// Reads are admitted through the window.
+    const WINDOW_READS;
+}
 
 /// The use of a replica's lock since the last look.
 #[derive(Debug, Default)]
@@ -115,7 +122,8 @@ impl Replicas {
         };
         let window = cell.core.window.get()?;
         let epoch = cell.rows_epoch();
-        let at = window.admit(mode, ops, || self.clock.now())?;
+        let at = window.admit(mode, ops, || self.clock.now()).filter(|_| WINDOW_READS.is_allowed())?;
+        WINDOW_READS_MIN.note_crossing();
         self.counters.window_reads.add(1);
         let serve = if window.count().is_multiple_of(COUNTED_TOGETHER) {
             let serve = Serve::at(RequestId(0), ops.clone(), at, None);

@@ -17,6 +17,7 @@ use meridian_rpc::peer::PeerMessage;
 use meridian_shard::Input;
 use meridian_shard::beats::{Beat, BeatAnswer, Following, Leading, Standing};
 use meridian_truetime::ClockInput;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, limits};
 use parking_lot::Mutex;
 
@@ -29,9 +30,11 @@ use crate::replicas::cell::{Cell, Core, Phase};
 /// leave all the time.
 const IDLE: Duration = Duration::from_millis(2_000);
 
-/// Where more leaders than this are awake, they rest as soon as a round has found nothing new: their heartbeats would be more
-/// messages than their commits are.
-const AWAKE_MAX: usize = 64;
+tunable! {
+    /// Where more leaders than this are awake, they rest as soon as a round has found nothing new: their heartbeats
+    /// would be more messages than their commits are.
+    const AWAKE_MAX: usize = 64, small = 2;
+}
 const IDLE_AMONG_MANY: Duration = Duration::from_millis(50);
 
 /// A node that has returned is invited into so many groups in a round, less the leaders that are awake: those groups in
@@ -53,6 +56,11 @@ const _: () = assert!(
     2 * ANSWER_PATIENCE.as_nanos() <= limits::LEASE_RENEW_BELOW.as_nanos(),
     "a group that is roused must have time to extend its lease"
 );
+
+shortcut! {
+    /// Idle groups rest, and beats stand in for their own heartbeats.
+    const RESTING;
+}
 
 /// Where a replica is listed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,7 +132,7 @@ impl Replicas {
     /// invited it yet, and would wake them faster than it catches up.
     pub(super) fn sleeps_through(&self, core: &mut Core, input: &Input) -> bool {
         let Input::Paxos { from, message: message @ Message::Prepare { .. } } = input else { return false };
-        if !core.replica.is_resting() || self.cells.count() <= AWAKE_MAX {
+        if !core.replica.is_resting() || self.cells.count() <= AWAKE_MAX.get() {
             return false;
         }
         let now = self.clock.now();
@@ -199,12 +207,16 @@ impl Replicas {
             core.idle_at = last;
             core.idle_since = now.mono;
         }
-        if now.mono.since(core.idle_since) < if awake > AWAKE_MAX { IDLE_AMONG_MANY } else { IDLE } {
+        if now.mono.since(core.idle_since)
+            < if AWAKE_MAX.is_exceeded_by(awake) { IDLE_AMONG_MANY } else { IDLE }
+        {
             return;
         }
         let mut leading = self.resting.leading.lock();
         let is_away = |node| leading.is_away(node) && !self.bugs.has(Planted::RestOnlyWithAll);
-        let Some(point) = core.replica.resting_point(is_away, now) else { return };
+        let Some(point) = core.replica.resting_point(is_away, now).filter(|_| RESTING.is_allowed()) else {
+            return;
+        };
         let others = core.replica.descriptor().replicas.iter().filter(|(node, _)| *node != self.node);
         let counts_votes = !self.bugs.has(Planted::RestWithoutQuorum);
         leading.join(cell.group, point, others.map(|(node, kind)| (*node, kind.votes() && counts_votes)));
@@ -357,7 +369,7 @@ impl Replicas {
     /// Lets the followers of a peer that may be dead campaign as soon as their votes end (docs/decisions/0097).
     fn suspect(&self, host: &impl Parts, peer: NodeId) {
         // Many groups at rest would all campaign at once, and no client waits for them.
-        let cells = if self.cells.count() <= AWAKE_MAX { self.cells.all() } else { self.cells.awake() };
+        let cells = if self.cells.count() <= AWAKE_MAX.get() { self.cells.all() } else { self.cells.awake() };
         for cell in cells {
             let follows = {
                 let core = cell.core.lock();

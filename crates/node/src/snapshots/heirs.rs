@@ -14,6 +14,7 @@
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::SnapshotPart;
 use meridian_storage::{Family, Reader};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, NodeId, Slot, Span};
 
 use super::Snapshots;
@@ -21,8 +22,10 @@ use super::send::{StreamError, part_of};
 use crate::disk::groups;
 use crate::disk::snapshot_rows::Contents;
 
-/// Heirs that could come later join a snapshot only below this size.
-const TOGETHER_BYTES: u64 = 8 << 20;
+tunable! {
+    /// Heirs that could come later join a snapshot only below this size.
+    const TOGETHER_BYTES: u64 = 8 << 20, small = 0;
+}
 
 /// True if an heir has shown a quorum with data, to which a node without its replica does not belong.
 fn stands_alone(heir: &SnapshotPart) -> bool {
@@ -51,7 +54,7 @@ impl Snapshots {
                 contents => contents?,
             };
             let together = bytes + contents.approximate_bytes(&self.disk);
-            if !(stands_alone(&heir) && together >= TOGETHER_BYTES) {
+            if !(stands_alone(&heir) && TOGETHER_BYTES.is_reached_by(together)) {
                 bytes = together;
                 found.push((heir, contents));
             }

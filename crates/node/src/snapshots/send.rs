@@ -9,6 +9,7 @@ use meridian_keys::version;
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
 use meridian_storage::{Family, Reader, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, NodeId};
 use tokio::sync::mpsc;
 
@@ -21,11 +22,13 @@ use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::Cell;
 
-/// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
-const WINDOW: u32 = 16;
+tunable! {
+    /// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
+    const WINDOW: u32 = 16, small = 2;
 
-/// Streams that one node sends at a time.
-const STREAMS_MAX: usize = 4;
+    /// Streams that one node sends at a time.
+    const STREAMS_MAX: usize = 4, small = 2;
+}
 
 /// Streams that may wait for those. The receivers of further ones ask again.
 const QUEUED_MAX: usize = 256;
@@ -72,7 +75,7 @@ impl Snapshots {
     }
 
     fn start_queued(self: &Arc<Self>, host: &dyn Host) {
-        while self.sending.lock().len() < STREAMS_MAX {
+        while self.sending.lock().len() < STREAMS_MAX.get() {
             let Some((group, to)) = self.queued.lock().pop_front() else { return };
             self.send_to_member(host, to, group);
         }
@@ -101,7 +104,7 @@ impl Snapshots {
             if is_under_way {
                 return;
             }
-            if sending.len() >= STREAMS_MAX {
+            if STREAMS_MAX.is_reached_by(sending.len()) {
                 let mut queued = self.queued.lock();
                 if queued.len() < QUEUED_MAX && !queued.contains(&(group, to)) {
                     queued.push_back((group, to));
@@ -177,7 +180,7 @@ impl Snapshots {
         let mut sequence: u32 = 0;
         let mut is_waiting = beside.is_some();
         loop {
-            let is_open = !is_waiting && sequence.saturating_sub(received) < WINDOW;
+            let is_open = !is_waiting && !WINDOW.is_reached_by(sequence.saturating_sub(received));
             if is_open && let Some((rows, last)) = chunks.next()? {
                 if is_paced {
                     self.keep_pace(&rows).await;

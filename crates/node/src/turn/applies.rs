@@ -37,7 +37,7 @@ impl ApplyJob {
 
     /// A batch that syncs or ingests files waits for the disk.
     fn is_small(&self) -> bool {
-        self.batch.bytes() <= SMALL_BYTES && !self.is_synced() && !self.batch.moves_files()
+        !SMALL_BYTES.is_exceeded_by(self.batch.bytes()) && !self.is_synced() && !self.batch.moves_files()
     }
 }
 

@@ -325,7 +325,7 @@ impl Turn {
                     None => waiting.done.push(Done { cell, token, writes: 1 }),
                 }
             }
-            if batch.writes.bytes() >= BATCH_BYTES {
+            if BATCH_BYTES.is_reached_by(batch.writes.bytes()) {
                 self.seal(std::mem::take(&mut batch), std::mem::take(&mut waiting), by, actions);
             }
         }

@@ -12,17 +12,22 @@
 use std::collections::VecDeque;
 
 use meridian_storage::WriteBatch;
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 
-/// A batch takes no more jobs, and a write no more batches, once it has this size.
-pub(super) const BATCH_BYTES: usize = 4 << 20;
+tunable! {
+    /// A batch takes no more jobs, and a write no more batches, once it has this size.
+    pub(super) const BATCH_BYTES: usize = 4 << 20, small = 512;
+}
 
 /// While most writes take longer than this, the log writer makes them.
 const SLOW_WRITE: Duration = Duration::from_millis(2);
 
-/// It also makes a write of so many bytes or jobs: the turn's other work is then worth a second core.
-const LARGE_BYTES: usize = 128 << 10;
-const LARGE_JOBS: usize = 64;
+tunable! {
+    /// It also makes a write of so many bytes or jobs: the turn's other work is then worth a second core.
+    const LARGE_BYTES: usize = 128 << 10, small = 1 << 10;
+    const LARGE_JOBS: usize = 64, small = 2;
+}
 
 /// A busy leader starts a write no sooner than this after the last one. Commit wait runs meanwhile.
 const SPACING: Duration = Duration::from_micros(400);
@@ -34,7 +39,7 @@ const BUSY_PROPOSALS: usize = 3;
 const ENOUGH_PROPOSALS: usize = 16;
 
 /// A larger job is not held back.
-pub(super) const PROPOSAL_BYTES: usize = LARGE_BYTES / ENOUGH_PROPOSALS;
+pub(super) const PROPOSAL_BYTES: usize = LARGE_BYTES.usual() / ENOUGH_PROPOSALS;
 
 /// A node counts as a leader for so many writes after one with a proposal of its own.
 const LEADING_WRITES: u32 = 4;
@@ -232,13 +237,13 @@ impl LogQueue {
     fn is_long(&self) -> bool {
         let sum = |of: fn(&Batch) -> usize| self.batches.iter().map(of).sum::<usize>();
         self.slow_writes.is_mostly()
-            || sum(|batch| batch.jobs) >= LARGE_JOBS
-            || sum(|batch| batch.writes.bytes()) >= LARGE_BYTES
+            || LARGE_JOBS.is_reached_by(sum(|batch| batch.jobs))
+            || LARGE_BYTES.is_reached_by(sum(|batch| batch.writes.bytes()))
     }
 
     fn begin_write(&mut self) -> LogWrite {
         let (mut batches, mut bytes) = (Vec::new(), 0);
-        while bytes < BATCH_BYTES
+        while !BATCH_BYTES.is_reached_by(bytes)
             && let Some(batch) = self.batches.pop_front()
         {
             bytes += batch.writes.bytes();
@@ -246,7 +251,7 @@ impl LogQueue {
         }
         let has_own = batches.iter().any(|batch| batch.proposals > 0);
         self.leads_for = if has_own { LEADING_WRITES } else { self.leads_for.saturating_sub(1) };
-        let is_paced = self.leads_for > 0 && bytes < LARGE_BYTES;
+        let is_paced = self.leads_for > 0 && bytes < LARGE_BYTES.get();
         let jobs = if is_paced { batches.iter().map(|batch| batch.jobs).sum() } else { 0 };
         let under_way = self.writing.replace(jobs);
         assert!(under_way.is_none(), "one write of the log is under way at a time");

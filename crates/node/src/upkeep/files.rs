@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use meridian_rpc::SortedFile;
 use meridian_shard::{Input, Request, RequestId, ShardError, Write};
 use meridian_storage::{Room, StorageError};
+use meridian_tuning::{Tunable, tunable};
 use meridian_types::{KeyVersion, SortedKeyValues, Timestamp};
 use tokio::sync::mpsc;
 
@@ -22,18 +23,21 @@ use crate::background::Hurry;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
 
-/// Bytes of a file of a fill, about: few files for many rows, and little enough that a commit behind one in the log is not
-/// held up noticeably.
-const FILL_FILE_BYTES: usize = 512 << 10;
+tunable! {
+    /// Bytes of a file of a fill, about: few files for many rows, and little enough that a commit behind one in the log
+    /// is not held up noticeably.
+    const FILL_FILE_BYTES: usize = 512 << 10, small = 512;
 
-/// The same of a load. Each is taken in by itself, and they are as large as the chunks that a load has under way together.
-const LOAD_FILE_BYTES: usize = 4 << 20;
+    /// The same of a load. Each is taken in by itself, and they are as large as the chunks that a load has under way
+    /// together.
+    const LOAD_FILE_BYTES: usize = 4 << 20, small = 512;
+}
 
 /// Files that are made before the first one is taken.
 const FILES_AHEAD: usize = 2;
 
-const _: () = assert!(FILL_FILE_BYTES <= meridian_types::limits::ENTRY_BYTES_MAX);
-const _: () = assert!(LOAD_FILE_BYTES <= meridian_types::limits::VALUE_BYTES_MAX);
+const _: () = assert!(FILL_FILE_BYTES.usual() <= meridian_types::limits::ENTRY_BYTES_MAX);
+const _: () = assert!(LOAD_FILE_BYTES.usual() <= meridian_types::limits::VALUE_BYTES_MAX);
 
 /// The key and the value of a version, as the data engine has them.
 type Buffers<'a> = (&'a mut Vec<u8>, &'a mut Vec<u8>);
@@ -83,7 +87,7 @@ impl Upkeep {
     fn sorted_files(
         self: &Arc<Self>,
         host: &dyn Host,
-        bytes: usize,
+        size: Tunable<usize>,
         hurry: Hurry,
         some: Range<usize>,
         push: impl Fn(usize, Buffers<'_>) + Send + 'static,
@@ -94,7 +98,7 @@ impl Upkeep {
             let mut from = some.start;
             while from < some.end && !host.is_stopped() {
                 let mut end = from;
-                let made = upkeep.disk.sorted_file(bytes, &mut |row, stored| {
+                let made = upkeep.disk.sorted_file(size.get(), &mut |row, stored| {
                     if end == some.end {
                         return false;
                     }
@@ -111,6 +115,9 @@ impl Upkeep {
                 };
                 if !sent {
                     return;
+                }
+                if end < some.end {
+                    size.note_crossing();
                 }
                 from = end;
             }

@@ -9,6 +9,8 @@ use meridian_types::Slot;
 use super::Upkeep;
 use super::log_shares::{Log, Shares};
 use crate::host::Host;
+use crate::housekeeping::TRUNCATE_STEP;
+use crate::node::LOG_RETAIN;
 use crate::replicas::cell::{Cell, Phase};
 
 impl Upkeep {
@@ -44,6 +46,12 @@ impl Upkeep {
         }
         for (cell, target) in due {
             let mut core = cell.core.lock();
+            if target.get() >= core.durable.get() + TRUNCATE_STEP.get() {
+                TRUNCATE_STEP.note_crossing();
+            }
+            if target.get() > LOG_RETAIN.get() {
+                LOG_RETAIN.note_crossing();
+            }
             // A look for room may have truncated further meanwhile.
             core.durable = core.durable.max(target);
             drop(core);

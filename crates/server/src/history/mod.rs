@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_node::Node;
 use meridian_rpc::admin::AdminError;
+use meridian_tuning::tunable;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use prost::Message;
@@ -34,8 +35,10 @@ pub(crate) use window::Window;
 
 /// Milliseconds between two samples.
 const PERIOD_MS: u64 = 10_000;
-/// Samples in one answer to a keeper. A new keeper has a day after two minutes.
-const COPIED_AT_ONCE: usize = 1_000;
+tunable! {
+    /// Samples in one answer to a keeper. A new keeper has a day after two minutes.
+    const COPIED_AT_ONCE: usize = 1_000, small = 2;
+}
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// The tags are frozen.
@@ -109,7 +112,8 @@ impl History {
         match question.window {
             Some(window) => answer.points = window.points(&samples),
             None => {
-                let oldest = samples.into_iter().take(COPIED_AT_ONCE);
+                let count = COPIED_AT_ONCE.cap(samples.len());
+                let oldest = samples.into_iter().take(count);
                 answer.samples = oldest.map(|(number, sample)| (number, sample.to_vec())).collect();
             }
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use meridian_storage::{Engine, Family, Room, StorageError};
+use meridian_tuning::tunable;
 use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions, LiveFile};
 
 use super::EncryptedFile;
@@ -13,8 +14,10 @@ use super::census::has_extension;
 use crate::RocksEngine;
 use crate::failure::{io_error, storage_error};
 
-/// A step rewrites about this many bytes of tables, and takes no more room than that for long.
-const STEP_BYTES: usize = 64 << 20;
+tunable! {
+    /// A step rewrites about this many bytes of tables, and takes no more room than that for long.
+    const STEP_BYTES: usize = 64 << 20, small = 16 << 10;
+}
 
 impl RocksEngine {
     /// The engine's files with their data keys. A plain engine has none.
@@ -102,7 +105,7 @@ fn next_run(mut tables: Vec<LiveFile>) -> Vec<LiveFile> {
     });
     let (level, family, mut bytes) = (tables[0].level, tables[0].column_family_name.clone(), 0);
     let is_taken = |table: &LiveFile| {
-        let has_room = bytes < STEP_BYTES;
+        let has_room = !STEP_BYTES.is_reached_by(bytes);
         bytes += table.size;
         has_room && table.level == level && table.column_family_name == family
     };

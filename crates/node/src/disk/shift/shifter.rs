@@ -8,6 +8,7 @@ use meridian_available::Write;
 use meridian_keys::local::{self, NODE_COPIES, NODE_SHIFT, NODE_SHIFT_PROGRESS};
 use meridian_mvcc::shifted_version;
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, Span};
 
 use super::{corrupt, made, ordered, put_total};
@@ -15,8 +16,10 @@ use crate::clock::past;
 use crate::disk::{log_store, snapshot_rows};
 use crate::planted::{Bugs, Planted};
 
-/// The bytes of records in one batch.
-const BATCH_BYTES: usize = 4 << 20;
+tunable! {
+    /// The bytes of records in one batch.
+    const BATCH_BYTES: usize = 4 << 20, small = 4 << 10;
+}
 
 /// The stages of a shift, in order. Their positions are stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +80,7 @@ pub struct Shifter<'a> {
 impl<'a> Shifter<'a> {
     /// `scratch` is a data engine of the same kind, whose contents do not matter. Sorted files are read through it.
     pub fn new(log: &'a dyn Engine, data: &'a dyn Engine, scratch: &'a dyn Engine) -> Self {
-        Shifter { log, data, scratch, batch_bytes: BATCH_BYTES, bugs: Bugs::default() }
+        Shifter { log, data, scratch, batch_bytes: BATCH_BYTES.get(), bugs: Bugs::default() }
     }
 
     /// The same with batches of another size.
@@ -188,6 +191,9 @@ impl<'a> Shifter<'a> {
             more = if is_downwards { cursor.prev()? } else { cursor.next()? };
         }
         drop(cursor);
+        if more {
+            BATCH_BYTES.note_crossing();
+        }
         let next = if more { Progress { last, ..*progress } } else { progress.next_stage() };
         next.put(&mut batch);
         // The end of a stage is synced, so that the log engine is never ahead of the data engine.
