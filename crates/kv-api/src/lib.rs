@@ -371,6 +371,9 @@ pub struct Batching {
     /// pass. The commit then makes them, and fails with [`KvError::Retry`] if one does not (docs/decisions/0096).
     pub checks: bool,
     pub far: FarWrites,
+    /// A conflict would reach a client that does not expect one, so the commit spends a request to avoid it. This holds
+    /// until the transaction ends.
+    pub is_last_attempt: bool,
 }
 
 /// How a statement locks rows that it names by key, if they are led in another region (docs/decisions/0140).

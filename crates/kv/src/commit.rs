@@ -228,7 +228,10 @@ impl Core {
                 (Err(Failure::Moved), [part])
                     if part.staged == 0 && (part.registration.is_none() || self.passes_locks()) =>
                 {
-                    tries.pause(self, "the shard of a commit keeps moving").await?;
+                    if let Err(error) = tries.pause(self, "the shard of a commit keeps moving").await {
+                        self.roll_back(id, [part.touched()]);
+                        return Err(error);
+                    }
                     writes = std::mem::take(&mut part.writes);
                 }
                 (Err(failure), _) => return Err(self.give_up(id, &parts, failure)),

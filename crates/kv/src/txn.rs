@@ -19,6 +19,7 @@ mod lead;
 mod locking;
 mod moved_locks;
 mod operations;
+mod routes;
 mod stamped;
 mod swap;
 mod votes;
@@ -82,6 +83,8 @@ pub(crate) struct TxnState {
     far: far_locks::FarLocks,
     held: held::HeldRows,
     lock_timeout: Option<Duration>,
+    /// See [`meridian_kv_api::Batching::is_last_attempt`].
+    is_last_attempt: bool,
     phase: Phase,
     is_listed: bool,
 }
@@ -186,6 +189,7 @@ impl Txn {
             far: Default::default(),
             held: Default::default(),
             lock_timeout: None,
+            is_last_attempt: false,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
         };

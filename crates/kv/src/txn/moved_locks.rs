@@ -29,7 +29,7 @@ const BUSY_ASKS_AFTER: Duration = Duration::from_secs(2);
 const AGE_IN_TRIPS: u32 = 20;
 
 /// A shard without a leader for so long has had a fault, and no locks to follow.
-const FOLLOW_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const FOLLOW_WITHIN: Duration = Duration::from_secs(2);
 
 impl Core {
     /// `true` if all nodes can pass locks on.
@@ -83,9 +83,10 @@ impl Core {
         cached.unwrap_or_else(|| Arc::new(Shard::new(descriptor, None)))
     }
 
-    /// Adds the shards to a transaction that have got its locks from `shard`. A failure is left to the commit.
+    /// Adds the shards to a transaction that have got its locks from `shard`, and corrects the cached route. A failure is
+    /// left to the commit.
     #[boxed]
-    async fn follow_locks(&self, id: TxnId, txn: Arc<LiveTxn>, shard: Arc<Shard>) {
+    pub(super) async fn follow_locks(&self, id: TxnId, txn: Arc<LiveTxn>, shard: Arc<Shard>) {
         let mut due = vec![(shard, None)];
         while let Some((left, known)) = due.pop() {
             let Some(answer) = self.ask_briefly(&left, &Request::FollowLocks { id, known }).await else {

@@ -335,6 +335,7 @@ impl KvTxn for Txn {
         let mut state = self.live.state.lock();
         (state.late.is_allowed, state.late.may_assume) = (batching.locks, batching.checks);
         state.far.mode = batching.far;
+        state.is_last_attempt |= batching.is_last_attempt;
     }
 
     fn has_late_locks(&self) -> bool {
@@ -499,6 +500,7 @@ impl KvTxn for Txn {
         self.lock_parents().await?;
         Box::pin(self.validate_reads()).await?;
         self.find_moved_locks().await;
+        self.confirm_routes().await;
         let (buffer, touched, wait_limits) = {
             let mut state = self.open()?;
             state.phase = Phase::Sent;
@@ -529,6 +531,7 @@ impl KvTxn for Txn {
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         self.live.state.lock().load.check_whole()?;
         self.find_moved_locks().await;
+        self.confirm_routes().await;
         if self.has_guessed_far.load(Ordering::Relaxed) {
             let wait_limits = self.commit_wait_limits(&self.live.state.lock());
             let left = wait_limits.unless_stopped(Box::pin(self.leave_far_guesses_to_commit())).await;

@@ -64,7 +64,16 @@ impl Txn {
             Some(lease) if guesses => FarWrites::Guess { from: lease.guard().valid_from() },
             _ => FarWrites::Wait,
         };
-        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks, checks, far }
+        // A client that has turned retries off makes its own.
+        let is_last_attempt =
+            self.is_explicit() && !matches!(self.journal.lost(), None | Some(Lost::NoBlock | Lost::Off));
+        Batching {
+            reads: effective.plan_methods.has(PlanMethod::ReadAhead),
+            locks,
+            checks,
+            far,
+            is_last_attempt,
+        }
     }
 
     /// Makes the statement's guesses of distant rows late locks.

@@ -38,7 +38,8 @@ pub fn moved_locks(seed: u64) -> Result<(), Violation> {
                     .map_err(|error| format!("{lock}, {changes:?}, {end}: {error}"))?;
             }
         }
-        commit_behind_split(globe, &sessions)
+        commit_behind_split(globe, &sessions)?;
+        commits_by_stale_routes(globe, &sessions)
     })
 }
 
@@ -49,6 +50,28 @@ fn commit_behind_split(globe: &mut Globe, [operator, holder, _]: &[Sql; 3]) -> R
     globe.run(holder, "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE note SET n = 2 WHERE id = 1")?;
     globe.run(operator, "SELECT meridian.split_at('by_n')")?;
     globe.run(holder, "COMMIT").map(drop)
+}
+
+/// A block that cannot be replayed writes index entries by a route that was stale when it began.
+fn commits_by_stale_routes(globe: &mut Globe, [operator, _, writer]: &[Sql; 3]) -> Result<(), String> {
+    globe.run(
+        operator,
+        "CREATE TABLE tag (id int PRIMARY KEY, n int, pad text); CREATE INDEX tag_n ON tag (n)",
+    )?;
+    // The first block is staged. The second is small, and its advisory lock forbids a replay.
+    for (n, setup, first, rows) in [
+        (100, "SET transparent_retries = off", "SELECT", 700),
+        (200, "SET transparent_retries = on", "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock(1)", 2),
+    ] {
+        globe.run(writer, &format!("{setup}; INSERT INTO tag VALUES (-{n}, {n})"))?;
+        globe.run(operator, &format!("SELECT meridian.split_at('tag_n', {n})"))?;
+        globe.run(writer, &format!("BEGIN ISOLATION LEVEL READ COMMITTED; {first}"))?;
+        let values =
+            format!("SELECT {n} * 10 + g, {n} - g % 2, repeat('x', 1800) FROM generate_series(1, {rows}) g");
+        globe.run(writer, &format!("INSERT INTO tag {values}"))?;
+        globe.run(writer, "COMMIT").map_err(|error| format!("{rows} rows by a stale route: {error}"))?;
+    }
+    Ok(())
 }
 
 fn outlast(
