@@ -379,7 +379,7 @@ impl ClusterAdmin {
         })
     }
 
-    /// Hands the leadership of a shard to one of its voters.
+    /// Hands the leadership of a shard to one of its voters that answers.
     pub fn transfer(&self, group: u64, node: NodeId, urgency: Urgency) -> BoxFuture<'_, Result<(), KvError>> {
         Box::pin(async move {
             let shard = self.shard_of(group).await?;
@@ -387,6 +387,10 @@ impl ClusterAdmin {
                 return Err(KvError::Unavailable {
                     detail: format!("group {group} has no voter on node {node}"),
                 });
+            }
+            // The leader stops serving until its successor takes over, or its lease ends.
+            if !self.answers(node).await {
+                return Err(KvError::Unavailable { detail: format!("node {node} does not answer") });
             }
             let core = &self.gateway.core;
             let make = || Request::TransferLeader { to: node };

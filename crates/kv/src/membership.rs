@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
@@ -180,6 +181,48 @@ impl ClusterAdmin {
         }
     }
 
+    /// True if a node answers now. The gateway's own belief lags, and lacks the nodes that it has not talked to.
+    pub(crate) async fn answers(&self, node: NodeId) -> bool {
+        node == self.gateway.core.node || self.nodes.answers(node).await == Ok(true)
+    }
+
+    /// Refuses a change of votes after which no majority would answer. The old members would log it, and the shard could
+    /// then neither serve nor take it back.
+    async fn check_quorum(
+        &self,
+        shard: &ShardDescriptor,
+        node: NodeId,
+        will_vote: bool,
+    ) -> Result<(), KvError> {
+        let mut voters: Vec<NodeId> =
+            shard.replicas.iter().filter(|(_, kind)| kind.votes()).map(|(voter, _)| *voter).collect();
+        // The shard itself keeps its last voter.
+        if voters.contains(&node) == will_vote || voters == [node] {
+            return Ok(());
+        }
+        voters.retain(|voter| *voter != node);
+        voters.extend(will_vote.then_some(node));
+        let (count, mut live) = (voters.len(), 0);
+        let mut answers = FuturesUnordered::new();
+        for voter in voters {
+            answers.push(self.answers(voter));
+        }
+        while let Some(is_live) = answers.next().await {
+            live += usize::from(is_live);
+            if 2 * live > count {
+                return Ok(());
+            }
+        }
+        // A recovery takes the votes of lost nodes away one by one, and each step brings a majority nearer.
+        if self.answers(node).await == will_vote {
+            return Ok(());
+        }
+        refuse(format!(
+            "group {} would have no majority: only {live} of its {count} voters would be live",
+            shard.group
+        ))
+    }
+
     /// One change in the log of a shard that still is as described, and then in the map; false where it has to be decided anew.
     /// A leader that would lose its own vote hands over instead.
     pub(crate) async fn try_change(
@@ -190,6 +233,7 @@ impl ClusterAdmin {
         hand_overs: &mut u32,
     ) -> Result<bool, KvError> {
         let (core, group) = (&self.gateway.core, shard.group());
+        self.check_quorum(&shard.descriptor, node, kind.is_some_and(MemberKind::votes)).await?;
         let generation = Some(shard.descriptor.generation);
         let make = || Request::ChangeReplica { node, kind, generation };
         match core.ask(shard, tries, Resend::Always, &make).await {

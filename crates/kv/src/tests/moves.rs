@@ -133,3 +133,33 @@ async fn a_decommission_copies_two_shards_to_a_node_at_a_time() {
     };
     assert_eq!(tokio::join!(biased; admin.move_some_away(node(3)), count_copies), (Ok(0), 2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_change_leaves_a_shard_without_a_live_majority() {
+    let (fake, _, _, admin) = admin_of(4).await;
+    admin.change_replica(3, node(4), ReplicaChange::Add).await.unwrap();
+    fake.state.lock().dead.extend([node(3), node(4)]);
+    for (at, change) in [
+        (1, ReplicaChange::Remove),
+        (1, ReplicaChange::Demote),
+        (2, ReplicaChange::Remove),
+        (4, ReplicaChange::Promote),
+    ] {
+        let refused = admin.change_replica(3, node(at), change).await.unwrap_err();
+        assert!(refused.to_string().contains("would have no majority"), "{refused}");
+    }
+    assert_eq!(members(&fake, 3), "1 2 3 4+");
+    for dead in [4, 3] {
+        admin.change_replica(3, node(dead), ReplicaChange::Remove).await.unwrap();
+    }
+    assert_eq!(members(&fake, 3), "1 2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_node_is_not_made_the_leader() {
+    let (fake, _, _, admin) = admin_of(3).await;
+    fake.state.lock().dead.insert(node(3));
+    let refused = admin.transfer_leader(3, node(3)).await.unwrap_err();
+    assert!(refused.to_string().contains("node 3 does not answer"), "{refused}");
+    assert_eq!(fake.state.lock().leaders[&group(3)], node(2));
+}
