@@ -220,6 +220,14 @@ impl ClusterAdmin {
         })
     }
 
+    /// The members of a shard among `nodes`, and the nodes that its super regions allow to join it.
+    pub(crate) fn allowed_for(&self, shard: &ShardDescriptor, nodes: &[NodeInfo]) -> Vec<NodeInfo> {
+        let is_allowed = |info: &&NodeInfo| {
+            kind_of(shard, info.node).is_some() || self.gateway.core.tolerates(&shard.span, &info.region)
+        };
+        nodes.iter().filter(is_allowed).cloned().collect()
+    }
+
     /// The leader and the size of each shard, as far as nodes report them.
     async fn leaders_and_sizes(&self) -> BTreeMap<GroupId, (NodeId, u64)> {
         let mut found = BTreeMap::new();
@@ -243,10 +251,7 @@ impl ClusterAdmin {
         let mut errands = Vec::new();
         for shard in &shards {
             let group = shard.group.get();
-            let mut allowed = nodes.clone();
-            allowed.retain(|info| {
-                kind_of(shard, info.node).is_some() || self.gateway.core.tolerates(&shard.span, &info.region)
-            });
+            let allowed = self.allowed_for(shard, &nodes);
             if let Some(departure) = plan_departure(shard, node, &allowed, &loads) {
                 if let Departure::To(to) = departure {
                     *loads.entry(to).or_default() += 1;

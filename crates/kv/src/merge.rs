@@ -12,17 +12,17 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_kv_api::{KvError, ReplicaChange};
+use meridian_kv_api::{Geography, KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
-use meridian_types::{GroupId, Key, NodeId, Span};
+use meridian_types::{GroupId, Key, Span};
 
 use crate::admin::ClusterAdmin;
 use crate::annotations;
 use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
-use crate::membership::votes;
+use crate::membership::{kind_of, votes};
 use crate::meta::ROOT_GROUP;
 use crate::router::Shard;
 use crate::shard_update::ShardUpdate;
@@ -125,6 +125,11 @@ impl ClusterAdmin {
             return refuse("the shard of the shard map takes in no other".into());
         }
         let core = &self.gateway.core;
+        for (node, _) in left.replicas.iter().filter(|(node, _)| kind_of(right, *node).is_none()) {
+            if core.region_of(*node).is_some_and(|region| !core.tolerates(&right.span, &region)) {
+                return refuse(format!("node {node} lies outside the super region of shard {}", right.group));
+            }
+        }
         for shard in [left, right] {
             for (node, kind) in &shard.replicas {
                 if !kind.holds_data() {
@@ -144,18 +149,17 @@ impl ClusterAdmin {
     /// Gives a shard the members of another. Voters come before others go, so that it never has fewer than either.
     async fn align(&self, shard: &ShardDescriptor, like: &ShardDescriptor) -> Result<(), KvError> {
         let group = shard.group.get();
-        let kind_in =
-            |d: &ShardDescriptor, node: NodeId| d.replicas.iter().find(|m| m.0 == node).map(|m| m.1);
+
         for (node, kind) in &like.replicas {
-            if kind_in(shard, *node).is_none() {
+            if kind_of(shard, *node).is_none() {
                 self.change_replica_of(group, *node, ReplicaChange::Add).await?;
             }
-            if *kind == MemberKind::Voter && kind_in(shard, *node) != Some(MemberKind::Voter) {
+            if *kind == MemberKind::Voter && kind_of(shard, *node) != Some(MemberKind::Voter) {
                 self.change_replica_of(group, *node, ReplicaChange::Promote).await?;
             }
         }
         for (node, kind) in &shard.replicas {
-            match kind_in(like, *node) {
+            match kind_of(like, *node) {
                 None => self.change(group, (*node, None), votes(like)).await?,
                 Some(MemberKind::ReadOnly) if *kind == MemberKind::Voter => {
                     self.change(group, (*node, Some(MemberKind::ReadOnly)), votes(like)).await?;

@@ -304,7 +304,8 @@ impl ClusterAdmin {
         })
     }
 
-    /// After a recovery, gives shards with fewer than [`VOTERS`] voters more of them, as far as there are nodes.
+    /// After a recovery, gives shards with fewer than [`VOTERS`] voters more of them, as far as there are nodes
+    /// in their super regions.
     ///
     /// # Errors
     /// A shard, or the shard map, does not answer in time.
@@ -323,11 +324,13 @@ impl ClusterAdmin {
             shards.retain(|shard| {
                 shard.replicas.iter().all(|(node, _)| nodes.iter().any(|info| info.node == *node))
             });
-            let mut is_done = true;
+            let (mut is_done, leaving) = (true, self.leaving().await?);
             for mut shard in shards {
+                let mut allowed = self.allowed_for(&shard, &nodes);
+                allowed.retain(|info| !leaving.contains(&info.node));
                 shard.replicas.retain(|(_, kind)| *kind != MemberKind::ReadOnly);
                 while shard.replicas.iter().filter(|(_, kind)| kind.votes()).count() < VOTERS {
-                    let Some(to) = destination(&shard, shard.replicas[0].0, &nodes, &loads) else {
+                    let Some(to) = destination(&shard, shard.replicas[0].0, &allowed, &loads) else {
                         is_done = false;
                         break;
                     };

@@ -50,7 +50,13 @@ impl Nodes {
 #[async_trait]
 impl NodeAdmin for Nodes {
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError> {
-        Ok((1..=self.count).map(|n| NodeInfo { is_live: self.check(node(n)).is_ok(), ..info(n) }).collect())
+        let regions = self.fake.state.lock().regions.clone();
+        let info = |n| NodeInfo {
+            is_live: self.check(node(n)).is_ok(),
+            region: regions.get(&node(n)).copied().unwrap_or_default().to_owned(),
+            ..info(n)
+        };
+        Ok((1..=self.count).map(info).collect())
     }
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {

@@ -87,6 +87,8 @@ pub(super) struct State {
     pub(super) shards: Vec<ShardDescriptor>,
     pub(super) leaders: BTreeMap<GroupId, NodeId>,
     pub(super) dead: BTreeSet<NodeId>,
+    /// Empty in a cluster of one region.
+    pub(super) regions: BTreeMap<NodeId, &'static str>,
     /// Nodes that do not catch up, and so get no vote.
     pub(super) lagging: Vec<NodeId>,
     /// Answers to the next requests whose text contains the word, in order.
@@ -257,6 +259,14 @@ impl ShardClient for Fake {
 
     fn is_live(&self, node: NodeId) -> bool {
         !self.state.lock().dead.contains(&node)
+    }
+
+    fn spans_regions(&self) -> bool {
+        !self.state.lock().regions.is_empty()
+    }
+
+    fn region_of(&self, node: NodeId) -> Option<Arc<str>> {
+        self.state.lock().regions.get(&node).map(|region| Arc::from(*region))
     }
 
     fn sorted_files(

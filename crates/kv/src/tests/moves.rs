@@ -1,13 +1,16 @@
 //! Moves of replicas and decommissions that meet each other.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_kv_api::{Cluster, ReplicaChange};
 use meridian_paxos::MemberKind;
+use meridian_types::{Key, Span};
 
 use super::admin::admin_of;
 use super::fake::*;
-use crate::ClusterAdmin;
+use crate::annotations::{self, Annotation};
+use crate::{ClusterAdmin, Placing, ROOT_GROUP, Residence};
 
 /// The members of a group; one without a vote has a `+`.
 fn members(fake: &Fake, g: u64) -> String {
@@ -162,4 +165,48 @@ async fn a_dead_node_is_not_made_the_leader() {
     let refused = admin.transfer_leader(3, node(3)).await.unwrap_err();
     assert!(refused.to_string().contains("node 3 does not answer"), "{refused}");
     assert_eq!(fake.state.lock().leaders[&group(3)], node(2));
+}
+
+/// Keeps the keys of group 3 in the region `home`.
+struct AtHome;
+
+impl Residence for AtHome {
+    fn unplaced(&self, _: &mut dyn Iterator<Item = &[u8]>) -> Vec<Key> {
+        Vec::new()
+    }
+
+    fn unplaced_in(&self, _: &Span) -> Vec<Key> {
+        Vec::new()
+    }
+
+    fn place(self: Arc<Self>, _: Vec<Key>) -> Placing {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn has_home(&self, _: &Key) -> bool {
+        false
+    }
+
+    fn tolerates(&self, shard: &Span, region: &str) -> bool {
+        region == "home" || !shard.overlaps(&span("h", "p"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_recovery_nor_a_merge_copies_rows_out_of_their_super_region() {
+    let (fake, gateway, _, admin) = admin_of(4).await;
+    let residence: Arc<dyn Residence> = Arc::new(AtHome);
+    gateway.set_residence(Arc::downgrade(&residence));
+    fake.state.lock().regions = (1..=4).map(|n| (node(n), if n < 3 { "home" } else { "away" })).collect();
+    admin.change_replica(3, node(3), ReplicaChange::Remove).await.unwrap();
+    annotations::put(&gateway, Annotation::Recovered, ROOT_GROUP, &true.into()).await.unwrap();
+
+    admin.restore_voters().await.unwrap();
+    let refused = admin.merge_at(k("h")).await.unwrap_err();
+    assert!(refused.to_string().contains("outside the super region"), "{refused}");
+    assert_eq!((members(&fake, 3), admin.is_recovering().await), ("1 2".to_owned(), Ok(true)));
+
+    fake.state.lock().regions.insert(node(4), "home");
+    admin.restore_voters().await.unwrap();
+    assert_eq!((members(&fake, 3), admin.is_recovering().await), ("1 2 4".to_owned(), Ok(false)));
 }
