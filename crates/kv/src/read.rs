@@ -23,7 +23,8 @@ pub(crate) trait Reader: Sync {
     /// Called before the shards are asked, with whether all of the operation lies in one shard.
     fn before_round(&self, is_one_shard: bool) -> Result<(), KvError>;
 
-    /// Reads from one shard that holds all of `ops`. `is_point` tells single keys from scans.
+    /// Reads from one shard that holds all of `ops`. `is_point` tells single keys from scans. The answer may lack the last
+    /// results of many keys or spans.
     fn read_shard(
         &self,
         shard: &Arc<Shard>,
@@ -50,10 +51,9 @@ pub(crate) async fn points<R: Reader>(reader: &R, keys: &[Key]) -> Result<Vec<Op
     while !missing.is_empty() {
         let groups = group(reader.core(), |at| &keys[at], &missing, &mut tries).await?;
         reader.before_round(groups.len() == 1 && missing.len() == keys.len())?;
-        let asks = groups.iter().map(|group| async {
-            let ops = group.positions.iter().map(|&i| ReadOp::Get(keys[i].clone())).collect();
-            reader.read_shard(&group.route.shard, ops, true, &mut Tries::new()).await
-        });
+        let asks = groups
+            .iter()
+            .map(|group| async { read_group(reader, group, true, |at| ReadOp::Get(keys[at].clone())).await });
         let answers = join_all(asks).await;
         missing.clear();
         for (group, answer) in groups.iter().zip(answers) {
@@ -68,6 +68,30 @@ pub(crate) async fn points<R: Reader>(reader: &R, keys: &[Key]) -> Result<Vec<Op
         }
     }
     Ok(values)
+}
+
+/// Reads the positions of a group. Another node answers only the first ones if their rows are large. The rest is then
+/// asked for in pieces of that length, because the node reads all rows before it drops some.
+async fn read_group<R: Reader>(
+    reader: &R,
+    group: &Group,
+    is_point: bool,
+    op: impl Fn(usize) -> ReadOp,
+) -> Result<Vec<ReadResult>, Failure> {
+    let (mut results, mut step) = (Vec::new(), group.positions.len());
+    loop {
+        let ops = group.positions[results.len()..].iter().take(step).map(|at| op(*at)).collect();
+        let answered = reader.read_shard(&group.route.shard, ops, is_point, &mut Tries::new()).await?;
+        step = answered.len();
+        if results.is_empty() {
+            results = answered;
+        } else {
+            results.extend(answered);
+        }
+        if step == 0 || results.len() >= group.positions.len() {
+            return Ok(results);
+        }
+    }
 }
 
 async fn group<'k>(
@@ -245,15 +269,8 @@ pub(crate) async fn pages<R: Reader>(
         };
         let asks = groups.iter().map(|group| async move {
             let limit_rows = limit.min(limits::SCAN_PAGE_ROWS);
-            let op = |at: &usize| ReadOp::Scan { span: part(group, *at), reverse, limit_rows, limit_bytes };
-            reader
-                .read_shard(
-                    &group.route.shard,
-                    group.positions.iter().map(op).collect(),
-                    false,
-                    &mut Tries::new(),
-                )
-                .await
+            let op = |at: usize| ReadOp::Scan { span: part(group, at), reverse, limit_rows, limit_bytes };
+            read_group(reader, group, false, op).await
         });
         let answers = join_all(asks).await;
         missing.clear();

@@ -527,6 +527,13 @@ impl Reader for Snapshot {
             // The caller sends the page again, as after a split.
             return Err(Failure::Moved);
         }
+        if chosen.is_none()
+            && matches!(&answer, Ok(Response::Read { results, .. }) if results.len() < ops.len())
+        {
+            // The leader's timestamp would not serve a second request, so all is read again at the gateway's.
+            self.choose().map_err(Failure::GaveUp)?;
+            return Err(Failure::Moved);
+        }
         let results = self.accept(mode, answer?).map_err(Failure::GaveUp)?;
         if let (Some(began), [ReadOp::Scan { span, .. }]) = (began, ops.as_slice()) {
             self.first_scan.get_or_init(|| (span.clone(), began));

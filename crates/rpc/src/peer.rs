@@ -30,6 +30,10 @@ pub const QUEUE_MESSAGES_MAX: usize = 65_536;
 /// A frame is closed at this size, so that one decode does not hold up what comes after it for long.
 pub const FRAME_BYTES: usize = 1 << 20;
 
+/// The answer to a read of many keys or spans ends at this size, and the gateway asks for the rest. A larger one would fill
+/// the queue to its peer, and one above the largest message would end the connection.
+const ANSWER_BYTES: usize = 16 << 20;
+
 /// A node that was silent for this long is not live. Beats alone arrive ten times a second.
 pub const LIVENESS: Duration = Duration::from_millis(1_500);
 
@@ -274,6 +278,22 @@ impl PeerMessage {
             }
     }
 
+    /// Drops the last rows of an answer above [`ANSWER_BYTES`]. The first result always stays. Needs `Gate::Replication6`.
+    pub(crate) fn shorten_answer(&mut self) {
+        let PeerMessage::Answer { result: Ok(Response::Read { results, .. }), .. } = self else { return };
+        let [first @ (ReadResult::Value(_) | ReadResult::Rows { .. }), further @ ..] = &results[..] else {
+            return;
+        };
+        let mut bytes = result_weight(first);
+        let is_beyond = |result: &ReadResult| {
+            bytes += result_weight(result);
+            bytes > ANSWER_BYTES
+        };
+        if let Some(fitting) = further.iter().position(is_beyond) {
+            results.truncate(1 + fitting);
+        }
+    }
+
     /// For the messages that turns exchange over log links: the group that chooses the link.
     pub fn log_group(&self) -> Option<GroupId> {
         match self {
@@ -512,4 +532,28 @@ pub trait PeerHandler: Send + Sync {
 
     /// A link ended, and no gateway waits for the calls that came in it.
     fn callers_lost(&self, _peer: NodeId, _lane: Lane) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_heavy_answer_keeps_its_first_results() {
+        let rows = Bytes::from(vec![0; 20 << 20]);
+        let kept = |megabytes: &[usize]| {
+            let results =
+                megabytes.iter().map(|size| ReadResult::Value(Some(rows.slice(..size << 20)))).collect();
+            let read = Response::Read {
+                results,
+                read_ts: Default::default(),
+                registration: None,
+                was_queued: false,
+            };
+            let mut answer = PeerMessage::Answer { id: 1, result: Ok(read) };
+            answer.shorten_answer();
+            answer.weight() >> 20
+        };
+        assert_eq!([kept(&[5, 5, 5]), kept(&[5, 5, 7, 1]), kept(&[20, 1]), kept(&[])], [15, 10, 20, 0]);
+    }
 }

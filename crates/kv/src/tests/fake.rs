@@ -91,6 +91,8 @@ pub(super) struct State {
     pub(super) regions: BTreeMap<NodeId, &'static str>,
     /// Nodes that do not catch up, and so get no vote.
     pub(super) lagging: Vec<NodeId>,
+    /// An answer has only so many results, as if the rows were large.
+    pub(super) results_max: Option<usize>,
     /// Answers to the next requests whose text contains the word, in order.
     script: Vec<(&'static str, Answer)>,
     /// Requests whose text contains the word are carried out, and then the connection breaks.
@@ -406,7 +408,8 @@ impl State {
                         (at, at, None)
                     }
                 };
-                let results = ops.into_iter().map(|op| self.read_op(op, at)).collect();
+                let answered = ops.into_iter().take(self.results_max.unwrap_or(usize::MAX));
+                let results = answered.map(|op| self.read_op(op, at)).collect();
                 Ok(Response::Read { results, read_ts, registration, was_queued: false })
             }
             Request::Stage { txn, writes, .. } => {

@@ -1,4 +1,4 @@
-use meridian_kv_api::{KvError, Locking, ScanRequest};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_shard::ShardError;
 use meridian_types::Span;
 
@@ -181,4 +181,29 @@ async fn what_a_cluster_began_with_is_written_into_an_empty_map_only() {
     gateway.core.router.forget(&gateway.core.router.shard(&k("i")).unwrap());
     begin(&gateway).get(k("i"), Locking::SHARED).await.unwrap();
     assert_eq!(gateway.core.router.shard(&k("i")).unwrap().descriptor, moved);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rest_of_a_shortened_answer_is_asked_for() {
+    let (fake, gateway) = warm_cluster().await;
+    let names = ["i1", "i2", "i3", "i4", "i5"];
+    let writer = begin(&gateway);
+    writer.write(names.iter().flat_map(|name| put(name, name)).collect()).await.unwrap();
+    writer.commit().await.unwrap();
+    fake.state.lock().results_max = Some(2);
+
+    let lone = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+    for txn in [gateway.begin_read_only(lone), begin(&gateway)] {
+        let values = txn.multi_get(names.map(k).to_vec(), Locking::SHARED).await.unwrap();
+        assert_eq!(values, names.map(|name| Some(v(name))));
+        let pages =
+            txn.scan_many(names.map(|name| Span::point(&k(name))).to_vec(), Locking::SHARED).await.unwrap();
+        let rows: Vec<_> = pages.into_iter().flat_map(|page| page.rows).collect();
+        assert_eq!(rows, names.map(|name| (k(name), v(name))));
+    }
+
+    fake.trace();
+    begin(&gateway).lock_free(names.map(k).to_vec(), Locking::EXCLUSIVE, 3).await.unwrap();
+    let trace = fake.trace();
+    assert!(trace.lines().any(|line| line.contains("most: 1,") && line.ends_with("i3 i4")), "{trace}");
 }

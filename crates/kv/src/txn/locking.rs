@@ -1,7 +1,7 @@
 //! Locking reads of a read-write transaction: requests to the leaders, and the registrations in their replies.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use meridian_kv_api::{KvError, LockWait, Locking, ReadLock};
@@ -188,6 +188,8 @@ pub(crate) struct LockingReader<'a> {
     locking: Locking,
     /// For SKIP LOCKED: the most rows to lock, and the timestamp at which they were found.
     free: Option<(u32, Timestamp)>,
+    /// For SKIP LOCKED: the rows that earlier answers have brought.
+    found: AtomicU32,
     /// The read validates the read set, so cancelling the commit interrupts it.
     is_validation: bool,
     /// The greatest row timestamp read so far, in nanoseconds.
@@ -196,7 +198,8 @@ pub(crate) struct LockingReader<'a> {
 
 impl<'a> LockingReader<'a> {
     pub(super) fn new(txn: &'a Txn, locking: Locking) -> Self {
-        LockingReader { txn, locking, free: None, is_validation: false, newest: AtomicU64::new(0) }
+        let (found, newest) = (AtomicU32::new(0), AtomicU64::new(0));
+        LockingReader { txn, locking, free: None, found, is_validation: false, newest }
     }
 
     /// A SKIP LOCKED reader that locks at most `most` rows, which were found at `since`.
@@ -242,6 +245,7 @@ impl Reader for LockingReader<'_> {
         let response = loop {
             let mut mode = self.txn.mode(self.locking, registration);
             if let (Some((most, since)), ReadMode::Locking { wait, .. }) = (self.free, &mut mode) {
+                let most = most.saturating_sub(self.found.load(Ordering::Relaxed));
                 *wait = WaitPolicy::SkipLocked { most, since };
             }
             // Resending is safe: locking under the same registration is idempotent.
@@ -263,6 +267,10 @@ impl Reader for LockingReader<'_> {
         let response = response?;
         let (results, newest) = self.txn.accept(shard, response).map_err(Failure::GaveUp)?;
         self.newest.fetch_max(newest.as_nanos(), Ordering::Relaxed);
+        if self.free.is_some() {
+            let rows = results.iter().filter(|result| matches!(result, ReadResult::Value(Some(_)))).count();
+            self.found.fetch_add(u32::try_from(rows).unwrap_or(u32::MAX), Ordering::Relaxed);
+        }
         Ok(results)
     }
 }
