@@ -231,6 +231,34 @@ impl Tries {
     }
 }
 
+/// The failed attempts of one request. A search bounds only itself, and ends at once if a leader answers its probes but
+/// fails the request.
+#[derive(Default)]
+struct Setbacks {
+    quick: u32,
+    slow: u32,
+}
+
+impl Setbacks {
+    /// Counts the failure of an attempt that began at `asked`. Pauses or gives up if there were many.
+    async fn count(&mut self, core: &Core, tries: &mut Tries, asked: Instant) -> Result<(), KvError> {
+        if asked.elapsed() < tries.within / 4 {
+            self.quick += 1;
+            if self.quick > limits::UNPAUSED_MAX {
+                tries.pause(core, "the leader of a shard fails a request again and again").await?;
+            }
+            return Ok(());
+        }
+        // A leader has worked on the request, so earlier failures take no time from the search for the next.
+        tries.failing = None;
+        self.slow += 1;
+        if self.slow > limits::LOST_LEADERS_MAX {
+            return Err(KvError::Unavailable { detail: "a shard loses one leader after another".into() });
+        }
+        Ok(())
+    }
+}
+
 impl Core {
     /// Sends a request to one replica and waits for the reply. A node that goes silent counts as unreachable. Returns
     /// `None` if the commit was cancelled first; the request may still take effect.
@@ -311,7 +339,7 @@ impl Core {
         resend: Resend,
         make: &(dyn Fn() -> Request + Sync),
     ) -> Result<Response, Failure> {
-        let (mut redirects, mut lost) = (0, 0);
+        let (mut redirects, mut setbacks) = (0, Setbacks::default());
         // A commit that is sent to a dead node stays in doubt if its whole shard was given up.
         if resend == Resend::IfRefused
             && tries.first.is_none()
@@ -347,6 +375,7 @@ impl Core {
                     if resend == Resend::IfRefused {
                         return Err(Failure::Unanswered);
                     }
+                    setbacks.count(self, tries, asked).await.map_err(Failure::GaveUp)?;
                     self.search(shard, tries).await?;
                     continue;
                 }
@@ -367,13 +396,8 @@ impl Core {
                     redirects = 0;
                 }
                 ShardError::NotLeader { .. } | ShardError::UnknownGroup { .. } | ShardError::Unfit { .. } => {
-                    // A slow refusal means that the node lost leadership while it worked on the request.
-                    lost += u32::from(asked.elapsed() >= tries.within / 4);
-                    if lost > limits::LOST_LEADERS_MAX {
-                        let detail = "a shard loses one leader after another".into();
-                        return Err(Failure::GaveUp(KvError::Unavailable { detail }));
-                    }
                     shard.not_leader(node);
+                    setbacks.count(self, tries, asked).await.map_err(Failure::GaveUp)?;
                     self.search(shard, tries).await?;
                     redirects = 0;
                 }

@@ -37,6 +37,9 @@ pub(crate) const ROOM_PATIENCE: Duration = Duration::from_secs(4);
 /// Redirects followed without a pause. Two replicas may name each other for a moment during a hand-over.
 pub(crate) const REDIRECTS_MAX: u32 = 3;
 
+/// Failed attempts after which a request pauses, even though each search finds a leader at once.
+pub(crate) const UNPAUSED_MAX: u32 = 8;
+
 /// How often a pending call looks whether its node still lives.
 pub(crate) const LIVENESS_CHECK: Duration = Duration::from_millis(250);
 

@@ -207,3 +207,13 @@ async fn the_rest_of_a_shortened_answer_is_asked_for() {
     let trace = fake.trace();
     assert!(trace.lines().any(|line| line.contains("most: 1,") && line.ends_with("i3 i4")), "{trace}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_always_breaks_its_connection_is_given_up() {
+    let (fake, gateway) = warm_cluster().await;
+    for _ in 0..2_000 {
+        fake.lose_request("g3 Read");
+    }
+    let read = begin(&gateway).get(k("i"), Locking::SHARED).await;
+    assert!(matches!(read, Err(KvError::Unavailable { .. })), "{read:?}");
+}
