@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Range;
 
 use bytes::Bytes;
 use meridian_types::{Key, KeyValues, Span, SpanEntries, limits};
@@ -27,6 +28,37 @@ const WRITE_OVERHEAD: usize = 64;
 /// The size of one write, as counted against [`TXN_BYTES_MAX`] and against the size of a log entry.
 pub fn write_bytes(key: &Key, value: Option<&Bytes>) -> usize {
     key.as_bytes().len() + value.map_or(0, Bytes::len) + WRITE_OVERHEAD
+}
+
+/// The writes of a buffer, cut at some of its marks.
+#[derive(Debug, Default)]
+pub struct Layers {
+    /// The writes before the first mark, between it and the second, and so on. Each layer ascends.
+    pub writes: Vec<Vec<KvWrite>>,
+    /// The writes that were [discarded](WriteBuffer::discard) after a mark, each with the numbers of the marks that bring
+    /// it back. They are in no layer, because a higher layer can replace a write but cannot take it back.
+    pub withheld: Vec<(Range<usize>, KvWrite)>,
+}
+
+impl Layers {
+    /// Adds a layer from the last change of each of its keys, which is `None` for a discarded one.
+    fn add_below(
+        &mut self,
+        layer: usize,
+        changes: impl IntoIterator<Item = (Key, Option<Option<Bytes>>)>,
+        withheld: &mut BTreeMap<Key, usize>,
+    ) {
+        let mut writes = Vec::new();
+        for (key, change) in changes {
+            let until = withheld.get_mut(&key).map(|until| std::mem::replace(until, layer));
+            let Some(value) = change else { continue };
+            match until {
+                Some(until) => self.withheld.push((layer..until, KvWrite { key, value })),
+                None => writes.push(KvWrite { key, value }),
+            }
+        }
+        self.writes.push(writes);
+    }
 }
 
 /// Buffered writes with undo marks.
@@ -184,35 +216,36 @@ impl WriteBuffer {
         }
     }
 
-    /// The writes in layers, each in ascending order: what was written before the first of the marks, between it and
-    /// the second, and so on. The marks ascend.
-    pub fn layers(&self, marks: &[Savepoint]) -> Vec<Vec<KvWrite>> {
+    /// Cuts the writes into layers at the marks, which ascend.
+    pub fn layers(&self, marks: &[Savepoint]) -> Layers {
+        let mut layers = Layers::default();
         if marks.is_empty() {
             let all = self.map.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
-            return vec![all.collect()];
+            layers.writes.push(all.collect());
+            return layers;
         }
-        let writes = |map: BTreeMap<Key, Option<Bytes>>| {
-            map.into_iter().map(|(key, value)| KvWrite { key, value }).collect::<Vec<_>>()
-        };
-        let mut below = self.map.clone();
-        let mut layers = Vec::with_capacity(marks.len() + 1);
-        let mut end = self.undo.len();
-        for mark in marks.iter().rev() {
-            let mut layer = BTreeMap::new();
+        let (mut below, mut end) = (self.map.clone(), self.undo.len());
+        // The keys that a higher layer discards, each with the next layer that changes it.
+        let mut withheld = BTreeMap::new();
+        for (number, mark) in marks.iter().enumerate().rev() {
+            let (mut changes, mut discarded) = (BTreeMap::new(), Vec::new());
             for (key, old) in self.undo[mark.0..end].iter().rev() {
                 let written = match old {
                     Some(value) => below.insert(key.clone(), value.clone()),
                     None => below.remove(key),
                 };
-                // Only the last write of a key counts, which comes first here.
-                layer.entry(key.clone()).or_insert(written);
+                if written.is_none() {
+                    discarded.push((key.clone(), number + 1));
+                }
+                // Only the last change of a key counts, which comes first here.
+                changes.entry(key.clone()).or_insert(written);
             }
-            // A discarded write is in no layer of its own.
-            layers.push(writes(layer.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()));
+            layers.add_below(number + 1, changes, &mut withheld);
+            withheld.extend(discarded);
             end = mark.0;
         }
-        layers.push(writes(below));
-        layers.reverse();
+        layers.add_below(0, below.into_iter().map(|(key, value)| (key, Some(value))), &mut withheld);
+        layers.writes.reverse();
         layers
     }
 

@@ -38,7 +38,7 @@ pub mod trips;
 mod usage;
 mod view;
 
-pub use buffer::{LARGE_TXN_BYTES, TXN_BYTES_MAX, WriteBuffer, check_sizes, write_bytes};
+pub use buffer::{LARGE_TXN_BYTES, Layers, TXN_BYTES_MAX, WriteBuffer, check_sizes, write_bytes};
 pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, DataKeyInfo, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo,
     MoveInfo, NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,

@@ -70,6 +70,8 @@ pub(crate) struct Load {
     spans: SpanSet,
     pub(crate) fills: Fills,
     savepoints: Vec<Place>,
+    /// Discarded writes that were never hidden, each with the hidden places that bring it back.
+    withheld: Vec<(Range<u32>, KvWrite)>,
     /// Some of the buffer may be at the shards, and not all of it is known to be.
     is_torn: bool,
     /// The same of rows that have passed the buffer by, which nobody can send again.
@@ -183,7 +185,7 @@ impl Txn {
             let marks: Vec<Savepoint> = held.collect();
             (state.buffer.layers(&marks), state.load.layer, self.wait_limits(&state))
         };
-        for (writes, layer) in layers.into_iter().zip(first..) {
+        for (writes, layer) in layers.writes.into_iter().zip(first..) {
             let writes = writes.into_iter().map(|KvWrite { key, value }| Write { key, value }).collect();
             self.note(self.hide_layer(layer, writes, Keys::Any, &wait_limits).await)?;
         }
@@ -194,6 +196,10 @@ impl Txn {
                 below += 1;
                 *place = Place::Hidden(below);
             }
+        }
+        let place = |mark: usize| first + 1 + u32::try_from(mark).expect("layers are counted by a u32");
+        for (marks, write) in layers.withheld {
+            state.load.withheld.push((place(marks.start)..place(marks.end), write));
         }
         state.load.layer = below + 1;
         state.load.is_torn = false;
@@ -397,9 +403,17 @@ impl Txn {
                 Place::Hidden(from) => from,
             };
             state.buffer.forget_sent();
+            let revived = state.load.withheld.iter().filter(|(places, _)| places.contains(&from));
+            let revived = revived.map(|(_, write)| write.clone()).collect();
+            state.buffer.write(revived)?;
             from..state.load.layer
         };
-        self.withdraw(layers).await
+        self.withdraw(layers).await?;
+        // Nothing above the savepoint is hidden any more, so the next return to it needs no message.
+        let mut state = self.open()?;
+        let mark = state.buffer.savepoint();
+        state.load.savepoints[savepoint.0] = Place::Held(mark);
+        Ok(())
     }
 
     async fn withdraw(&self, layers: Range<u32>) -> Result<(), KvError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_kv_api::{KvError, KvTxn, NewRows, RetryReason};
 use meridian_shard::{AbortReason, ShardError};
 
-use super::fake::{begin, descriptor, put, settle, warm_cluster};
+use super::fake::{begin, descriptor, put, settle, span, v, warm_cluster};
 
 #[track_caller]
 fn expect(trace: &str, lines: &[&str]) {
@@ -177,4 +177,29 @@ async fn a_load_follows_a_split_beyond_what_it_has_written() {
     txn.commit().await.unwrap();
     settle().await;
     assert!(["b1", "b4", "c1", "c2"].iter().all(|key| fake.value(key).is_some()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_discarded_write_is_not_hidden_and_a_savepoint_brings_it_back() {
+    for (target, expected) in [(None, None), (Some(2), None), (Some(1), Some("two")), (Some(0), Some("one"))]
+    {
+        let (fake, gateway) = warm_cluster().await;
+        let txn = begin(&gateway);
+        txn.write([put("b", "one"), put("c", "kept")].concat()).await.unwrap();
+        let first = txn.savepoint();
+        txn.write(put("b", "two")).await.unwrap();
+        let second = txn.savepoint();
+        txn.discard_writes(&span("b", "c"));
+        let savepoints = [first, second, txn.savepoint()];
+        txn.send_buffer().await.unwrap();
+        if let Some(target) = target {
+            txn.rollback_to(savepoints[target]).await.unwrap();
+            txn.write(put("b", "undone")).await.unwrap();
+            fake.trace();
+            txn.rollback_to(savepoints[target]).await.unwrap();
+            expect(&fake.trace(), &[]);
+        }
+        txn.commit().await.unwrap();
+        assert_eq!((fake.value("b"), fake.value("c")), (expected.map(v), Some(v("kept"))), "{target:?}");
+    }
 }
