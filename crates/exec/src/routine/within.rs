@@ -252,6 +252,7 @@ impl Host for Within<'_> {
         stmt.session.restore_settings(&mark.settings);
         let (txn, savepoint) = mark.savepoint;
         txn.rollback_to(savepoint).await.map_err(sql_error)?;
+        txn.release(savepoint);
         if mark.schema.get().is_some() {
             stmt.deferred.commands().ask("ROLLBACK", Command::Undo(mark.schema)).await?;
         }
