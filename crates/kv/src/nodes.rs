@@ -38,9 +38,6 @@ const MARK: &str = "decommissioned";
 /// The name of what follows the mark.
 pub(crate) const SILENT: &str = "silent";
 
-/// A page of node records; there are no more nodes than that.
-const NODES_MAX: usize = 10_000;
-
 /// This node is to be no more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this node was decommissioned: it can join again only with a new data directory")]
@@ -80,13 +77,17 @@ pub fn records(gateway: &Gateway) -> BoxFuture<'_, Result<Vec<(NodeId, Value)>, 
 
 /// Every record as a transaction reads it.
 pub(crate) async fn records_in(txn: &dyn KvTxn, locking: Locking) -> Result<Vec<(NodeId, Value)>, KvError> {
-    let page =
-        txn.scan(ScanRequest { span: SystemKey::nodes(), reverse: false, limit: NODES_MAX, locking }).await?;
     let read = |(key, value): (meridian_types::Key, Bytes)| {
         let Ok(SystemKey::Node(node)) = SystemKey::decode(key.as_bytes()) else { return None };
         Some((node, serde_json::from_slice(&value).ok()?))
     };
-    Ok(page.rows.into_iter().filter_map(read).collect())
+    let (mut records, mut rest) = (Vec::new(), Some(SystemKey::nodes()));
+    while let Some(span) = rest {
+        let page = txn.scan(ScanRequest { span, reverse: false, limit: usize::MAX, locking }).await?;
+        records.extend(page.rows.into_iter().filter_map(read));
+        rest = page.resume;
+    }
+    Ok(records)
 }
 
 /// The nodes that may have planned something which they have not yet committed.

@@ -456,3 +456,14 @@ async fn recovery_on_an_old_map_finds_the_participant() {
     let told = trace.find("g77 Resolve").unwrap();
     assert!(trace.find("Forget t4").is_some_and(|forgotten| forgotten > told), "{trace}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_records_of_nodes_are_read_beyond_one_page() {
+    let (_fake, gateway) = warm_cluster().await;
+    let count = meridian_types::limits::SCAN_PAGE_ROWS + 1;
+    let record = |n| KvWrite { key: SystemKey::Node(node(n)).encode(), value: Some(v("{}")) };
+    let txn = begin(&gateway);
+    txn.write((1..).take(count).map(record).collect()).await.unwrap();
+    txn.commit().await.unwrap();
+    assert_eq!(nodes::records(&gateway).await.unwrap().len(), count);
+}
