@@ -16,8 +16,8 @@ pub struct Swap {
 }
 
 impl Swap {
-    /// Locks the key, compares and writes. For stores that have no command for all three.
-    pub(crate) async fn under_lock<K: Kv + ?Sized>(self, kv: &K) -> Result<Timestamp, KvError> {
+    /// Locks the key, compares and writes. For stores and writes that have no command for all three.
+    pub async fn under_lock<K: Kv + ?Sized>(self, kv: &K) -> Result<Timestamp, KvError> {
         let txn = kv.begin(ReadWriteOptions::default());
         let key: Key = self.write.key.clone();
         let swapped = async {

@@ -24,6 +24,7 @@ use crate::deadlock::Detector;
 use crate::heartbeat::Live;
 use crate::hedge::Hedging;
 use crate::ids::IdSource;
+use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
 use crate::metered::MeteredClient;
 use crate::router::Router;
 use crate::site::{Fence, SiteGate};
@@ -308,6 +309,11 @@ impl Kv for Gateway {
     }
 
     async fn swap(&self, swap: meridian_kv_api::Swap) -> Result<Timestamp, KvError> {
+        // Only a commit that carries its own write carries a check.
+        let bytes = meridian_kv_api::write_bytes(&swap.write.key, swap.write.value.as_ref());
+        if bytes > CHUNK_BYTES.min(HELD_BYTES_MAX) {
+            return swap.under_lock(self).await;
+        }
         let epoch = self.is_gated.then(|| self.core.site.epoch());
         let txn = Txn::begin(Arc::clone(&self.core), ReadWriteOptions::default(), epoch);
         txn.swap(swap).await

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_kv_api::{KvError, KvTxn, NewRows, RetryReason};
+use meridian_kv_api::{Kv, KvError, KvTxn, NewRows, RetryReason, Swap};
 use meridian_shard::{AbortReason, ShardError};
 
 use super::fake::{begin, descriptor, put, settle, span, v, warm_cluster};
@@ -202,4 +202,16 @@ async fn a_discarded_write_is_not_hidden_and_a_savepoint_brings_it_back() {
         txn.commit().await.unwrap();
         assert_eq!((fake.value("b"), fake.value("c")), (expected.map(v), Some(v("kept"))), "{target:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swap_that_outgrows_the_buffer_still_compares() {
+    let (fake, gateway) = warm_cluster().await;
+    let first = begin(&gateway);
+    first.write(put("b", "taken")).await.unwrap();
+    first.commit().await.unwrap();
+    let write = put("b", &"x".repeat(16 << 20)).remove(0);
+    let swapped = gateway.swap(Swap { write, seen: None, until: meridian_types::Timestamp::MAX }).await;
+    assert_eq!(swapped, Err(KvError::Retry { reason: RetryReason::Changed }));
+    assert_eq!(fake.value("b"), Some(v("taken")));
 }

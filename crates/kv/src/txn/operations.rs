@@ -44,6 +44,7 @@ impl Txn {
     /// Sends the commit, once all reads are validated but those in `reads`.
     pub(super) async fn send_commit(&self, reads: ReadSet) -> Result<Option<Timestamp>, KvError> {
         if self.live.state.lock().load.is_begun() {
+            assert!(reads.is_empty(), "the commit of a load makes no checks");
             return self.commit_load().await.map(Some);
         }
         let sent = {
@@ -55,6 +56,7 @@ impl Txn {
             sent.map(|sent| (sent, state.bounds, self.commit_wait_limits(&state)))
         };
         if let Some((sent, bounds, wait_limits)) = sent {
+            assert!(reads.is_empty(), "the commit of staged writes makes no checks");
             let result = self.core.commit_sent(self.open_id(), sent, bounds, &wait_limits).await;
             self.unlist();
             return self.unless_stopped(result).map(Some);
