@@ -11,12 +11,15 @@
 //! ```
 //! Invariant: every span in the read set is unchanged from the time it was read up to `at`.
 
+use meridian_tuning::tunable;
 use meridian_types::{Span, Timestamp};
 
 use crate::{KvError, Newer, Reads, SpanSet};
 
-/// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
-const READ_SET_SPANS_MAX: usize = 4096;
+tunable! {
+    /// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
+    const READ_SET_SPANS_MAX: usize = 4096, small = 4;
+}
 
 /// What the transaction must do after a locking read, which may have returned a row newer than its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -160,7 +163,7 @@ impl View {
         }
         let reads = if self.mode == Reads::Proved { &mut self.read_set } else { &mut self.unproved };
         reads.insert(span);
-        if reads.len() > READ_SET_SPANS_MAX {
+        if READ_SET_SPANS_MAX.is_exceeded_by(reads.len()) {
             reads.coarsen();
         }
         true

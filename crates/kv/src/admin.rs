@@ -21,7 +21,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
-use crate::limits::{META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
+use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
 use crate::meta::{Wanted, decode_descriptor};
 use crate::urgency::Urgency;
 use crate::{lessees, moves};
@@ -238,6 +238,9 @@ impl ClusterAdmin {
         {
             return Ok(id);
         }
+        if block.end > 0 {
+            ID_BLOCK.note_crossing();
+        }
         *block = match self.stock.take_spare(counter, current) {
             Some(spare) if self.is_usable(counter, spare.start).await => spare,
             _ => self.fetch_ids(counter).await?,
@@ -319,7 +322,7 @@ impl ClusterAdmin {
                 let request = ScanRequest {
                     span,
                     reverse: false,
-                    limit: META_PAGE_ROWS * 16,
+                    limit: META_PAGE_ROWS.get() * 16,
                     locking: Locking::SHARED,
                 };
                 let page = txn.scan(request).await?;

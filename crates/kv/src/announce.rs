@@ -44,7 +44,7 @@ impl ClusterAdmin {
     /// The number of ids to take from a counter at once.
     pub(crate) fn id_block(&self, counter: Counter) -> u64 {
         let is_of_schema = matches!(counter, Counter::Descriptor | Counter::Job);
-        if is_of_schema && self.has_far_nodes() { FAR_ID_BLOCK } else { ID_BLOCK }
+        if is_of_schema && self.has_far_nodes() { FAR_ID_BLOCK } else { ID_BLOCK.get() }
     }
 
     /// Fetches whatever the stock lacks. Does nothing unless some nodes are far away.

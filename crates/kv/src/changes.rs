@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use meridian_kv_api::{ChangePosition, ChangesPage, ChangesRequest, KvError, check_member};
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
+use meridian_tuning::tunable;
 use meridian_types::{FirstChanges, Span, Timestamp};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
@@ -15,8 +16,10 @@ use crate::gateway::{Core, Gateway};
 use crate::read::cut_by_shard;
 use crate::router::Shard;
 
-/// So many shards are asked at once: each may answer a whole page.
-const SHARDS_AT_ONCE: usize = 16;
+tunable! {
+    /// So many shards are asked at once: each may answer a whole page.
+    const SHARDS_AT_ONCE: usize = 16, small = 1;
+}
 
 /// The keys of a request that its page is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,7 +94,7 @@ impl Core {
         while !rest.is_empty() {
             let parts = cut_by_shard(self, std::mem::take(&mut rest), &mut tries).await?;
             let mut has_moved = false;
-            for parts in parts.chunks(SHARDS_AT_ONCE) {
+            for parts in parts.chunks(SHARDS_AT_ONCE.piece_of(parts.len())) {
                 let (after, end) = (&after, page.end().clone());
                 let ask = |(shard, spans): &(Arc<Shard>, Vec<Span>)| {
                     let op = |span: &Span| {

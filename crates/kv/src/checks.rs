@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_kv_api::KvError;
 use meridian_shard::{ReadSet, Request, Response, ShardError, WaitPolicy};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, Gate, Timestamp, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
@@ -15,10 +16,17 @@ use crate::router::Shard;
 use crate::txn::Txn;
 use crate::wait_limits::WaitLimits;
 
-/// Larger or older read sets are validated before the commit. Comparing them may take long, and other shards would
-/// stay prepared meanwhile.
-const SPANS_MAX: usize = 256;
-const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(500);
+shortcut! {
+    /// The commit's own messages prove the reads.
+    const CHECKS_IN_COMMIT;
+}
+
+tunable! {
+    /// Larger or older read sets are validated before the commit. Comparing them may take long, and other shards would stay
+    /// prepared meanwhile.
+    const SPANS_MAX: usize = 256, small = 2;
+    const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(500), small = Duration::from_millis(20);
+}
 
 impl Txn {
     /// Takes the reads and the assumptions that the commit's own messages can check.
@@ -28,14 +36,18 @@ impl Txn {
         }
         let mut state = self.live().state.lock();
         let is_small =
-            !state.buffer.is_empty() && !state.load.is_begun() && state.buffer.bytes() <= CHUNK_BYTES;
-        if state.check_open().is_err() || !is_small || state.bounds.min > Timestamp::ZERO {
+            !state.buffer.is_empty() && !state.load.is_begun() && state.buffer.bytes() <= CHUNK_BYTES.get();
+        if state.check_open().is_err()
+            || !is_small
+            || state.bounds.min > Timestamp::ZERO
+            || !CHECKS_IN_COMMIT.is_allowed()
+        {
             return None;
         }
         let mut reads = ReadSet::default();
         if state.view.has_read_set() {
-            let is_young = self.core().latest().since(state.view.at()) <= SNAPSHOT_AGE_MAX;
-            if !is_young || state.view.read_set().len() > SPANS_MAX {
+            let is_young = !SNAPSHOT_AGE_MAX.is_exceeded_by(self.core().latest().since(state.view.at()));
+            if !is_young || SPANS_MAX.is_exceeded_by(state.view.read_set().len()) {
                 return None;
             }
             let (since, spans) = state.view.take()?;

@@ -102,7 +102,7 @@ impl Part {
 
     /// True when its writes do not fit into one message.
     pub(crate) fn is_big(&self) -> bool {
-        self.bytes > CHUNK_BYTES
+        CHUNK_BYTES.is_exceeded_by(self.bytes)
     }
 
     pub(crate) fn txn(&self, id: TxnId) -> TxnRef {
@@ -450,7 +450,7 @@ fn cut_by_size(writes: Vec<Write>) -> Vec<Vec<Write>> {
                 chunk.push(write);
             }
             _ => {
-                room = CHUNK_BYTES.saturating_sub(bytes);
+                room = CHUNK_BYTES.get().saturating_sub(bytes);
                 chunks.push(vec![write]);
             }
         }

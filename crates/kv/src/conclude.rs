@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_shard::{Outcome, Request};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Gate, GroupId, Timestamp, TxnId};
 use parking_lot::Mutex;
 
@@ -19,11 +20,23 @@ use crate::gateway::Core;
 use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 
-/// Each record names all other parts, so their total size grows with the square of the parts.
-const PARTS_MAX: usize = 32;
+shortcut! {
+    /// All written shards hear of a commit at once.
+    const CONCLUDE;
+}
+
+tunable! {
+    /// Each record names all other parts, so their total size grows with the square of the parts.
+    const PARTS_MAX: usize = 32, small = 2;
+}
+
 /// Well below the time after which a shard starts recovery for a record.
 const FORGET_EVERY: Duration = Duration::from_millis(500);
-const FORGET_AT_ONCE: usize = 4_096;
+
+tunable! {
+    const FORGET_AT_ONCE: usize = 4_096, small = 2;
+}
+
 const STRIPES: usize = 16;
 
 type Lists = BTreeMap<GroupId, (Arc<Shard>, Vec<TxnId>)>;
@@ -41,7 +54,9 @@ impl TwoPhase {
     }
 
     pub(crate) fn may_conclude(&self) -> bool {
-        self.core.is_open(Gate::Replication3) && self.others.len() < PARTS_MAX
+        self.core.is_open(Gate::Replication3)
+            && !PARTS_MAX.is_reached_by(self.others.len())
+            && CONCLUDE.is_allowed()
     }
 
     /// Tells every part of the commit. The shards' recovery reaches those that do not answer.
@@ -92,7 +107,7 @@ impl Core {
     }
 
     async fn forget_at(&self, shard: Arc<Shard>, ids: Vec<TxnId>) {
-        for ids in ids.chunks(FORGET_AT_ONCE) {
+        for ids in ids.chunks(FORGET_AT_ONCE.piece_of(ids.len())) {
             let make = || Request::ForgetAll { ids: ids.to_vec() };
             // If this fails, the shard's recovery drops the records.
             let _ = self.ask(&shard, &mut Tries::new(), Resend::Always, &make).await;

@@ -35,7 +35,7 @@ type Part = (Arc<Shard>, Range<usize>);
 /// Orders pairs by their keys. Many are ordered beside everything else, the caller's other futures included.
 pub(crate) async fn sorted(pairs: Vec<KeyValues>) -> SortedKeyValues {
     let has_others = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-    if has_others && pairs.iter().map(KeyValues::len).sum::<usize>() > SORTED_AT_ONCE {
+    if has_others && SORTED_AT_ONCE.is_exceeded_by(pairs.iter().map(KeyValues::len).sum()) {
         let sort = tokio::task::spawn_blocking(|| SortedKeyValues::new(pairs));
         sort.await.expect("comparing keys does not panic")
     } else {
@@ -53,9 +53,9 @@ impl Core {
     ) -> Result<(), KvError> {
         let pairs = Arc::new(sorted(pairs).await);
         let all = std::iter::once(0..pairs.len()).collect();
-        let left = match pairs.bytes() {
-            FILL_FILES_FROM.. => self.fill_files(at, fence, &pairs, all).await?,
-            _ => all,
+        let left = match FILL_FILES_FROM.is_reached_by(pairs.bytes()) {
+            true => self.fill_files(at, fence, &pairs, all).await?,
+            false => all,
         };
         self.fill_plainly(at, fence, &pairs, left).await
     }
@@ -243,7 +243,7 @@ fn pieces(pairs: &SortedKeyValues, (shard, range): Part) -> Vec<Part> {
         let (key, value) = pairs.get(at);
         bytes += key.len() + value.len();
         match pieces.last_mut() {
-            Some((_, piece)) if bytes <= FILL_BYTES => piece.end = at + 1,
+            Some((_, piece)) if !FILL_BYTES.is_exceeded_by(bytes) => piece.end = at + 1,
             _ => {
                 pieces.push((shard.clone(), at..at + 1));
                 bytes = key.len() + value.len();

@@ -1,14 +1,17 @@
 //! Where the rows of a span are, for scans that send a fragment there (docs/decisions/0064).
 
 use meridian_kv_api::{Holders, KvError, Stretch};
+use meridian_tuning::tunable;
 use meridian_types::{NodeId, Span};
 use tokio::time::Instant;
 
 use crate::call::Tries;
 use crate::gateway::Core;
 
-/// A scan may end early, and asks again for what lies behind so many shards.
-const SHARDS_MAX: usize = 64;
+tunable! {
+    /// A scan may end early, and asks again for what lies behind so many shards.
+    const SHARDS_MAX: usize = 64, small = 2;
+}
 
 impl Core {
     /// See [`meridian_kv_api::Cluster::holders`].
@@ -45,7 +48,7 @@ impl Core {
     /// See [`meridian_kv_api::KvTxn::stretches`].
     pub(crate) fn stretches(&self, mut span: Span) -> Vec<Stretch> {
         let mut stretches = Vec::new();
-        while stretches.len() < SHARDS_MAX
+        while !SHARDS_MAX.is_reached_by(stretches.len())
             && let Some(route) = self.router.route(&span.start)
         {
             let part = span.intersect(&route.span);

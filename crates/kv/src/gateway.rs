@@ -311,7 +311,7 @@ impl Kv for Gateway {
     async fn swap(&self, swap: meridian_kv_api::Swap) -> Result<Timestamp, KvError> {
         // Only a commit that carries its own write carries a check.
         let bytes = meridian_kv_api::write_bytes(&swap.write.key, swap.write.value.as_ref());
-        if bytes > CHUNK_BYTES.min(HELD_BYTES_MAX) {
+        if bytes > CHUNK_BYTES.get().min(HELD_BYTES_MAX.get()) {
             return swap.under_lock(self).await;
         }
         let epoch = self.is_gated.then(|| self.core.site.epoch());

@@ -25,12 +25,21 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{NodeId, ReadMostly};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Budget earned per read, in thousandths of a hedge: at most 2% of reads are hedged.
-const BUDGET_PER_READ: u32 = 20;
+shortcut! {
+    /// A slow read is sent to a second replica.
+    const HEDGES;
+}
+
+tunable! {
+    /// Budget earned per read, in thousandths of a hedge: at most 2% of reads are hedged.
+    const BUDGET_PER_READ: u32 = 20, eager = HEDGE;
+}
+
 /// The cost of one hedge.
 const HEDGE: u32 = 1_000;
 /// Cap on the budget. It allows a short burst of hedges when a replica stalls.
@@ -38,6 +47,12 @@ const BUDGET_MAX: u32 = 10 * HEDGE;
 
 /// The hedge delay for a replica without latency samples.
 const DELAY_AT_FIRST: Duration = Duration::from_millis(50);
+
+tunable! {
+    /// A release has no bound on the wait before a hedge.
+    const DELAY_MAX: Duration = Duration::MAX, eager = Duration::ZERO;
+}
+
 /// The resolution of the timers.
 const DELAY_MIN: Duration = Duration::from_millis(1);
 
@@ -145,7 +160,8 @@ impl Hedging {
         now: Instant,
     ) -> Option<Hedge> {
         // A full budget is only read, so that cores do not take turns at it.
-        let earn = |budget: u32| (budget < BUDGET_MAX).then(|| (budget + BUDGET_PER_READ).min(BUDGET_MAX));
+        let earn =
+            |budget: u32| (budget < BUDGET_MAX).then(|| (budget + BUDGET_PER_READ.get()).min(BUDGET_MAX));
         let _full = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earn);
         let known = |node: &NodeId| self.latency(*node, kind);
         let is_fresh = |l: &Latency| now.saturating_duration_since(l.seen) < OLD;
@@ -156,7 +172,7 @@ impl Hedging {
             (_, Some(_)) => Duration::ZERO,
             (_, None) => DELAY_AT_FIRST,
         };
-        Some(Hedge { node: second, after })
+        HEDGES.is_allowed().then(|| Hedge { node: second, after: DELAY_MAX.cap(after) })
     }
 
     /// The time after which a read at `node` is unusually slow; `None` before the first sample.
@@ -169,6 +185,7 @@ impl Hedging {
         let spend = |budget: u32| budget.checked_sub(HEDGE);
         let is_granted = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok();
         if is_granted {
+            BUDGET_PER_READ.note_crossing();
             self.sent.fetch_add(1, Ordering::Relaxed);
         }
         is_granted

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meridian_tuning::tunable;
 use meridian_types::limits;
 
 /// How long a request that finds no leader is tried before the client hears of it. Longer than a lease plus an
@@ -60,52 +61,68 @@ pub(crate) const CLOSED_LAG: meridian_types::Duration = meridian_types::Duration
 /// any case.
 pub(crate) const DATED_AHEAD_MAX: meridian_types::Duration = meridian_types::Duration::from_millis(20);
 
-/// Descriptors in one page of the shard map: a miss also learns of the neighbours, whose turn is likely next.
-pub(crate) const META_PAGE_ROWS: usize = 64;
+tunable! {
+    /// Descriptors in one page of the shard map: a miss also learns of the neighbours, whose turn is likely next.
+    pub(crate) const META_PAGE_ROWS: usize = 64, small = 2;
+
+    /// Rows in one page of a scan.
+    pub(crate) const PAGE_ROWS: usize = limits::SCAN_PAGE_ROWS, small = 3;
+
+    /// Bytes in one page of a scan, or in the first pages of many spans together.
+    pub(crate) const PAGE_BYTES: usize = limits::SCAN_PAGE_BYTES, small = 2_000;
+}
 
 /// Bytes a second that a scrub reads of each replica, until the cluster's setting is known.
 pub(crate) const SCRUB_RATE: u64 = 8 << 20;
 
-/// Cached pieces of the shard map, about 300 bytes each. Beyond it the cache starts again from nothing.
-pub(crate) const CACHED_PIECES_MAX: usize = 1 << 20;
+tunable! {
+    /// Cached pieces of the shard map, about 300 bytes each. Beyond it the cache starts again from nothing.
+    pub(crate) const CACHED_PIECES_MAX: usize = 1 << 20, small = 8;
+}
 
 /// Chunks of one transaction under way to one shard: enough to overlap round trips with fsyncs.
 pub(crate) const STAGES_IN_FLIGHT: usize = 4;
 
-/// Bytes of writes in one message of a commit. Beyond it they are staged in chunks of this size first.
-pub(crate) const CHUNK_BYTES: usize = limits::ENTRY_BYTES_MAX;
+tunable! {
+    /// Bytes of writes in one message of a commit. Beyond it they are staged in chunks of this size first.
+    pub(crate) const CHUNK_BYTES: usize = limits::ENTRY_BYTES_MAX, small = 400;
 
-/// Bytes of writes that a gateway keeps of one transaction. What is more goes to the shards, where it lies hidden until the
-/// commit: large enough that ordinary transactions never get there, small enough for a thousand of them.
-pub(crate) const HELD_BYTES_MAX: usize = 16 << 20;
+    /// Bytes of writes that a gateway keeps of one transaction. What is more goes to the shards, where it lies hidden until
+    /// the commit: large enough that ordinary transactions never get there, small enough for a thousand of them.
+    pub(crate) const HELD_BYTES_MAX: usize = 16 << 20, small = 1_500;
 
-/// Bytes of a backfill in one log entry: small enough that a commit behind it on the disk is not held up noticeably.
-pub(crate) const FILL_BYTES: usize = 128 << 10;
+    /// Bytes of a backfill in one log entry: small enough that a commit behind it on the disk is not held up noticeably.
+    pub(crate) const FILL_BYTES: usize = 128 << 10, small = 64;
 
-/// Bytes of writes from which on a backfill goes as sorted files: what is more than one log entry. Each entry of plain writes
-/// keeps the thread that replicates busy for milliseconds, on every replica, and with eight in a row commits waited for 100 ms.
-pub(crate) const FILL_FILES_FROM: usize = FILL_BYTES;
+    /// Bytes of writes from which on a backfill goes as sorted files: what is more than one log entry. Each entry of plain
+    /// writes keeps the thread that replicates busy for milliseconds, on every replica, and with eight in a row commits
+    /// waited for 100 ms.
+    pub(crate) const FILL_FILES_FROM: usize = FILL_BYTES.usual(), small = 256;
 
-/// Bytes of new entries of one index from which on a load sends them as a sorted file. Taking one in costs each replica some syncs.
-pub(crate) const LOAD_FILES_FROM: usize = 512 << 10;
+    /// Bytes of new entries of one index from which on a load sends them as a sorted file. Taking one in costs each replica
+    /// some syncs.
+    pub(crate) const LOAD_FILES_FROM: usize = 512 << 10, small = 600;
 
-/// Writes that are sorted between two awaits: a millisecond's work.
-pub(crate) const SORTED_AT_ONCE: usize = 8_192;
+    /// Writes that are sorted between two awaits: a millisecond's work.
+    pub(crate) const SORTED_AT_ONCE: usize = 8_192, small = 4;
+}
 
 /// Files of a backfill under way to one shard: the log writes one while the next one comes.
 pub(crate) const FILES_IN_FLIGHT: usize = 2;
 
-/// Ids taken from a counter at once; a restart loses the rest.
-pub(crate) const ID_BLOCK: u64 = 16;
+tunable! {
+    /// Ids taken from a counter at once; a restart loses the rest.
+    pub(crate) const ID_BLOCK: u64 = 16, small = 2;
+}
 
 /// Rows asked of each node for status tables.
 pub(crate) const STATUS_ROWS: u64 = 4_096;
 
 const _: () = assert!(GIVE_UP_AFTER.as_nanos() as u64 > 2 * limits::LEASE.as_nanos());
 const _: () = assert!(PAUSE_MIN.as_nanos() <= PAUSE_MAX.as_nanos());
-const _: () = assert!(CHUNK_BYTES <= limits::ENTRY_BYTES_MAX);
-const _: () = assert!(HELD_BYTES_MAX >= limits::VALUE_BYTES_MAX);
-const _: () = assert!(FILL_BYTES <= limits::ENTRY_BYTES_MAX);
+const _: () = assert!(CHUNK_BYTES.usual() <= limits::ENTRY_BYTES_MAX);
+const _: () = assert!(HELD_BYTES_MAX.usual() >= limits::VALUE_BYTES_MAX);
+const _: () = assert!(FILL_BYTES.usual() <= limits::ENTRY_BYTES_MAX);
 
 /// How long the move of a leading replica waits for transactions to end. Other moves queue behind it.
 pub(crate) const MOVE_PATIENCE: Duration = Duration::from_secs(60);

@@ -201,7 +201,10 @@ impl Core {
                 return Ok(());
             }
         }
-        let page = self.meta_page(wanted.records(), META_PAGE_ROWS, tries).await?;
+        let page = self.meta_page(wanted.records(), META_PAGE_ROWS.get(), tries).await?;
+        if page.len() == META_PAGE_ROWS.get() {
+            META_PAGE_ROWS.note_crossing();
+        }
         let first = page.first().map(ShardUpdate::descriptor).filter(|first| wanted.is_held_by(&first.span));
         if first.is_none() && wanted.is_held_by(&root.descriptor.span) {
             // A cluster whose map is not written yet consists of the root shard.
@@ -224,7 +227,7 @@ impl Core {
     /// Reads a page of a slightly old shard map into the cache, at the nearest replica. A failure changes nothing.
     pub(crate) async fn read_map_nearby(&self, wanted: Wanted<'_>) {
         let (Some(node), Ok(now)) = (self.nearest_replica(&self.router.root()), self.now()) else { return };
-        let (limit_rows, limit_bytes) = (META_PAGE_ROWS, SCAN_PAGE_BYTES);
+        let (limit_rows, limit_bytes) = (META_PAGE_ROWS.get(), SCAN_PAGE_BYTES);
         let ops = vec![ReadOp::Scan { span: wanted.records(), reverse: false, limit_rows, limit_bytes }];
         let read = Request::Read { mode: ReadMode::At(self.closed_everywhere(now)), ops };
         let answer =
@@ -294,7 +297,7 @@ impl Gateway {
         Box::pin(async move {
             let (mut all, mut rest) = (Vec::new(), (!self.core.has(Planted::ForgetMap)).then(meta_span));
             while let Some(span) = rest {
-                let (limit_rows, limit_bytes) = (META_PAGE_ROWS * 16, SCAN_PAGE_BYTES);
+                let (limit_rows, limit_bytes) = (META_PAGE_ROWS.get() * 16, SCAN_PAGE_BYTES);
                 let ops = vec![ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes }];
                 let read = Request::Read { mode: ReadMode::At(at), ops };
                 let answer = self.core.call_patiently(self.core.node, ROOT_GROUP, read).await;

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use meridian_kv_api::Geography;
 use meridian_kv_api::trips::{Wait, unmetered};
 use meridian_shard::{Request, Response, Vote};
+use meridian_tuning::shortcut;
 use meridian_types::{Duration, Gate, NodeId, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
@@ -14,6 +15,11 @@ use crate::gateway::Core;
 use crate::metered::trip_to;
 use crate::planted::Planted;
 use crate::router::Shard;
+
+shortcut! {
+    /// This region's voters tell of a commit before its leader can.
+    const NEAR_QUORUM;
+}
 
 /// What a request that logs an entry is answered with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +48,8 @@ impl Core {
             |node: &NodeId| *node == self.node || !self.is_abroad(*node) && self.client.is_live(*node);
         let mut beside: Vec<NodeId> = voting.filter(is_near).collect();
         beside.sort_by_key(|node| *node != self.node);
-        (!beside.is_empty() && self.is_open(Gate::Regions4)).then_some((leader, beside))
+        (!beside.is_empty() && self.is_open(Gate::Regions4) && NEAR_QUORUM.is_allowed())
+            .then_some((leader, beside))
     }
 
     /// [`Core::ask`] for `Commit`, `Prepare` and `Decide`. Gives the leader's answer sooner than the leader can.

@@ -14,6 +14,7 @@ use meridian_kv_api::{
     ScanRequest, SpansRequest, View, covered,
 };
 use meridian_shard::ReadSet;
+use meridian_tuning::shortcut;
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::limits::CHUNK_BYTES;
@@ -21,6 +22,11 @@ use crate::read;
 use crate::site::Keys;
 use crate::snapshot::Snapshot;
 use crate::txn::{LockingReader, Txn, TxnState};
+
+shortcut! {
+    /// The commit in one shard proves the reads there.
+    const READS_BESIDE_WRITES;
+}
 
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
 
@@ -242,7 +248,10 @@ impl Txn {
     /// must be in one shard.
     pub(crate) fn reads_beside_writes(&self) -> Option<ReadSet> {
         let mut state = self.live().state.lock();
-        if state.load.is_begun() || state.bounds.min > Timestamp::ZERO || state.buffer.bytes() > CHUNK_BYTES {
+        if state.load.is_begun()
+            || state.bounds.min > Timestamp::ZERO
+            || state.buffer.bytes() > CHUNK_BYTES.get()
+        {
             return None;
         }
         let (first, _) = state.buffer.iter().next()?;
@@ -251,7 +260,7 @@ impl Txn {
         let is_one = state.buffer.iter().all(|(key, _)| span.contains(key.as_bytes()))
             && state.touched.iter().all(|touched| touched.shard.group() == shard.group())
             && state.view.read_set().iter().all(|read_set| span.contains_span(&read_set));
-        if !is_one {
+        if !is_one || !READS_BESIDE_WRITES.is_allowed() {
             return None;
         }
         let (since, read_set) = state.view.take()?;

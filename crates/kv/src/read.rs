@@ -9,10 +9,11 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_kv_api::{KvError, ScanPage, ScanRequest, SpansRequest};
 use meridian_shard::{ReadOp, ReadResult, ShardError};
-use meridian_types::{Key, Span, Timestamp, limits};
+use meridian_types::{Key, Span, Timestamp};
 
 use crate::call::{Failure, Tries, unexpected};
 use crate::gateway::Core;
+use crate::limits::{PAGE_BYTES, PAGE_ROWS};
 use crate::planted::Planted;
 use crate::router::{Route, Shard};
 
@@ -205,7 +206,7 @@ pub(crate) async fn cut_by_shard(
 
 /// Reads one page of a span, without the transaction's buffered writes.
 pub(crate) async fn page<R: Reader>(reader: &R, request: &ScanRequest) -> Result<ScanPage, KvError> {
-    page_within(reader, request, limits::SCAN_PAGE_BYTES).await
+    page_within(reader, request, PAGE_BYTES.get()).await
 }
 
 /// Like [`page`], for a page that ends with the row that reaches `limit_bytes`.
@@ -232,7 +233,7 @@ pub(crate) async fn page_within<R: Reader>(
         let op = ReadOp::Scan {
             span: part.clone(),
             reverse,
-            limit_rows: request.limit.min(limits::SCAN_PAGE_ROWS),
+            limit_rows: request.limit.min(PAGE_ROWS.get()),
             limit_bytes,
         };
         match reader.read_shard(&route.shard, vec![op], false, &mut tries).await {
@@ -254,7 +255,7 @@ pub(crate) async fn pages<R: Reader>(
     known.resize(spans.len(), None);
     let mut missing: Vec<usize> =
         (0..spans.len()).filter(|at| known[*at].is_none() && !spans[*at].is_empty()).collect();
-    let limit_bytes = limits::SCAN_PAGE_BYTES / missing.len().max(1);
+    let limit_bytes = PAGE_BYTES.get() / missing.len().max(1);
     let mut tries = Tries::new();
     while !missing.is_empty() {
         let groups = group(reader.core(), |at| &spans[at].start, &missing, &mut tries).await?;
@@ -268,7 +269,7 @@ pub(crate) async fn pages<R: Reader>(
             part
         };
         let asks = groups.iter().map(|group| async move {
-            let limit_rows = limit.min(limits::SCAN_PAGE_ROWS);
+            let limit_rows = limit.min(PAGE_ROWS.get());
             let op = |at: usize| ReadOp::Scan { span: part(group, at), reverse, limit_rows, limit_bytes };
             read_group(reader, group, false, op).await
         });
@@ -311,6 +312,12 @@ fn page_of(
     let (Some(ReadResult::Rows { rows, resume }), None) = (results.next(), results.next()) else {
         return Err(unexpected("Scan", &part));
     };
+    if resume.is_some() && rows.len() >= PAGE_ROWS.get() {
+        PAGE_ROWS.note_crossing();
+    }
+    if resume.is_some() && rows.bytes() >= PAGE_BYTES.get() {
+        PAGE_BYTES.note_crossing();
+    }
     let rest = match (resume, reverse) {
         (Some(rest), false) => span.starting_at(rest.start),
         (Some(rest), true) => span.ending_at(rest.end),

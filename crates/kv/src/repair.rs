@@ -112,7 +112,7 @@ pub(crate) async fn settle_all_in_map(txn: &dyn KvTxn, updates: &[ShardDescripto
     let Some(start) = updates.iter().map(|update| update.span.start.clone()).min() else { return Ok(()) };
     let ends: Option<Vec<Key>> = updates.iter().map(|update| update.span.end.clone()).collect();
     let hull = Span::new(start, ends.and_then(|ends| ends.into_iter().max()));
-    let known = claims_in(txn, &hull, crate::limits::META_PAGE_ROWS).await?;
+    let known = claims_in(txn, &hull, crate::limits::META_PAGE_ROWS.get()).await?;
     let mut settled = known.clone();
     for update in updates {
         let touched = settled.extract_if(.., |claim| claim.span.overlaps(&update.span)).collect();

@@ -11,6 +11,7 @@ use meridian_kv_api::Geography;
 use meridian_kv_api::trips::Hop;
 use meridian_rpc::Call;
 use meridian_shard::{Request, Response};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Gate, NodeId};
 
 use crate::commit::Part;
@@ -18,8 +19,15 @@ use crate::gateway::Core;
 use crate::limits::LIVENESS_CHECK;
 use crate::wait_limits::WaitLimits;
 
-/// The parts of a heavier commit travel alone, where they hold up no short calls.
-const BYTES_MAX: usize = 128 << 10;
+shortcut! {
+    /// The parts that one node leads travel in one request.
+    const SHARED_REQUESTS;
+}
+
+tunable! {
+    /// The parts of a heavier commit travel alone, where they hold up no short calls.
+    const BYTES_MAX: usize = 128 << 10, small = 250;
+}
 
 /// An attempt that is under way, or has its answer.
 #[derive(Debug)]
@@ -46,7 +54,11 @@ impl Core {
     ) -> Round {
         let mut attempts: Vec<Option<Attempt>> = parts.iter().map(|_| None).collect();
         let bytes: usize = parts.iter().map(|part| part.bytes).sum();
-        if bytes > BYTES_MAX || !self.is_open(Gate::Replication5) || wait_limits.check().is_err() {
+        if BYTES_MAX.is_exceeded_by(bytes)
+            || !self.is_open(Gate::Replication5)
+            || wait_limits.check().is_err()
+            || !SHARED_REQUESTS.is_allowed()
+        {
             return Round::Open(attempts);
         }
         let mut leaders: Vec<(NodeId, usize)> =

@@ -215,7 +215,7 @@ impl Router {
 
     fn insert(&self, descriptor: &ShardDescriptor) -> bool {
         let mut pieces = self.pieces.write();
-        if pieces.len() > CACHED_PIECES_MAX {
+        if CACHED_PIECES_MAX.is_exceeded_by(pieces.len()) {
             pieces.clear();
         }
         let span = &descriptor.span;

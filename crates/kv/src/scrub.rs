@@ -16,6 +16,7 @@ use meridian_kv_api::{KvError, ScrubInfo};
 use meridian_paxos::MemberKind;
 use meridian_rpc::CallError;
 use meridian_shard::{Digest, ReadMode, ReadOp, ReadResult, Request, Response, ShardDescriptor, ShardError};
+use meridian_tuning::tunable;
 use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
 use serde_json::{Value, json};
 
@@ -25,8 +26,10 @@ use crate::annotations::Annotation;
 use crate::call::{Tries, error_of, unexpected};
 use crate::meta::Wanted;
 
-/// Rows of so many bytes are one request: about a page of a scan, so that no replica's thread is held for long.
-const STEP_BYTES: usize = 256 << 10;
+tunable! {
+    /// Rows of so many bytes are one request: about a page of a scan, so that no replica's thread is held for long.
+    const STEP_BYTES: usize = 256 << 10, small = 1_024;
+}
 
 /// Children of a node of the tree.
 const FAN_OUT: usize = 16;
@@ -149,7 +152,7 @@ impl Pass<'_> {
 
     /// The first difference that stays, at so many bytes a second.
     async fn compare(&mut self, rate: u64) -> Result<Option<Difference>, KvError> {
-        let (mut span, mut step) = (self.shard.span.clone(), STEP_BYTES);
+        let (mut span, mut step) = (self.shard.span.clone(), STEP_BYTES.get());
         // How many small steps are left before the large ones go on: the difference may have passed.
         let mut small_steps = 0;
         loop {
@@ -170,7 +173,8 @@ impl Pass<'_> {
             span.start = rest;
             small_steps = small_steps.saturating_sub(1);
             if small_steps == 0 {
-                step = STEP_BYTES;
+                STEP_BYTES.note_crossing();
+                step = STEP_BYTES.get();
             }
             tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64)).await;
         }

@@ -11,31 +11,48 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use meridian_keys::family;
 use meridian_kv_api::{KvError, Locking, ScanPage, ScanRequest, SpansRequest};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyValues, Span, Timestamp};
 use parking_lot::Mutex;
 
 use crate::snapshot::Snapshot;
 use crate::{read, sweep};
 
-/// The first read of the local replica costs a round trip too, to close the timestamp. Fewer reads would not repay it.
-const LOCAL_FROM: usize = 3;
+shortcut! {
+    /// Rows that were fetched beside an earlier read answer a later one.
+    const READ_AHEAD;
+}
+
+tunable! {
+    /// The first read of the local replica costs a round trip too, to close the timestamp. Fewer reads would not repay it.
+    const LOCAL_FROM: usize = 3, eager = 1;
+}
+
 /// A request for so many keys counts as one more read.
 const KEYS_PER_READ: usize = 16;
 /// Reads that go to the leader after the local replica was late.
 const READS_AFTER_LAG: usize = 256;
-/// Reads before the first window.
-const WINDOWS_FROM: usize = 16;
-/// Indexes that get a window.
-const WINDOWS_MAX: usize = 16;
-const WINDOW_ROWS_MIN: usize = 32;
-const WINDOW_ROWS_MAX: usize = 2048;
-const WINDOW_BYTES: usize = 128 << 10;
+
+tunable! {
+    /// Reads before the first window.
+    const WINDOWS_FROM: usize = 16, eager = 0;
+    /// Indexes that get a window.
+    const WINDOWS_MAX: usize = 16, small = 2;
+    const WINDOW_ROWS_MIN: usize = 32, small = 2;
+    const WINDOW_ROWS_MAX: usize = 2048, small = 4;
+    const WINDOW_BYTES: usize = 128 << 10, small = 200;
+}
+
 /// Rows that a scan passes in the time of one read by key.
 const ROWS_PER_READ: usize = 8;
 /// A scan costs about as much as this many reads by key before its first row.
 const READS_PER_SCAN: usize = 3;
-/// Misses between two attempts at a window.
-const PAUSE_MIN: usize = 8;
+
+tunable! {
+    /// Misses between two attempts at a window.
+    const PAUSE_MIN: usize = 8, eager = 1;
+}
+
 const PAUSE_MAX: usize = 8192;
 
 /// A transaction's memory of its snapshot reads.
@@ -100,9 +117,9 @@ impl Window {
     fn miss(&mut self) -> bool {
         if let Some((_, _, rows)) = self.page.take() {
             if std::mem::take(&mut self.saved) > READS_PER_SCAN + rows.len() / ROWS_PER_READ {
-                (self.rows, self.pause) = ((4 * self.rows).min(WINDOW_ROWS_MAX), PAUSE_MIN);
+                (self.rows, self.pause) = (WINDOW_ROWS_MAX.cap(4 * self.rows), PAUSE_MIN.get());
             } else {
-                (self.rows, self.pause) = (WINDOW_ROWS_MIN, (4 * self.pause).min(PAUSE_MAX));
+                (self.rows, self.pause) = (WINDOW_ROWS_MIN.get(), (4 * self.pause).min(PAUSE_MAX));
                 self.wait = self.pause;
             }
         }
@@ -116,7 +133,7 @@ impl State {
         if let Some(at) = self.windows.iter().position(|window| window.index.contains(key.as_bytes())) {
             return self.windows.get_mut(at);
         }
-        if self.windows.len() == WINDOWS_MAX {
+        if WINDOWS_MAX.is_reached_by(self.windows.len()) {
             return None;
         }
         let index = index_of(key)?;
@@ -124,9 +141,9 @@ impl State {
             index,
             page: None,
             saved: 0,
-            rows: WINDOW_ROWS_MIN,
-            wait: PAUSE_MIN,
-            pause: PAUSE_MIN,
+            rows: WINDOW_ROWS_MIN.get(),
+            wait: PAUSE_MIN.get(),
+            pause: PAUSE_MIN.get(),
         });
         self.windows.last_mut()
     }
@@ -151,11 +168,15 @@ impl Series {
         let at = snapshot.common_timestamp().filter(|_| self.is_on())?;
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.at, at) != at {
-            state.local_from = state.local_from.max(state.reads + LOCAL_FROM);
+            state.local_from = state.local_from.max(state.reads + LOCAL_FROM.get());
         }
         state.reads += reads;
-        snapshot.prefer_local(state.reads >= state.local_from);
-        (state.reads > WINDOWS_FROM).then_some(at)
+        let is_local = state.reads >= state.local_from;
+        if is_local {
+            LOCAL_FROM.note_crossing();
+        }
+        snapshot.prefer_local(is_local);
+        (WINDOWS_FROM.is_exceeded_by(state.reads) && READ_AHEAD.is_allowed()).then_some(at)
     }
 
     fn note_lag(&self, snapshot: &Snapshot) {
@@ -182,7 +203,14 @@ impl Series {
             let span = window.index.starting_at(wanted.start().clone());
             ScanRequest { span, reverse: false, limit: window.rows, locking: Locking::PLAIN }
         };
-        let page = Box::pin(read::page_within(snapshot, &request, WINDOW_BYTES)).await?;
+        let page = Box::pin(read::page_within(snapshot, &request, WINDOW_BYTES.get())).await?;
+        PAUSE_MIN.note_crossing();
+        if page.rows.len() >= WINDOW_ROWS_MIN.get() {
+            WINDOW_ROWS_MIN.note_crossing();
+        }
+        if page.rows.bytes() >= WINDOW_BYTES.get() {
+            WINDOW_BYTES.note_crossing();
+        }
         let mut state = self.state.lock();
         let Some(window) = state.window_of(wanted.start()) else { return Ok(None) };
         window.page = Some((at, page.covered(&request.span, false), page.rows));
@@ -221,7 +249,7 @@ impl Series {
         {
             return Ok(vec![self.get(snapshot, key).await?]);
         }
-        self.count(snapshot, 1 + (keys.len() / KEYS_PER_READ).min(LOCAL_FROM));
+        self.count(snapshot, 1 + (keys.len() / KEYS_PER_READ).min(LOCAL_FROM.get()));
         let values = read::points(snapshot, keys).await;
         self.note_lag(snapshot);
         values
@@ -255,6 +283,6 @@ impl Series {
 
     /// Scans go to the local replica anyway. It has then closed the timestamp, and answers reads by key at once.
     fn note_scan(&self, snapshot: &Snapshot) {
-        self.count(snapshot, LOCAL_FROM - 1);
+        self.count(snapshot, LOCAL_FROM.get() - 1);
     }
 }

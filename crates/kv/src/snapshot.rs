@@ -34,6 +34,7 @@ use meridian_kv_api::{
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response, ShardError};
+use meridian_tuning::shortcut;
 use meridian_types::{Key, NodeId, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -49,6 +50,17 @@ use crate::series::Series;
 use crate::site::Keys;
 use crate::traffic::Counter;
 use crate::txn::Txn;
+
+shortcut! {
+    /// A read of one key goes straight to the cached leader.
+    const QUICK_GET;
+    /// The leader chooses the timestamp of a lone read in its shard.
+    const LEADERS_TIMESTAMP;
+    /// A follower is asked before the leader.
+    const FOLLOWER_READS;
+    /// This node's replica answers the reads by key of a series.
+    const LOCAL_SERIES;
+}
 
 /// How long a read by key waits for the local replica, when the leader would answer in one short round trip.
 const LOCAL_PATIENCE: std::time::Duration = std::time::Duration::from_millis(5);
@@ -148,6 +160,7 @@ impl Snapshot {
         self.prefers_local.load(Ordering::Relaxed)
             && shard.leader() != Some(local)
             && shard.has_data_on(local)
+            && LOCAL_SERIES.is_allowed()
     }
 
     /// Calls a follower. The local one has asked its leader if it does not serve a fresh timestamp at once.
@@ -255,7 +268,10 @@ impl Snapshot {
     }
 
     fn may_be_strong(&self) -> bool {
-        self.options.single_operation && self.options.bound == ReadBound::Strong && !self.is_nearby()
+        self.options.single_operation
+            && self.options.bound == ReadBound::Strong
+            && !self.is_nearby()
+            && LEADERS_TIMESTAMP.is_allowed()
     }
 
     fn is_nearby(&self) -> bool {
@@ -427,7 +443,7 @@ impl Snapshot {
         if chosen.is_some_and(|chosen| self.near_replica(&shard, chosen, Kind::Points).is_some()) {
             return None;
         }
-        let node = shard.leader()?;
+        let node = shard.leader().filter(|_| QUICK_GET.is_allowed())?;
         let is_elsewhere = node != self.core.node;
         // A read that followers can serve takes the general path, which hedges.
         let is_nearby = self.is_nearby() || self.is_far_from(&shard);
@@ -490,7 +506,7 @@ impl Reader for Snapshot {
         let kind = if is_point { Kind::Points } else { Kind::Scan };
         let make = || Request::Read { mode, ops: ops.clone() };
         self.core.keep_fresh(shard);
-        let follower = self.follower(shard, chosen, kind);
+        let follower = self.follower(shard, chosen, kind).filter(|_| FOLLOWER_READS.is_allowed());
         if is_point
             && follower.is_none()
             && self.tries_local(shard)

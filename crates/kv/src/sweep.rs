@@ -8,14 +8,24 @@
 //! one member of a family.
 
 use meridian_kv_api::{KvError, ScanPage, ScanRequest, SpansRequest};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyValues, Span, limits};
 
+use crate::limits::PAGE_BYTES;
 use crate::read::{self, Reader};
 
-/// Fewer spans do not repay the request that finds out how dense they are.
-const SPANS_MIN: usize = 64;
-/// Rows of that request.
-const FIRST_ROWS: usize = 128;
+shortcut! {
+    /// One scan reads many short spans.
+    const SWEEPS;
+}
+
+tunable! {
+    /// Fewer spans do not repay the request that finds out how dense they are.
+    const SPANS_MIN: usize = 64, eager = 2;
+    /// Rows of that request.
+    const FIRST_ROWS: usize = 128, small = 2;
+}
+
 /// Rows that a scan passes in the time of one seek.
 const ROWS_PER_SEEK: usize = 16;
 /// A sweep ends after so many pages that held hardly any span. One alone may be the end of a shard or of a cached page.
@@ -29,7 +39,7 @@ pub(crate) async fn pages<R: Reader>(
 ) -> Result<Vec<ScanPage>, KvError> {
     let spans = &request.spans;
     let mut pages: Vec<Option<ScanPage>> = vec![None; spans.len()];
-    if spans.len() >= SPANS_MIN {
+    if spans.len() >= SPANS_MIN.get() && SWEEPS.is_allowed() {
         reader.before_round(false)?;
         let mut order: Vec<usize> = (0..spans.len()).filter(|at| !spans[*at].is_empty()).collect();
         let members: Vec<_> = spans.iter().map(Span::sole_member).collect();
@@ -37,9 +47,9 @@ pub(crate) async fn pages<R: Reader>(
         let runs: Vec<&[usize]> = order
             .chunk_by(|a, b| members[*a] == members[*b] && (crosses_gaps || touch(&spans[*a], &spans[*b])))
             .collect();
-        let mut room = limits::SCAN_PAGE_BYTES;
+        let mut room = PAGE_BYTES.get();
         for run in runs {
-            if run.len() >= SPANS_MIN {
+            if SPANS_MIN.is_reached_by(run.len()) {
                 sweep(reader, request, run, &mut room, &mut pages).await?;
             }
         }
@@ -62,7 +72,7 @@ async fn sweep<R: Reader>(
     pages: &mut [Option<ScanPage>],
 ) -> Result<(), KvError> {
     let spans = &request.spans;
-    let (mut limit, mut poor_pages) = (FIRST_ROWS, 0);
+    let (mut limit, mut poor_pages) = (FIRST_ROWS.get(), 0);
     while let [first, .., last] = *run
         && *room > 0
         && poor_pages < POOR_PAGES_MAX
@@ -71,6 +81,9 @@ async fn sweep<R: Reader>(
         let scan = ScanRequest { span, reverse: false, limit, locking: request.locking };
         let page = read::page_within(reader, &scan, *room).await?;
         *room = room.saturating_sub(page.rows.bytes());
+        if page.rows.len() >= FIRST_ROWS.get() {
+            FIRST_ROWS.note_crossing();
+        }
         let covered = page.covered(&scan.span, false);
         let (begun, rest) =
             run.split_at(run.partition_point(|at| covered.encloses(spans[*at].start.as_bytes())));

@@ -27,6 +27,7 @@ use std::sync::atomic::Ordering;
 use futures::future::{join_all, try_join_all};
 use meridian_kv_api::{KvError, RetryReason};
 use meridian_shard::{Outcome, Request, Response, ShardError, Vote};
+use meridian_tuning::shortcut;
 use meridian_types::{Gate, Key, Timestamp, TxnId};
 use smallvec::SmallVec;
 
@@ -37,6 +38,11 @@ use crate::limits::BACKGROUND_WITHIN;
 use crate::planted::Planted;
 use crate::round::{Attempt, Round};
 use crate::wait_limits::WaitLimits;
+
+shortcut! {
+    /// Several written shards commit by their prepare records alone.
+    const ONE_ROUND;
+}
 
 /// Builds a shard's `Prepare`. `participants` is empty except for the coordinator of a one-round commit.
 pub(crate) fn prepare_request(
@@ -135,7 +141,7 @@ impl TwoPhase {
             }
             return Box::pin(self.run_exactly()).await;
         }
-        if self.fits_one_round() && self.has_sure_names() {
+        if self.fits_one_round() && self.has_sure_names() && ONE_ROUND.is_allowed() {
             return self.run_in_one_round().await;
         }
         let decided = match self.prepare().await {

@@ -16,6 +16,7 @@ use meridian_shard::beats::{Beat, BeatAnswer};
 use meridian_shard::{
     ClosedTimestamp, ReadResult, Request, Response, Rewrite, ShardDescriptor, ShardError, Write,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Change, Duration, GroupId, KeyVersion, NodeId, Slot, Span};
 
 use crate::admin::NodeAddress;
@@ -27,12 +28,14 @@ pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Messages that may wait for one peer.
 pub const QUEUE_MESSAGES_MAX: usize = 65_536;
 
-/// A frame is closed at this size, so that one decode does not hold up what comes after it for long.
-pub const FRAME_BYTES: usize = 1 << 20;
+tunable! {
+    /// A frame is closed at this size, so that one decode does not hold up what comes after it for long.
+    pub const FRAME_BYTES: usize = 1 << 20, small = 512;
 
-/// The answer to a read of many keys or spans ends at this size, and the gateway asks for the rest. A larger one would fill
-/// the queue to its peer, and one above the largest message would end the connection.
-const ANSWER_BYTES: usize = 16 << 20;
+    /// The answer to a read of many keys or spans ends at this size, and the gateway asks for the rest. A larger one would
+    /// fill the queue to its peer, and one above the largest message would end the connection.
+    const ANSWER_BYTES: usize = 16 << 20, small = 100;
+}
 
 /// A node that was silent for this long is not live. Beats alone arrive ten times a second.
 pub const LIVENESS: Duration = Duration::from_millis(1_500);
@@ -40,7 +43,7 @@ pub const LIVENESS: Duration = Duration::from_millis(1_500);
 /// The most turns of a node, and so the most log links between two.
 pub const TURNS_MAX: usize = 16;
 
-const _: () = assert!(FRAME_BYTES < QUEUE_BYTES_MAX);
+const _: () = assert!(FRAME_BYTES.usual() < QUEUE_BYTES_MAX);
 
 /// The closed timestamp of one group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -287,7 +290,7 @@ impl PeerMessage {
         let mut bytes = result_weight(first);
         let is_beyond = |result: &ReadResult| {
             bytes += result_weight(result);
-            bytes > ANSWER_BYTES
+            ANSWER_BYTES.is_exceeded_by(bytes)
         };
         if let Some(fitting) = further.iter().position(is_beyond) {
             results.truncate(1 + fitting);

@@ -129,7 +129,7 @@ impl SendQueue {
                 break;
             }
             let weight = message.weight();
-            if bytes > 0 && bytes + weight > FRAME_BYTES {
+            if bytes > 0 && FRAME_BYTES.is_exceeded_by(bytes + weight) {
                 break;
             }
             bytes += weight;

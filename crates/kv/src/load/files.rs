@@ -40,7 +40,9 @@ impl Txn {
         let indexes: Vec<Vec<Write>> =
             std::iter::from_fn(|| take_index(&mut left)).flat_map(by_member).collect();
         for writes in indexes {
-            if writes.iter().map(|w| write_bytes(&w.key, w.value.as_ref())).sum::<usize>() < LOAD_FILES_FROM {
+            if !LOAD_FILES_FROM
+                .is_reached_by(writes.iter().map(|w| write_bytes(&w.key, w.value.as_ref())).sum())
+            {
                 part.writes.extend(writes);
                 continue;
             }

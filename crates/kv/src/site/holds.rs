@@ -12,14 +12,17 @@ use futures::future::BoxFuture;
 use meridian_keys::{SystemKey, home};
 use meridian_kv_api::{KvError, KvTxn, KvWrite, Locking, ReadLock};
 use meridian_shard::{HeldLocks, LockMode};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
 
 use super::refresh::{malformed, next_page};
 use crate::gateway::Gateway;
 use crate::txn::Txn;
 
-/// Keys in one locking request.
-const KEYS_AT_ONCE: usize = 256;
+tunable! {
+    /// Keys in one locking request.
+    const KEYS_AT_ONCE: usize = 256, small = 2;
+}
 
 const MODES: [(LockMode, ReadLock); 4] = [
     (LockMode::Exclusive, ReadLock::Exclusive),
@@ -69,7 +72,7 @@ async fn lock(txn: &Txn, held: &HeldLocks) -> Result<(), KvError> {
                 txn.lock_span(span, locking).await?;
             }
         }
-        for keys in points.chunks(KEYS_AT_ONCE) {
+        for keys in points.chunks(KEYS_AT_ONCE.piece_of(points.len())) {
             txn.multi_get(keys.to_vec(), locking).await?;
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_kv_api::Geography;
+use meridian_tuning::tunable;
 use meridian_types::{NodeId, Span, Timestamp};
 
 use super::Snapshot;
@@ -16,8 +17,10 @@ use crate::read::cut_by_shard;
 use crate::router::Shard;
 use crate::site::Keys;
 
-/// The most spans that are looked up, and the most shards that are asked.
-const ASKED_MAX: usize = 256;
+tunable! {
+    /// The most spans that are looked up, and the most shards that are asked.
+    const ASKED_MAX: usize = 256, small = 2;
+}
 
 /// An answer may show that a shard has split, and the new shards are then asked.
 const ROUNDS_MAX: usize = 4;
@@ -28,9 +31,9 @@ impl Keys<'_> {
     fn first_spans(self) -> Vec<Span> {
         match self {
             Keys::Point(key) => vec![Span::point(key)],
-            Keys::Points(keys) => keys.iter().take(ASKED_MAX).map(Span::point).collect(),
+            Keys::Points(keys) => keys.iter().take(ASKED_MAX.cap(keys.len())).map(Span::point).collect(),
             Keys::Span(span) => vec![span.clone()],
-            Keys::Spans(spans) => spans.iter().take(ASKED_MAX).cloned().collect(),
+            Keys::Spans(spans) => spans.iter().take(ASKED_MAX.cap(spans.len())).cloned().collect(),
             Keys::Writes(_) => Vec::new(),
         }
     }
@@ -55,7 +58,7 @@ impl Snapshot {
         for _ in 0..ROUNDS_MAX {
             let mut shards =
                 cut_by_shard(core, spans.clone(), &mut Tries::within(LOOK_UP_WITHIN)).await.ok()?;
-            shards.truncate(ASKED_MAX);
+            shards.truncate(ASKED_MAX.cap(shards.len()));
             answers = join_all(shards.iter().map(|(shard, _)| self.servable(shard, is_degraded))).await;
             let is_cached = |shard: &Arc<Shard>, part: &Span| {
                 core.router.shard(&part.start).is_some_and(|cached| Arc::ptr_eq(&cached, shard))

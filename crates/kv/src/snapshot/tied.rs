@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Tie};
 use meridian_shard::{ReadResult, Request, Response};
+use meridian_tuning::shortcut;
 use meridian_types::{Gate, NodeId};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -17,6 +18,11 @@ use super::Snapshot;
 use crate::hedge::Kind;
 use crate::planted::Planted;
 use crate::router::Shard;
+
+shortcut! {
+    /// Two replicas get a scan, and the first that is free runs it.
+    const TIES;
+}
 
 /// After so long, a replica that has yielded is asked again even if the hedges have no budget.
 const STALLED: Duration = Duration::from_millis(500);
@@ -46,6 +52,7 @@ impl Snapshot {
         self.ties.load(Ordering::Relaxed)
             && !shard.has_data_on(self.core.node)
             && self.core.is_open(Gate::Reads3)
+            && TIES.is_allowed()
     }
 
     /// The other live replicas in the region of `first`.

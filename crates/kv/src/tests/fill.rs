@@ -18,7 +18,7 @@ pub(super) fn one(key: &str) -> Vec<KeyValues> {
 
 /// Pairs that are many by their bytes, in two parts.
 fn many(keys: &[&str]) -> Vec<KeyValues> {
-    let value = vec![b'x'; crate::limits::FILL_FILES_FROM / 2];
+    let value = vec![b'x'; crate::limits::FILL_FILES_FROM.get() / 2];
     keys.chunks(2).map(|keys| keys.iter().map(|key| (key, &value)).collect()).collect()
 }
 

@@ -17,6 +17,7 @@ use futures::FutureExt;
 use meridian_kv_api::{FarWrites, Geography, KvError, LockWait, Locking, Newer, ReadLock, Reads, trips};
 use meridian_rpc::Call;
 use meridian_shard::{ReadOp, Request};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, Gate, Key, Span, Timestamp};
 use parking_lot::Mutex;
 
@@ -28,10 +29,18 @@ use crate::router::Shard;
 use crate::site::Keys;
 use crate::snapshot::Snapshot;
 
-/// Open guesses of one transaction. Further reads wait for their locks.
-const GUESSES_MAX: usize = 128;
-/// A row that this gateway has locked more recently is probably newer than the replica's closed timestamp.
-const WARM_FOR: Duration = Duration::from_millis(600);
+shortcut! {
+    /// A near replica answers a locking read, while its lock is on the way.
+    const FAR_GUESSES;
+}
+
+tunable! {
+    /// Open guesses of one transaction. Further reads wait for their locks.
+    const GUESSES_MAX: usize = 128, small = 2;
+    /// A row that this gateway has locked more recently is probably newer than the replica's closed timestamp.
+    const WARM_FOR: Duration = Duration::from_millis(600), eager = Duration::ZERO;
+}
+
 const WARM_SLOTS: usize = 4096;
 
 /// A row that was read without its lock.
@@ -72,7 +81,7 @@ impl WarmKeys {
         let mut slots = self.0.lock();
         slots.resize(WARM_SLOTS, (0, Timestamp::ZERO));
         let (known, then) = std::mem::replace(&mut slots[hash as usize % WARM_SLOTS], (hash, now));
-        known == hash && now.since(then) < WARM_FOR
+        known == hash && !WARM_FOR.is_reached_by(now.since(then))
     }
 }
 
@@ -99,9 +108,9 @@ impl Txn {
         let at = if state.view.has_read_set() { closed.max(state.view.at()) } else { closed };
         let is_fit = state.view.mode() == Reads::Proved
             && !state.load.is_begun()
-            && state.far.open.len() < GUESSES_MAX
+            && !GUESSES_MAX.is_reached_by(state.far.open.len())
             && at >= from.max(self.core.site.beginning()).max(self.core.past_begins());
-        Ok((is_fit && !is_warm).then_some(at))
+        Ok((is_fit && !is_warm && FAR_GUESSES.is_allowed()).then_some(at))
     }
 
     /// Answers a locking read from a near replica, and asks for the lock. `None` if the caller has to wait for it, as

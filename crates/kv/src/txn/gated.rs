@@ -45,7 +45,7 @@ impl Txn {
     ) -> Result<Option<Timestamp>, KvError> {
         let (is_large, writes_shared, bounds, wait_limits) = {
             let state = self.live.state.lock();
-            let is_large = state.load.is_begun() || state.buffer.bytes() > CHUNK_BYTES;
+            let is_large = state.load.is_begun() || state.buffer.bytes() > CHUNK_BYTES.get();
             let is_sent = state.load.is_begun() || state.sent.is_some();
             let writes_shared = is_sent || state.buffer.iter().any(|(key, _)| is_shared(key));
             (is_large, writes_shared, state.bounds, self.commit_wait_limits(&state))

@@ -8,18 +8,26 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use meridian_kv_api::{Geography, LockWait, Locking, ReadLock};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, Timestamp};
 
 use super::{Txn, TxnState};
 use crate::planted::Planted;
 
-/// A load may refer to very many parents.
-const BYTES_MAX: usize = 8 << 20;
-/// An idle transaction keeps no more than this.
-const IDLE_BYTES_MAX: usize = 64 << 10;
-/// The rows of larger reads, and longer ones, are seldom read again before they are written.
-const ROWS_MAX: usize = 8;
-const VALUE_BYTES_MAX: usize = 2 << 10;
+shortcut! {
+    /// A row that is locked already is not asked for again.
+    const HELD_ROWS;
+}
+
+tunable! {
+    /// A load may refer to very many parents.
+    const BYTES_MAX: usize = 8 << 20, small = 400;
+    /// An idle transaction keeps no more than this.
+    const IDLE_BYTES_MAX: usize = 64 << 10, small = 200;
+    /// The rows of larger reads, and longer ones, are seldom read again before they are written.
+    const ROWS_MAX: usize = 8, small = 2;
+    const VALUE_BYTES_MAX: usize = 2 << 10, small = 32;
+}
 
 struct Row {
     lock: ReadLock,
@@ -37,7 +45,7 @@ pub(super) struct HeldRows {
 
 impl HeldRows {
     pub(super) fn end_statement(&mut self) {
-        if self.bytes > IDLE_BYTES_MAX {
+        if IDLE_BYTES_MAX.is_exceeded_by(self.bytes) {
             *self = HeldRows::default();
         }
     }
@@ -56,7 +64,7 @@ impl TxnState {
     pub(super) fn held_value(&self, key: &Key, locking: Locking) -> Option<Bytes> {
         let row =
             self.held.rows.get(key).filter(|row| (ReadLock::KeyShare..=row.lock).contains(&locking.lock))?;
-        if self.late.may_have_hidden(key) {
+        if self.late.may_have_hidden(key) || !HELD_ROWS.is_allowed() {
             return None;
         }
         if locking.ignores_value {
@@ -78,7 +86,8 @@ impl Txn {
         newest: Timestamp,
     ) {
         let is_remote = |key: &Key| self.core.leader_of(key) != Some(self.core.node);
-        let is_worth = || locking.ignores_value || (keys.len() <= ROWS_MAX && keys.iter().any(is_remote));
+        let is_worth =
+            || locking.ignores_value || (!ROWS_MAX.is_exceeded_by(keys.len()) && keys.iter().any(is_remote));
         if locking.wait != LockWait::Wait || !is_worth() {
             return;
         }
@@ -89,13 +98,13 @@ impl Txn {
         for (key, value) in keys.iter().zip(values) {
             let Some(value) = value else { continue };
             let is_stronger = || held.rows.get(key).is_none_or(|row| row.lock < lock);
-            if held.bytes < BYTES_MAX
+            if !BYTES_MAX.is_reached_by(held.bytes)
                 && meridian_keys::IndexKey::parse(key.as_bytes()).is_ok()
                 && is_stronger()
             {
                 // A copy, since the value may be a small part of a frame.
-                let value =
-                    (is_stable && value.len() <= VALUE_BYTES_MAX).then(|| Bytes::copy_from_slice(value));
+                let value = (is_stable && !VALUE_BYTES_MAX.is_exceeded_by(value.len()))
+                    .then(|| Bytes::copy_from_slice(value));
                 held.bytes +=
                     size_of::<(Key, Row)>() + key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
                 held.rows.insert(key.clone(), Row { lock, value, newest });

@@ -17,6 +17,7 @@ use meridian_kv_api::{
     KvError, LockWait, Locking, ReadLock, Reads, ScanPage, ScanRequest, SpanSet, SpansRequest,
 };
 use meridian_shard::{Expectation, Write};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, Gate, Key, KeyValues, Span, Timestamp};
 
 use super::{LockingReader, Txn, TxnState};
@@ -25,16 +26,25 @@ use crate::series::index_of;
 use crate::snapshot::Snapshot;
 use crate::{read, sweep};
 
-/// Small locking reads that a statement makes at once. Short statements thus queue for hot rows, and never restart.
-const PROMPT_READS: usize = 64;
-/// A read of more keys is worth its own request.
-const SMALL_READ_KEYS: usize = 8;
-/// The leader looks assumed keys up under the replica's lock.
-const ASSUMPTIONS_MAX: usize = 32;
-const BATCH_KEYS: usize = 1024;
-const BATCH_BYTES: usize = 1 << 20;
-/// Guesses from an older snapshot would be wrong more often.
-const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(200);
+shortcut! {
+    /// Small locking reads get their locks later, in batches.
+    const GUESSES;
+    /// The commit makes the checks of a lone INSERT.
+    const ASSUMPTIONS;
+}
+
+tunable! {
+    /// Small locking reads that a statement makes at once. Short statements thus queue for hot rows, and never restart.
+    const PROMPT_READS: usize = 64, eager = 0;
+    /// A read of more keys is worth its own request.
+    const SMALL_READ_KEYS: usize = 8, small = 2;
+    /// The leader looks assumed keys up under the replica's lock.
+    const ASSUMPTIONS_MAX: usize = 32, small = 2;
+    const BATCH_KEYS: usize = 1024, small = 3;
+    const BATCH_BYTES: usize = 1 << 20, small = 200;
+    /// Guesses from an older snapshot would be wrong more often.
+    const SNAPSHOT_AGE_MAX: Duration = Duration::from_millis(200), small = Duration::from_millis(1);
+}
 
 /// The guesses of a transaction's current statement.
 #[derive(Default)]
@@ -60,9 +70,9 @@ impl LateLocks {
     }
 
     fn is_full(&self) -> bool {
-        self.guessed_bytes >= BATCH_BYTES
-            || self.spans.len() >= BATCH_KEYS
-            || self.guesses.iter().any(|(_, keys)| keys.len() >= BATCH_KEYS)
+        BATCH_BYTES.is_reached_by(self.guessed_bytes)
+            || BATCH_KEYS.is_reached_by(self.spans.len())
+            || self.guesses.iter().any(|(_, keys)| BATCH_KEYS.is_reached_by(keys.len()))
     }
 
     pub(super) fn end_statement(&mut self) {
@@ -132,10 +142,11 @@ impl Txn {
         };
         let assumes = late.may_assume
             && late.guesses.is_empty()
-            && late.assumptions.len() + keys.len() <= ASSUMPTIONS_MAX
+            && !ASSUMPTIONS_MAX.is_exceeded_by(late.assumptions.len() + keys.len())
             && self.core.is_open(Gate::Replication3)
             && keys.iter().any(is_remote)
-            && keys.iter().all(|key| index_of(key).is_some());
+            && keys.iter().all(|key| index_of(key).is_some())
+            && ASSUMPTIONS.is_allowed();
         assumes.then(|| {
             late.assumptions.extend(keys.iter().map(|key| Expectation { key: key.clone(), exists }));
             exists.then(Bytes::new)
@@ -144,13 +155,19 @@ impl Txn {
 
     /// Counts a locking read of so many keys. Returns `true` if [`Txn::guess`] is worth a try.
     pub(super) fn may_guess(&self, keys: usize, locking: Locking) -> bool {
-        if keys > SMALL_READ_KEYS || locking.wait != LockWait::Wait || locking.lock == ReadLock::None {
+        if locking.wait != LockWait::Wait
+            || locking.lock == ReadLock::None
+            || SMALL_READ_KEYS.is_exceeded_by(keys)
+        {
             return false;
         }
         let late = &mut self.live.state.lock().late;
         late.small_reads += usize::from(late.is_allowed);
         // A guess must not contradict an assumption about the same key.
-        late.is_allowed && late.small_reads > PROMPT_READS && late.assumptions.is_empty()
+        late.is_allowed
+            && PROMPT_READS.is_exceeded_by(late.small_reads)
+            && late.assumptions.is_empty()
+            && GUESSES.is_allowed()
     }
 
     /// True if this node has a replica of the key, and another one leads it.
@@ -164,7 +181,7 @@ impl Txn {
 
     fn guess_timestamp(&self, state: &mut TxnState) -> Result<Timestamp, KvError> {
         let now = self.core.now()?.latest();
-        let at = state.late.at.filter(|at| *at >= now.saturating_sub(SNAPSHOT_AGE_MAX)).unwrap_or(now);
+        let at = state.late.at.filter(|at| !SNAPSHOT_AGE_MAX.is_exceeded_by(now.since(*at))).unwrap_or(now);
         Ok(*state.late.at.insert(at.max(state.view.newest_seen())))
     }
 

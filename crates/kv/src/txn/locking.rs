@@ -10,6 +10,7 @@ use meridian_shard::{
     AbortReason, LockMode, ReadMode, ReadOp, ReadResult, Registration, Request, Response, ShardError, TxnRef,
     WaitPolicy,
 };
+use meridian_tuning::shortcut;
 use meridian_types::{Gate, Key, Timestamp};
 use tokio::time::Instant;
 
@@ -21,6 +22,11 @@ use crate::read;
 use crate::read::{Reader, value_of};
 use crate::router::Shard;
 use crate::wait_limits::WaitLimits;
+
+shortcut! {
+    /// A locking read of one key goes straight to the cached leader.
+    const QUICK_GET;
+}
 
 fn has_queued(response: &Response) -> bool {
     matches!(response, Response::Read { was_queued: true, .. })
@@ -98,7 +104,7 @@ impl Txn {
         locking: Locking,
     ) -> Option<Result<(Option<Bytes>, Timestamp), KvError>> {
         let shard = self.core.router.shard(key)?;
-        let node = shard.leader()?;
+        let node = shard.leader().filter(|_| QUICK_GET.is_allowed())?;
         let (registration, wait_limits) = match self.open() {
             Ok(mut state) => (state.touch(&shard), self.wait_limits(&state)),
             Err(error) => return Some(Err(error)),

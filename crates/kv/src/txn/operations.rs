@@ -380,7 +380,7 @@ impl KvTxn for Txn {
             state.bounds.since = self.core.latest();
             state.view.wrote();
             state.buffer.write(writes)?;
-            if state.buffer.bytes() <= HELD_BYTES_MAX {
+            if !HELD_BYTES_MAX.is_exceeded_by(state.buffer.bytes()) {
                 return Ok(());
             }
         }
@@ -493,7 +493,8 @@ impl KvTxn for Txn {
         if self.live.state.lock().load.is_begun() {
             return self.hide_buffer().await;
         }
-        let stays = |state: &super::TxnState| state.buffer.bytes() <= CHUNK_BYTES || state.stamper.is_some();
+        let stays =
+            |state: &super::TxnState| state.buffer.bytes() <= CHUNK_BYTES.get() || state.stamper.is_some();
         if stays(&self.live.state.lock()) {
             return Ok(());
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use futures::future::join_all;
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
 
 use super::Txn;
@@ -15,8 +16,10 @@ use super::moved_locks::FOLLOW_WITHIN;
 use crate::call::Tries;
 use crate::router::Shard;
 
-/// Beside so many bytes of writes, one more round trip costs little, and a second attempt much.
-const LARGE_BYTES: usize = 256 << 10;
+tunable! {
+    /// Beside so many bytes of writes, one more round trip costs little, and a second attempt much.
+    const LARGE_BYTES: usize = 256 << 10, small = 300;
+}
 
 impl Txn {
     /// Asks the written shards for their spans, if the transaction is large or cannot be run again. A failure is left to
@@ -24,7 +27,7 @@ impl Txn {
     pub(super) async fn confirm_routes(&self) {
         let (is_large, is_last_attempt) = {
             let state = self.live.state.lock();
-            (state.buffer.bytes() > LARGE_BYTES, state.is_last_attempt)
+            (LARGE_BYTES.is_exceeded_by(state.buffer.bytes()), state.is_last_attempt)
         };
         if (is_large || is_last_attempt) && self.core.passes_locks() {
             self.ask_written_shards(is_large).await;

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::future::join_all;
 use meridian_kv_api::{Geography, KvError, RetryReason, Stamped, Stamper, whole_microsecond};
 use meridian_shard::{Expectation, ReadSet};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, Key, Span, Timestamp};
 use parking_lot::Mutex;
 
@@ -42,8 +43,10 @@ const RETRY_MARGIN_MAX: Duration = Duration::from_millis(500);
 /// A timestamp this near lies within the short lease of a shard that was only read.
 const PROMPT: Duration = Duration::from_millis(100);
 
-/// So many unique keys are checked by the leaders, under their replicas' mutexes. More are read beforehand.
-const EXPECTATIONS_MAX: usize = 32;
+tunable! {
+    /// So many unique keys are checked by the leaders, under their replicas' mutexes. More are read beforehand.
+    const EXPECTATIONS_MAX: usize = 32, small = 1;
+}
 
 /// The margin of one commit, and where to report its outcome.
 struct Allowed<'c> {
@@ -118,7 +121,7 @@ impl Txn {
     /// Makes sure that no stored row has one of the stamped keys, as one may after a time shift. A concurrent commit
     /// of the same key needs no check: it has the same timestamp, so the later of the two misses.
     async fn expect_free(&self, keys: Vec<Key>, now: Timestamp, reads: &mut ReadSet) -> Result<(), KvError> {
-        if keys.len() <= EXPECTATIONS_MAX {
+        if !EXPECTATIONS_MAX.is_exceeded_by(keys.len()) {
             reads.expected.extend(keys.into_iter().map(|key| Expectation { key, exists: false }));
             return Ok(());
         }

@@ -20,6 +20,7 @@ use meridian_kv_api::{
     Geography, KvError, KvTxn, Locking, ReadLock, ReadWriteOptions, Reads, Savepoint, SpanSet,
 };
 use meridian_shard::{Request, Response, Vote};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, Key, NodeId, Span, Timestamp};
 
 use super::{LockingReader, Txn};
@@ -35,11 +36,18 @@ use crate::series::index_of;
 use crate::site::Keys;
 use crate::snapshot::Snapshot;
 
-/// The most parents that are deferred. Further ones are locked at once.
-const PARENTS_MAX: usize = 16_384;
+shortcut! {
+    /// Near replicas stand in for the leaders of GLOBAL shards.
+    const CLOSED_VOTES;
+}
 
-/// A replica examines spans under its lock. More are merged with their neighbours, which only makes it decline sooner.
-const SPANS_MAX: usize = 256;
+tunable! {
+    /// The most parents that are deferred. Further ones are locked at once.
+    const PARENTS_MAX: usize = 16_384, small = 2;
+
+    /// A replica examines spans under its lock. More are merged with their neighbours, which only makes it decline sooner.
+    const SPANS_MAX: usize = 256, small = 2;
+}
 
 /// The time that a commit needs within the region, until its leaders have assigned their timestamps.
 const LOCAL_WAY: Duration = Duration::from_millis(20);
@@ -56,7 +64,9 @@ pub(crate) struct Voting {
 
 impl Voting {
     pub(super) fn new(core: &Core, options: ReadWriteOptions) -> Voting {
-        let is_on = options.takes_votes && (core.may_describe() || core.has_own_replicas());
+        let is_on = options.takes_votes
+            && (core.may_describe() || core.has_own_replicas())
+            && CLOSED_VOTES.is_allowed();
         Voting { is_on, locks_others: is_on && options.reads == Reads::Locked, ..Voting::default() }
     }
 
@@ -145,7 +155,7 @@ impl Txn {
         }
         let (keys, newest) = {
             let state = self.open()?;
-            if state.load.is_begun() || state.parents.keys.len() + keys.len() > PARENTS_MAX {
+            if state.load.is_begun() || PARENTS_MAX.is_exceeded_by(state.parents.keys.len() + keys.len()) {
                 return Ok(false);
             }
             let unknown = keys.iter().filter(|key| !state.parents.keys.contains(*key));
@@ -219,7 +229,7 @@ impl Txn {
         let core = &self.core;
         let (reads, parents, written, locked) = {
             let state = self.open()?;
-            let is_small = !state.load.is_begun() && state.buffer.bytes() <= CHUNK_BYTES;
+            let is_small = !state.load.is_begun() && state.buffer.bytes() <= CHUNK_BYTES.get();
             if state.buffer.is_empty() || !is_small || state.bounds.min > Timestamp::ZERO {
                 return Ok(None);
             }
@@ -341,7 +351,7 @@ impl Txn {
         }
         // Each member of a family keeps a span, so halving may stop short of the limit.
         let mut before = usize::MAX;
-        while spans.len() > SPANS_MAX && spans.len() < before {
+        while SPANS_MAX.is_exceeded_by(spans.len()) && spans.len() < before {
             before = spans.len();
             spans.coarsen();
         }

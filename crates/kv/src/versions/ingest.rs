@@ -24,7 +24,7 @@ fn entry_len(versions: &[KeyVersion]) -> usize {
     let mut bytes = 0;
     let is_last = |version: &KeyVersion| {
         bytes += version.bytes();
-        bytes >= LOAD_FILES_FROM
+        LOAD_FILES_FROM.is_reached_by(bytes)
     };
     versions.iter().position(is_last).map_or(versions.len(), |last| last + 1)
 }

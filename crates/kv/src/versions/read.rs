@@ -2,6 +2,7 @@
 
 use meridian_kv_api::KvError;
 use meridian_shard::{Digest, ReadMode, ReadOp, ReadResult, Request, Response};
+use meridian_tuning::tunable;
 use meridian_types::{
     Key, KeyVersion, Span, Timestamp, VersionsPage, VersionsRequest, VersionsResume, limits,
 };
@@ -10,11 +11,13 @@ use super::rest_of;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
 
-/// Requests for one page of versions. A sparse span gives short pages, so that each comes within a lease.
-const REQUESTS_MAX: usize = 8;
+tunable! {
+    /// Requests for one page of versions. A sparse span gives short pages, so that each comes within a lease.
+    const REQUESTS_MAX: usize = 8, small = 2;
 
-/// Bytes of rows in one request for a digest, so that no thread of the leader is held for long.
-const DIGEST_STEP_BYTES: usize = 256 << 10;
+    /// Bytes of rows in one request for a digest, so that no thread of the leader is held for long.
+    const DIGEST_STEP_BYTES: usize = 256 << 10, small = 256;
+}
 
 impl Core {
     pub(crate) async fn versions(&self, request: VersionsRequest) -> Result<VersionsPage, KvError> {
@@ -25,8 +28,10 @@ impl Core {
         let first = first.unwrap_or_else(|| VersionsResume::before(span.start.clone()));
         let mut page = VersionsPage { versions: Vec::new(), resume: Some(first).filter(is_inside) };
         let mut room = max_bytes.max(1);
-        for _ in 0..REQUESTS_MAX {
-            let Some(VersionsResume { key, at: first_until }) = page.resume.take_if(|_| room > 0) else {
+        for requests in 0.. {
+            let Some(VersionsResume { key, at: first_until }) =
+                page.resume.take_if(|_| room > 0 && !REQUESTS_MAX.is_reached_by(requests))
+            else {
                 break;
             };
             let (unread, max_bytes) = (span.starting_at(key), room.min(limits::SCAN_PAGE_BYTES));
@@ -53,7 +58,7 @@ impl Core {
             let mut rest = Some(part);
             while let Some(unread) = rest {
                 let limit_bytes =
-                    max_bytes.max(1).saturating_sub(digest.bytes as usize).min(DIGEST_STEP_BYTES);
+                    DIGEST_STEP_BYTES.cap(max_bytes.max(1).saturating_sub(digest.bytes as usize));
                 if limit_bytes == 0 {
                     return Ok(Digest { rest: Some(unread.start), ..digest });
                 }

@@ -3,14 +3,17 @@
 use futures::future::join_all;
 use meridian_kv_api::KvError;
 use meridian_shard::Rewrite;
+use meridian_tuning::tunable;
 use meridian_types::{Span, Timestamp};
 
 use super::{LeaseEnd, Rewind, Rewritten, rest_of};
 use crate::call::{Failure, Tries};
 use crate::gateway::Core;
 
-/// Shards that are asked at once.
-const SHARDS_AT_ONCE: usize = 32;
+tunable! {
+    /// Shards that are asked at once.
+    const SHARDS_AT_ONCE: usize = 32, small = 1;
+}
 
 impl Core {
     pub(super) async fn rewind(&self, rewind: Rewind, lease: LeaseEnd<'_>) -> Result<Timestamp, KvError> {
@@ -38,7 +41,7 @@ impl Core {
         let (mut tries, mut closed) = (Tries::new(), Timestamp::ZERO);
         while !left.is_empty() {
             let mut parts = Vec::new();
-            while parts.len() < SHARDS_AT_ONCE
+            while !SHARDS_AT_ONCE.is_reached_by(parts.len())
                 && let Some(span) = left.pop()
             {
                 let route = self.route(&span.start, &mut tries).await?;

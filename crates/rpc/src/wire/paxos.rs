@@ -1,6 +1,7 @@
 //! The replication protocol.
 
 use meridian_paxos::{Command, Envelope, LeaseGrant, LeaseRequest, LogEntry, Message};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp};
 
 use super::proto::paxos_message as p;
@@ -18,8 +19,10 @@ impl From<LogEntry> for proto::LogEntry {
     }
 }
 
-/// Larger entries stay slices of their frame.
-const COPIED_BYTES_MAX: usize = 16 << 10;
+tunable! {
+    /// Larger entries stay slices of their frame.
+    const COPIED_BYTES_MAX: usize = 16 << 10, small = 128;
+}
 
 impl TryFrom<proto::LogEntry> for LogEntry {
     type Error = WireError;
@@ -28,7 +31,9 @@ impl TryFrom<proto::LogEntry> for LogEntry {
         let command = match need(e.command, "log_entry.command")? {
             C::Noop(_) => Command::Noop,
             // A quiet shard keeps its last entries for ever, and their frame may have a megabyte for other shards.
-            C::Normal(bytes) if bytes.len() <= COPIED_BYTES_MAX => Command::Normal(bytes.to_vec().into()),
+            C::Normal(bytes) if !COPIED_BYTES_MAX.is_exceeded_by(bytes.len()) => {
+                Command::Normal(bytes.to_vec().into())
+            }
             C::Normal(bytes) => Command::Normal(bytes),
             C::Membership(m) => Command::Membership(m.try_into()?),
         };

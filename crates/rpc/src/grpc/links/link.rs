@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::task::AtomicWaker;
 use meridian_paxos::Message;
 use meridian_revocation::Watch;
+use meridian_tuning::tunable;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -21,14 +22,16 @@ use crate::grpc::MESSAGE_BYTES_MAX;
 use crate::peer::{FRAME_BYTES, PeerMessage, QUEUE_BYTES_MAX, QUEUE_MESSAGES_MAX, SendError};
 use crate::wire::{frame_of, proto};
 
-/// The size of a buffer at first, and after a very large frame.
-const BUFFER_BYTES: usize = 8 << 10;
+tunable! {
+    /// The size of a buffer at first, and after a very large frame.
+    const BUFFER_BYTES: usize = 8 << 10, small = 64;
 
-/// A read or a flush ends after so many bytes, to give other links their turn.
-const TURN_BYTES: usize = 2 << 20;
+    /// A read or a flush ends after so many bytes, to give other links their turn.
+    const TURN_BYTES: usize = 2 << 20, small = 1_024;
 
-/// Accepts are merged up to this weight.
-const MERGED_BYTES: usize = 64 << 10;
+    /// Accepts are merged up to this weight.
+    const MERGED_BYTES: usize = 64 << 10, small = 256;
+}
 
 static NEXT_TOKEN: AtomicU32 = AtomicU32::new(0);
 
@@ -64,7 +67,7 @@ impl Queue {
         }
         self.bytes += weight;
         if let Some((before, last)) = self.messages.back_mut()
-            && *before + weight <= MERGED_BYTES
+            && !MERGED_BYTES.is_exceeded_by(*before + weight)
             && merge(last, &mut message)
         {
             *before += weight;
@@ -124,7 +127,7 @@ impl Link {
         mut tls: Option<Connection>,
         watch: Option<Watch>,
     ) -> Link {
-        let mut input = Input { raw: vec![0; BUFFER_BYTES], pending: Vec::new() };
+        let mut input = Input { raw: vec![0; BUFFER_BYTES.get()], pending: Vec::new() };
         if let Some(tls) = &mut tls {
             // Only one frame is encrypted at a time.
             tls.set_buffer_limit(None);
@@ -172,7 +175,7 @@ impl Link {
     fn take_frame(&self) -> Vec<PeerMessage> {
         let mut queue = self.queue.lock();
         let (mut messages, mut bytes) = (Vec::new(), 0);
-        while bytes < FRAME_BYTES
+        while !FRAME_BYTES.is_reached_by(bytes)
             && let Some((weight, message)) = queue.messages.pop_front()
         {
             bytes += weight;
@@ -190,7 +193,7 @@ impl Link {
         self.watch.as_ref().map_or(Ok(()), Watch::check)?;
         let Output { bytes, written } = &mut *self.output.lock();
         let mut total = 0;
-        while total < TURN_BYTES {
+        while !TURN_BYTES.is_reached_by(total) {
             if *written == bytes.len() {
                 *written = 0;
                 bytes.clear();
@@ -256,7 +259,7 @@ impl Link {
 
     fn read(&self, Input { raw, pending }: &mut Input) -> io::Result<bool> {
         let mut total = 0;
-        while total < TURN_BYTES {
+        while !TURN_BYTES.is_reached_by(total) {
             let count = match (&self.socket).read(raw) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(true),
@@ -270,7 +273,8 @@ impl Link {
                 return Ok(true);
             }
             total += count;
-            raw.resize((2 * count).min(16 * BUFFER_BYTES), 0);
+            BUFFER_BYTES.note_crossing();
+            raw.resize((2 * count).min(16 * BUFFER_BYTES.get()), 0);
         }
         Ok(false)
     }
@@ -278,8 +282,8 @@ impl Link {
 
 /// Frees an empty buffer that large frames have grown, since a node may have thousands of links.
 fn release(buffer: &mut Vec<u8>) {
-    if buffer.is_empty() && buffer.capacity() > 16 * BUFFER_BYTES {
-        *buffer = Vec::with_capacity(BUFFER_BYTES);
+    if buffer.is_empty() && buffer.capacity() > 16 * BUFFER_BYTES.get() {
+        *buffer = Vec::with_capacity(BUFFER_BYTES.get());
     }
 }
 

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use meridian_kernel::Poller;
 use meridian_shard::Request;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{ClusterVersion, Gate, NodeId, ReadMostly};
 use parking_lot::{Mutex, RwLock};
 
@@ -37,11 +38,18 @@ use crate::peer::{
     Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, current_turn, request_weight, share_of,
 };
 
+shortcut! {
+    /// A loop's calls take its own link instead of the stream.
+    const CALL_LINKS;
+}
+
 /// The pause after a dial, before the next one for the same link.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 
-/// A heavier request takes the stream, where it holds up no short one.
-const CALL_BYTES_MAX: usize = 128 << 10;
+tunable! {
+    /// A heavier request takes the stream, where it holds up no short one.
+    const CALL_BYTES_MAX: usize = 128 << 10, small = 256;
+}
 
 /// The use of a link, as seen from this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -318,7 +326,8 @@ impl TcpLinks {
 
 impl Links for Arc<TcpLinks> {
     fn lane_to(&self, peer: NodeId, request: &Request) -> Lane {
-        let Some(index) = meridian_loops::current().filter(|_| request_weight(request) <= CALL_BYTES_MAX)
+        let Some(index) = meridian_loops::current()
+            .filter(|_| !CALL_BYTES_MAX.is_exceeded_by(request_weight(request)) && CALL_LINKS.is_allowed())
         else {
             return Lane::STREAM;
         };
