@@ -6,6 +6,7 @@
 
 use bytes::{Buf, BytesMut};
 use meridian_datum::{SqlError, SqlState};
+use meridian_tuning::tunable;
 
 use crate::bodies::{self, Message};
 use crate::errors::protocol_violation;
@@ -20,8 +21,10 @@ const DATA_BYTES_MAX: usize = 2 * meridian_datum::large::LARGE_BYTES_MAX + MESSA
 /// A greater length is no length, as in PostgreSQL.
 const LENGTH_MAX: usize = (1 << 30) - 1;
 
-/// Messages of a COPY are joined up to this size.
-const JOINED_BYTES_MAX: usize = 64 << 10;
+tunable! {
+    /// Messages of a COPY are joined up to this size.
+    const JOINED_BYTES_MAX: usize = 64 << 10, small = 16;
+}
 
 /// Why there is no next message.
 pub(crate) enum FrameError {
@@ -111,7 +114,8 @@ impl Frames {
 fn join_copy_data(buffer: &mut BytesMut, frame: &mut BytesMut) {
     while let Some((&[b'd', length @ ..], rest)) = buffer.split_first_chunk::<5>()
         && let Some(bytes) = (u32::from_be_bytes(length) as usize).checked_sub(4)
-        && let Some(data) = rest.get(..bytes).filter(|_| frame.len() + bytes <= JOINED_BYTES_MAX)
+        && let Some(data) =
+            rest.get(..bytes).filter(|_| !JOINED_BYTES_MAX.is_exceeded_by(frame.len() + bytes))
     {
         frame.extend_from_slice(data);
         buffer.advance(5 + bytes);

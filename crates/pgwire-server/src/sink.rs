@@ -9,17 +9,20 @@ use meridian_datum::{Batch, CodePage, Encoding, EvalContext, SqlError};
 use meridian_session::{
     AuditTrail, CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed, TransactionStatus,
 };
+use meridian_tuning::tunable;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::early::EarlyNotices;
 use crate::encode;
 use crate::errors::{write_error, write_notice};
 
-/// A producer is asked to flush above this many buffered bytes, so that a large result streams.
-const FULL_BYTES: usize = 256 << 10;
+tunable! {
+    /// A producer is asked to flush above this many buffered bytes, so that a large result streams.
+    const FULL_BYTES: usize = 256 << 10, small = 256;
 
-/// A buffer that grew beyond this for one result is given back afterwards.
-const KEEP_BYTES: usize = 64 << 10;
+    /// A buffer that grew beyond this for one result is given back afterwards.
+    const KEEP_BYTES: usize = 64 << 10, small = 4 << 10;
+}
 
 /// How long a client may take to read the last message.
 const FATAL_WITHIN: Duration = Duration::from_secs(2);
@@ -216,7 +219,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
     }
 
     fn is_full(&self) -> bool {
-        self.buffer.len() >= FULL_BYTES
+        FULL_BYTES.is_reached_by(self.buffer.len())
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
@@ -229,7 +232,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
             .await
             .map_err(|_| SinkClosed)?;
         self.flushed += self.buffer.len() as u64;
-        if self.buffer.capacity() > KEEP_BYTES {
+        if KEEP_BYTES.is_exceeded_by(self.buffer.capacity()) {
             self.buffer = BytesMut::with_capacity(4096);
         } else {
             self.buffer.clear();

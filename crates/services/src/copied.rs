@@ -8,11 +8,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use meridian_tuning::tunable;
+
 /// Bytes that all transactions of a node keep together.
 pub(crate) const NODE_BYTES_MAX: usize = 256 << 20;
 
-/// Data is kept in blocks, so growth moves nothing and small messages share an allocation.
-const BLOCK_BYTES: usize = 64 << 10;
+tunable! {
+    /// Data is kept in blocks, so growth moves nothing and small messages share an allocation.
+    const BLOCK_BYTES: usize = 64 << 10, small = 16;
+}
 
 /// The bytes of COPY data that all sessions of a node keep.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +56,10 @@ impl Copied {
             last.extend_from_slice(data);
             return true;
         }
-        let block = data.len().max(BLOCK_BYTES);
+        if !self.blocks.is_empty() {
+            BLOCK_BYTES.note_crossing();
+        }
+        let block = data.len().max(BLOCK_BYTES.get());
         if self.bytes + block > limit || !self.budget.take(block) {
             return false;
         }
@@ -87,13 +94,19 @@ mod tests {
         let mut sent = Vec::new();
         for n in 0..10_000 {
             let line = format!("{n}\tx\n");
-            assert!(copied.push(line.as_bytes(), 4 * BLOCK_BYTES));
+            assert!(copied.push(line.as_bytes(), 4 * BLOCK_BYTES.get()));
             sent.extend_from_slice(line.as_bytes());
         }
         assert_eq!(copied.pieces().collect::<Vec<_>>().concat(), sent);
-        assert!(copied.push(&vec![b'x'; 2 * BLOCK_BYTES], 4 * BLOCK_BYTES));
-        assert!(!copied.push(&vec![b'x'; 2 * BLOCK_BYTES], 4 * BLOCK_BYTES), "beyond its own limit");
-        assert_eq!((copied.bytes(), budget.0.load(Ordering::Relaxed)), (4 * BLOCK_BYTES, 4 * BLOCK_BYTES));
+        assert!(copied.push(&vec![b'x'; 2 * BLOCK_BYTES.get()], 4 * BLOCK_BYTES.get()));
+        assert!(
+            !copied.push(&vec![b'x'; 2 * BLOCK_BYTES.get()], 4 * BLOCK_BYTES.get()),
+            "beyond its own limit"
+        );
+        assert_eq!(
+            (copied.bytes(), budget.0.load(Ordering::Relaxed)),
+            (4 * BLOCK_BYTES.get(), 4 * BLOCK_BYTES.get())
+        );
         let mut other = Copied::new(budget.clone());
         assert!(!other.push(&vec![0; NODE_BYTES_MAX], usize::MAX), "beyond what the node has left");
         drop(copied);

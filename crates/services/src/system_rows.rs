@@ -7,7 +7,13 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::{
     Attempts, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, Span, Timestamp};
+
+tunable! {
+    /// Rows of one read.
+    const PAGE_ROWS: usize = 1_000, small = 2;
+}
 
 /// Rows may be this old where all of them are read.
 const STALENESS: Duration = Duration::from_secs(1);
@@ -37,8 +43,11 @@ pub(crate) async fn scan_all(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, By
     let mut rest = Some(span);
     let mut rows = Vec::new();
     while let Some(span) = rest {
-        let request = ScanRequest { span, reverse: false, limit: 1_000, locking: Locking::SHARED };
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking: Locking::SHARED };
         let page = txn.scan(request).await?;
+        if page.rows.len() >= PAGE_ROWS.get() {
+            PAGE_ROWS.note_crossing();
+        }
         rows.extend(page.rows);
         rest = page.resume;
     }

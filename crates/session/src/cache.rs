@@ -15,17 +15,27 @@ use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_services::statistics::{Class, PlanCounts, Sender, Shape, Statistics};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::{Field, Format, RowDescription};
 
-/// Plans that one session keeps.
-const PLANS_MAX: usize = 512;
-/// Longer texts are seldom sent twice.
-const TEXT_BYTES_MAX: usize = 16 << 10;
-/// Templates without a plan that one session remembers.
-const TEMPLATES_MAX: usize = 1024;
+shortcut! {
+    /// A text that comes again is not planned again.
+    const KEPT_PLANS;
+    /// A plan outlives the schema changes that planning has not looked at.
+    const PLANS_OUTLIVE_CHANGES;
+}
+
+tunable! {
+    /// Plans that one session keeps.
+    const PLANS_MAX: usize = 512, small = 4;
+    /// Longer texts are seldom sent twice.
+    const TEXT_BYTES_MAX: usize = 16 << 10, small = 256;
+    /// Templates without a plan that one session remembers.
+    const TEMPLATES_MAX: usize = 1024, small = 4;
+}
 
 /// A schema change that is deferred to a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -265,7 +275,8 @@ impl CachedPlan {
     #[cold]
     fn outlives_changes(&self, catalog: &CatalogSnapshot) -> bool {
         let holds = catalog.present().is_none()
-            && self.catalog_reads.as_ref().is_some_and(|reads| reads.hold_in(catalog));
+            && self.catalog_reads.as_ref().is_some_and(|reads| reads.hold_in(catalog))
+            && PLANS_OUTLIVE_CHANGES.is_allowed();
         if holds {
             self.plans_version.store(catalog.plans_version(), Ordering::Relaxed);
         }
@@ -387,7 +398,10 @@ impl PlanCache {
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
         let key = PlanKey { text: text.clone(), types: types.to_vec() };
         let entry = self.entries.get_mut(&key)?;
-        if !entry.plan.is_current(catalog, private) || !entry.plan.is_planned_under(profile) {
+        if !entry.plan.is_current(catalog, private)
+            || !entry.plan.is_planned_under(profile)
+            || !KEPT_PLANS.is_allowed()
+        {
             self.entries.remove(&key);
             return None;
         }
@@ -404,13 +418,13 @@ impl PlanCache {
         parsed: Arc<ParsedStatement>,
         plan: Arc<CachedPlan>,
     ) {
-        if !plan.planned.cacheable || text.len() > TEXT_BYTES_MAX {
+        if !plan.planned.cacheable || TEXT_BYTES_MAX.is_exceeded_by(text.len()) {
             return;
         }
-        if self.entries.len() >= PLANS_MAX {
+        if PLANS_MAX.is_reached_by(self.entries.len()) {
             // Dropping a quarter at once spreads the cost of finding the oldest.
             let mut ages: Vec<u64> = self.entries.values().map(|e| e.used).collect();
-            let (_, threshold, _) = ages.select_nth_unstable(PLANS_MAX / 4);
+            let (_, threshold, _) = ages.select_nth_unstable(PLANS_MAX.get() / 4);
             let threshold = *threshold;
             self.entries.retain(|_, e| e.used > threshold);
         }
@@ -424,7 +438,7 @@ impl PlanCache {
         if let Some(is_unfit) = self.templates.get(template) {
             return if *is_unfit { Template::Unfit } else { Template::Known };
         }
-        if self.templates.len() >= TEMPLATES_MAX {
+        if TEMPLATES_MAX.is_reached_by(self.templates.len()) {
             self.templates.clear();
         }
         self.templates.insert(template.clone(), false);
@@ -434,7 +448,7 @@ impl PlanCache {
     /// `true` the first time that a text is seen whose template has come with other literals. Such texts seldom come again,
     /// and their plans would only push others out.
     pub(crate) fn is_passing(&mut self, template: &str, text: &str) -> bool {
-        if self.passed.len() >= TEMPLATES_MAX {
+        if TEMPLATES_MAX.is_reached_by(self.passed.len()) {
             self.passed.clear();
         }
         let hash = self.passed.hasher().hash_one(text);

@@ -32,6 +32,7 @@ use meridian_plan::PlannedStatement;
 use meridian_services::planted::{Bug, has};
 use meridian_services::reliances::registry::Courtesy;
 use meridian_services::unattended::write_placeholder;
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Gate};
 
 use crate::client::Client;
@@ -54,8 +55,10 @@ const COMMIT_MARGIN: Duration = Duration::from_millis(100);
 pub(crate) const SLOW_COMMIT: std::time::Duration = std::time::Duration::from_millis(400);
 /// The most activations that one commit lets pass.
 const ACTIVATIONS_MAX: u32 = 8;
-/// Larger writes may be sent ahead of the commit, which takes its permit only afterwards.
-const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
+tunable! {
+    /// Larger writes may be sent ahead of the commit, which takes its permit only afterwards.
+    const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2, small = 256;
+}
 /// How long the end of a statement waits for the outcome of an activation.
 const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -467,7 +470,7 @@ pub(crate) async fn before_commit(
         }
         let (t, catalog) = (&session.txn, &session.client.shared.catalog);
         let (Some(lease), bytes) = (&t.attempt.lease, kv.written_bytes()) else { break };
-        if t.has_draft() || bytes > PERMIT_BYTES_MAX || kv.is_large() {
+        if t.has_draft() || PERMIT_BYTES_MAX.is_exceeded_by(bytes) || kv.is_large() {
             break;
         }
         let permit =

@@ -22,6 +22,7 @@ use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::ParsedStatement;
 use meridian_plan::moment::Moment;
 use meridian_plan::planned::{AsOf, CommandTag};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 use smallvec::SmallVec;
 
@@ -33,6 +34,11 @@ use crate::session::Session;
 use crate::txn::journal::{Request, Step};
 use crate::txn::redo::Effect;
 use crate::txn::{Attempt, Txn};
+
+tunable! {
+    /// A set allocates, so it pays only for longer lists of used objects, such as a table's partitions.
+    const LISTED_USES_MAX: usize = 32, small = 1;
+}
 
 /// A transaction's hold on a catalog version.
 pub(crate) struct Lease {
@@ -180,8 +186,7 @@ impl Lease {
 
     /// Records the objects that a statement's plan depends on.
     pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
-        // A set allocates, so it pays only for long lists such as a table's partitions.
-        if uses.len() > 32 {
+        if LISTED_USES_MAX.is_exceeded_by(uses.len()) {
             let mut known: BTreeSet<ObjectId> = self.used.iter().copied().collect();
             return self.used.extend(uses.iter().copied().filter(|id| known.insert(*id)));
         }

@@ -10,17 +10,25 @@ use meridian_catalog::{CatalogSnapshot, TableId};
 use meridian_datum::{Datum, SqlError};
 use meridian_plan::{CustomSetting, StatementPlan};
 use meridian_services::settings::profile::Choice;
+use meridian_tuning::{shortcut, tunable};
 
 use crate::cache::CachedPlan;
 use crate::session::Session;
 
-/// Custom plans per statement. Further values get the generic plan.
-const PLANS_MAX: usize = 8;
+shortcut! {
+    /// A prepared statement has other plans than its generic one, unless a setting decides.
+    const CUSTOM_PLANS;
+}
 
-/// Tables that the values must rule out, so that planning each execution costs less than running the generic plan.
-const PRUNED_MIN: usize = 32;
-/// Executions in a row whose values rule out fewer, after which a statement is no longer planned for them.
-const FUTILE_MAX: u8 = 5;
+tunable! {
+    /// Custom plans per statement. Further values get the generic plan.
+    const PLANS_MAX: usize = 8, small = 1;
+
+    /// Tables that the values must rule out, so that planning each execution costs less than running the generic plan.
+    const PRUNED_MIN: usize = 32, eager = 1;
+    /// Executions in a row whose values rule out fewer, after which a statement is no longer planned for them.
+    const FUTILE_MAX: u8 = 5, small = 1;
+}
 
 /// The values of parameters that a plan is made for.
 #[derive(Clone, Copy)]
@@ -54,13 +62,15 @@ pub(crate) fn magnitudes(
 /// reads no descriptor, and goes down a level only where those are few.
 pub(crate) fn has_many_partitions(plan: &CachedPlan, snapshot: &CatalogSnapshot) -> bool {
     let mut tables = plan.planned.uses.iter().filter_map(|id| snapshot.table(TableId(id.0)));
-    tables.any(|table| table.partitioning.is_some() && dependents(snapshot, table.id) > PRUNED_MIN)
+    tables.any(|table| {
+        table.partitioning.is_some() && PRUNED_MIN.is_exceeded_by(dependents(snapshot, table.id))
+    })
 }
 
 /// The dependents of a table and of its partitioned partitions, or any number above [`PRUNED_MIN`] if they are more.
 fn dependents(snapshot: &CatalogSnapshot, table: TableId) -> usize {
     let own = snapshot.users(table.into()).len();
-    if own > PRUNED_MIN {
+    if own > PRUNED_MIN.get() {
         return own;
     }
     let below = snapshot.partitions(table).into_iter().filter(|partition| partition.partitioning.is_some());
@@ -86,15 +96,18 @@ impl Session {
         if choice == Choice::Custom {
             return self.plan_with(parsed, types, Values::Final(values)).map(Arc::new);
         }
+        if !CUSTOM_PLANS.is_allowed() {
+            return Ok(generic);
+        }
         let tables = generic.planned.uses.len();
-        if tables > PRUNED_MIN
-            && !values.is_empty()
+        if !values.is_empty()
+            && PRUNED_MIN.is_exceeded_by(tables)
             && !generic.has_read_clock
-            && generic.custom.lock().futile < FUTILE_MAX
+            && !FUTILE_MAX.is_reached_by(generic.custom.lock().futile)
             && generic.is_planned_under(&self.client.settings.effective().profile)
         {
             let plan = self.plan_with(parsed, types, Values::Final(values))?;
-            let pays = plan.planned.uses.len() + PRUNED_MIN.max(tables / 2) <= tables;
+            let pays = plan.planned.uses.len() + PRUNED_MIN.get().max(tables / 2) <= tables;
             let mut custom = generic.custom.lock();
             custom.futile = if pays { 0 } else { custom.futile + 1 };
             if plan.has_same_types(&generic) {
@@ -122,7 +135,7 @@ impl Session {
         if let Some((_, plan)) = plans.iter().find(|(known, _)| *known == magnitudes) {
             return Ok(plan.clone());
         }
-        if plans.len() == PLANS_MAX {
+        if PLANS_MAX.is_reached_by(plans.len()) {
             return Ok(generic.clone());
         }
         let plan = Arc::new(self.plan_with(parsed, types, Values::Expected(values))?);

@@ -7,14 +7,17 @@ use meridian_keys::JobId;
 use meridian_kv_api::KvTxn;
 use meridian_plan::session::JobAction;
 use meridian_schema::{DdlServices, LostParts, Running};
+use meridian_tuning::tunable;
 use meridian_types::Gate;
 
 use crate::client::Client;
 use crate::factory::SessionFactory;
 use crate::session::Session;
 
-/// More buffered bytes than this may take a good part of a lease to replicate.
-const BUFFERED_BYTES_MAX: usize = 4 << 20;
+tunable! {
+    /// More buffered bytes than this may take a good part of a lease to replicate.
+    const BUFFERED_BYTES_MAX: usize = 4 << 20, small = 64;
+}
 
 /// Runs the jobs that need sessions of their own.
 pub trait JobRunner: Send + Sync {
@@ -36,7 +39,7 @@ pub(crate) async fn commit_within_lease(
     kv: &dyn KvTxn,
     deferred: &meridian_exec::Deferred,
 ) -> Result<(), SqlError> {
-    if kv.written_bytes() > BUFFERED_BYTES_MAX && !deferred.has_pending() {
+    if !deferred.has_pending() && BUFFERED_BYTES_MAX.is_exceeded_by(kv.written_bytes()) {
         kv.send_buffer().await.map_err(meridian_exec::sql_error)?;
     }
     kv.limit_commit_timestamp(running.lease_end());

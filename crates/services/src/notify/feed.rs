@@ -10,6 +10,7 @@ use meridian_catalog::notify::{Notification, UnreadableQueue};
 use meridian_exec::CancelHandle;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{Timestamp, limits};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -17,11 +18,13 @@ use tokio::sync::Notify;
 use super::channels::{Channels, Waking, enlist};
 use super::merge::Merged;
 
-/// The latest notifications are kept for the sessions of the node up to this size. Who is further behind reads the queue.
-pub(super) const RECENT_BYTES_MAX: usize = 1 << 20;
+tunable! {
+    /// The latest notifications are kept for the sessions of the node up to this size. Who is further behind reads the queue.
+    pub(super) const RECENT_BYTES_MAX: usize = 1 << 20, small = 128;
 
-/// So many notifications are handed to a session at once.
-const PAGE: usize = 256;
+    /// So many notifications are handed to a session at once.
+    const PAGE: usize = 256, small = 2;
+}
 
 /// How far a session has read.
 #[derive(Debug)]
@@ -223,7 +226,7 @@ impl Feed {
             for (_, notification) in page {
                 recent.bytes += size(&notification);
                 recent.all.push_back(notification);
-                while recent.bytes > RECENT_BYTES_MAX {
+                while RECENT_BYTES_MAX.is_exceeded_by(recent.bytes) {
                     let oldest = recent.all.pop_front().expect("what has a size is there");
                     recent.bytes -= size(&oldest);
                     recent.first += 1;
@@ -235,7 +238,7 @@ impl Feed {
     /// The next notifications from a number on that the node has read.
     pub(super) async fn page(&self, kv: &dyn Kv, from: u64) -> Result<Vec<Arc<Notification>>, KvError> {
         let end = self.recent.lock().end();
-        let left = usize::try_from(end.saturating_sub(from)).unwrap_or(PAGE).min(PAGE);
+        let left = PAGE.cap(usize::try_from(end.saturating_sub(from)).unwrap_or(usize::MAX));
         if left == 0 {
             return Ok(Vec::new());
         }

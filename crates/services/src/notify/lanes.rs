@@ -14,6 +14,7 @@ use meridian_keys::{Direction, IndexId, KeyBuilder, notifications};
 use meridian_kv_api::{
     Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, write_blindly,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Gate, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -22,8 +23,10 @@ use tokio::sync::Notify;
 pub(super) const COMMIT_WINDOW: Duration = Duration::from_secs(60);
 /// Entries are deleted at this age, when a listener that keeps up no longer looks at their keys.
 const KEPT: Duration = Duration::from_secs(150);
-/// So many entries are deleted in one transaction.
-const TRIMMED_AT_ONCE: usize = 1_000;
+tunable! {
+    /// So many entries are deleted in one transaction.
+    const TRIMMED_AT_ONCE: usize = 1_000, small = 2;
+}
 
 /// The notifications of one region of a database.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -93,10 +96,13 @@ impl Lane {
         while let Some(span) = rest {
             let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
             let request =
-                ScanRequest { span, reverse: false, limit: TRIMMED_AT_ONCE, locking: Locking::PLAIN };
+                ScanRequest { span, reverse: false, limit: TRIMMED_AT_ONCE.get(), locking: Locking::PLAIN };
             let page = kv.begin_read_only(options).scan(request).await?;
             let writes: Vec<KvWrite> =
                 page.rows.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect();
+            if writes.len() >= TRIMMED_AT_ONCE.get() {
+                TRIMMED_AT_ONCE.note_crossing();
+            }
             write_blindly(kv, &writes).await?;
             rest = page.resume;
         }

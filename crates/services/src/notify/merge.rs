@@ -13,6 +13,7 @@ use futures::future::join_all;
 use meridian_catalog::notify::Notification;
 use meridian_catalog::{CatalogSnapshot, DatabaseId};
 use meridian_kv_api::{ChangePosition, ChangesPage, ChangesRequest, Kv, KvError};
+use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,8 +27,10 @@ use crate::planted::{self, Bug};
 const SILENCE: Duration = Duration::from_secs(5);
 /// The pause after a lane has refused a read.
 const AGAIN: Duration = Duration::from_millis(100);
-/// The bytes that are read from a lane at once.
-const PAGE_BYTES: usize = 256 << 10;
+tunable! {
+    /// The bytes that are read from a lane at once.
+    const PAGE_BYTES: usize = 256 << 10, small = 64;
+}
 /// The lane of a new region is read from so long ago. A node that knows no later catalog has lost its place by then.
 const NOTICED_WITHIN: Duration = Duration::from_secs(40);
 
@@ -110,7 +113,7 @@ impl Recent {
         }
         self.batches.push_back(batch);
         while self.batches.len() > 1
-            && self.batches.iter().map(|b| b.step.bytes).sum::<usize>() > RECENT_BYTES_MAX
+            && RECENT_BYTES_MAX.is_exceeded_by(self.batches.iter().map(|b| b.step.bytes).sum())
         {
             let oldest = self.batches.pop_front().expect("there are two batches");
             for cursor in self.cursors.iter().filter_map(Weak::upgrade) {
@@ -151,7 +154,7 @@ async fn page_of(
     until: Timestamp,
 ) -> Result<Option<ChangesPage>, KvError> {
     let span = lane.during(after.snapshot().saturating_sub(COMMIT_WINDOW)..until.next());
-    let request = ChangesRequest { span, after, until, max_bytes: PAGE_BYTES };
+    let request = ChangesRequest { span, after, until, max_bytes: PAGE_BYTES.get() };
     let reading = async {
         loop {
             match kv.changes(request.clone()).await {
@@ -164,7 +167,11 @@ async fn page_of(
         }
     };
     let patience = if planted::has(Bug::LiveLaneIsPassed) { AGAIN } else { SILENCE };
-    tokio::time::timeout(patience, reading).await.ok().transpose()
+    let page = tokio::time::timeout(patience, reading).await.ok().transpose()?;
+    if page.as_ref().is_some_and(|page| page.seen.at < until) {
+        PAGE_BYTES.note_crossing();
+    }
+    Ok(page)
 }
 
 /// Reads a page of each lane that has a target, and advances `positions` to the least end of those pages.

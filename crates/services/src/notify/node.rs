@@ -16,6 +16,7 @@ use meridian_kv_api::{
     Attempts, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, Signal,
     TransactError, transact,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Duration, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -35,8 +36,10 @@ const LOOK: std::time::Duration = std::time::Duration::from_secs(1);
 const TELL: std::time::Duration = std::time::Duration::from_secs(1);
 /// The pause between a notifier's looks at who listens to lanes.
 const FIND: std::time::Duration = std::time::Duration::from_millis(100);
-/// So many notifications are deleted in one transaction.
-const RELEASE: u64 = 1_000;
+tunable! {
+    /// So many notifications are deleted in one transaction.
+    const RELEASE: u64 = 1_000, small = 2;
+}
 
 /// What the sessions of a node share.
 pub struct NodeNotifications {
@@ -281,8 +284,11 @@ impl NodeNotifications {
             queue.expire(self.kv.now()?.earliest());
             let (result, until) = change(&mut queue);
             let entry = |number| SystemKey::Notification { database, number }.encode();
-            let read = queue.release(RELEASE).map(|number| KvWrite { key: entry(number), value: None });
+            let read = queue.release(RELEASE.get()).map(|number| KvWrite { key: entry(number), value: None });
             let mut writes: Vec<KvWrite> = read.collect();
+            if writes.len() as u64 >= RELEASE.get() {
+                RELEASE.note_crossing();
+            }
             writes.push(KvWrite { key: key.clone(), value: Some(queue.encode()) });
             txn.write(writes).await?;
             until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));

@@ -76,8 +76,8 @@ impl Habits {
     pub fn eagerness(&self, mode: Mode, is_point: bool) -> Result<Eagerness, Reason> {
         match self.cost() {
             _ if mode == Mode::On => Ok(Eagerness::Always),
-            cost if cost >= SLOW || (cost.is_zero() && !is_point) => Ok(Eagerness::Shares),
-            cost if cost >= COSTLY => Ok(Eagerness::Repeated),
+            cost if SLOW.is_reached_by(cost) || (cost.is_zero() && !is_point) => Ok(Eagerness::Shares),
+            cost if COSTLY.is_reached_by(cost) => Ok(Eagerness::Repeated),
             _ => Err(Reason::Cheap),
         }
     }
@@ -89,7 +89,7 @@ impl Habits {
     /// Records an execution's time. Statements that stay cheap write nothing that other cores would have to fetch.
     pub fn note_cost(&self, took: Duration) {
         let known = self.cost();
-        if known.is_zero() || took.max(known) >= COSTLY {
+        if known.is_zero() || took.max(known) >= COSTLY.get() {
             self.cost.store(took.max(known * 3 / 4).as_micros().max(1) as u64, Relaxed);
         }
     }
@@ -99,8 +99,8 @@ impl Habits {
         if outcome != Outcome::Miss {
             self.set_reason(None);
             // Cheap executions with other parameters must not hide an entry that is in use.
-            if self.cost() < 4 * COSTLY {
-                self.note_cost(4 * COSTLY);
+            if self.cost() < 4 * COSTLY.get() {
+                self.note_cost(4 * COSTLY.get());
             }
         }
     }

@@ -25,15 +25,19 @@ pub mod store;
 
 use std::time::Duration;
 
+use meridian_tuning::tunable;
+
 pub use habits::{Habits, Reason};
 pub use notes::Fill;
 pub(crate) use store::ResultCache;
 
-/// Under `auto`, a quicker statement is not worth an entry.
-pub const COSTLY: Duration = Duration::from_millis(1);
+tunable! {
+    /// Under `auto`, a quicker statement is not worth an entry.
+    pub const COSTLY: Duration = Duration::from_millis(1), eager = Duration::ZERO;
 
-/// A statement this slow takes a lease even for a key that is new, because others may come while it runs.
-const SLOW: Duration = Duration::from_millis(10);
+    /// A statement this slow takes a lease even for a key that is new, because others may come while it runs.
+    const SLOW: Duration = Duration::from_millis(10), eager = Duration::ZERO;
+}
 
 /// `result_cache`
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -8,16 +8,20 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Input, Observer, SqlError};
 use meridian_exec::{Holding, Statement, sql_error};
 use meridian_kv_api::KvTxn;
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 
 use super::store::{Entry, Lease};
 use super::{Habits, Reason};
 use reads::Noting;
 
-const RESULT_BYTES_MAX: usize = 1 << 20;
+tunable! {
+    /// A larger result is not cached.
+    const RESULT_BYTES_MAX: usize = 1 << 20, small = 256;
 
-/// Limits on the settings that statements of one shape read, which may be computed from rows.
-const SETTINGS_MAX: usize = 32;
+    /// The settings that statements of one shape read. Their names may be computed from rows.
+    const SETTINGS_MAX: usize = 32, small = 1;
+}
 const NAME_BYTES_MAX: usize = 256;
 
 /// The inputs of an execution besides stored rows.
@@ -62,7 +66,7 @@ fn add_name(names: &mut Vec<String>, name: &str) -> bool {
     if names.iter().any(|known| known == name) {
         return true;
     }
-    let fits = names.len() < SETTINGS_MAX && name.len() <= NAME_BYTES_MAX;
+    let fits = !SETTINGS_MAX.is_reached_by(names.len()) && name.len() <= NAME_BYTES_MAX;
     names.extend(fits.then(|| name.to_owned()));
     fits
 }
@@ -100,7 +104,7 @@ impl Fill {
 
     /// Takes encoded rows. While it returns `true`, others may be waiting, so the caller must not wait for its client.
     pub fn collect(&mut self, rows: Option<&[u8]>) -> bool {
-        match rows.filter(|rows| self.rows.len() + rows.len() <= RESULT_BYTES_MAX) {
+        match rows.filter(|rows| !RESULT_BYTES_MAX.is_exceeded_by(self.rows.len() + rows.len())) {
             Some(rows) if self.inputs.unfit.get().is_none() => self.rows.extend_from_slice(rows),
             _ => {
                 self.refuse(Reason::Large);

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration as Wait;
 
 use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -25,8 +26,10 @@ const IDLE_TICK: Wait = Wait::from_secs(1);
 /// A shard that is out of reach holds a round up no longer.
 const PATIENCE: Wait = Wait::from_secs(1);
 
-/// The results in one request to a shard.
-const BATCH: usize = 256;
+tunable! {
+    /// The results in one request to a shard.
+    const BATCH: usize = 256, small = 2;
+}
 
 /// One stripe ages at this interval, so that unused results go after 10 to 20 minutes.
 const AGE_EVERY: Wait = Wait::from_secs(10);
@@ -88,7 +91,8 @@ impl ResultCache {
                 self.shrink();
             }
             let due = kv.now().map(|now| self.take_due(now.earliest())).unwrap_or_default();
-            let rounds: Vec<_> = due.chunks(BATCH).map(|entries| self.renew(&*kv, entries)).collect();
+            let rounds: Vec<_> =
+                due.chunks(BATCH.piece_of(due.len())).map(|entries| self.renew(&*kv, entries)).collect();
             tokio::select! {
                 biased;
                 () = &mut shutdown => return,

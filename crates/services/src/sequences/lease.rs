@@ -5,19 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::{Counter, Run};
+use meridian_tuning::tunable;
 use meridian_types::{NodeId, Timestamp};
 use tokio::time::Instant;
 
 use super::store::Record;
-use super::terms::Terms;
+use super::terms::{HELD_MIN, Terms};
 use crate::planted::{self, Bug};
 
 /// The length of a lease near its counter. A dead holder stops its sequences for so long.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
 /// A lease in steady use is renewed so long before its end.
 const RENEW_BEFORE: Duration = Duration::from_millis(400);
-/// The most values that the pace of calls asks for. CACHE and a statement of many rows may ask for more.
-const RANGE_MAX: u64 = 1 << 16;
+tunable! {
+    /// The most values that the pace of calls asks for. CACHE and a statement of many rows may ask for more.
+    const RANGE_MAX: u64 = 1 << 16, small = 4;
+}
 /// A range is at most so many times the values given since the last commit, so that a short burst wastes few.
 const GROWTH_MAX: u64 = 8;
 /// The holder compares its callers after so many calls and so much time.
@@ -98,7 +101,10 @@ impl Lease {
         let (given, since) = self.pace;
         let paced =
             u128::from(given) * 2 * (LEASE + self.reach).as_micros() / since.elapsed().as_micros().max(1);
-        let most = given.saturating_mul(GROWTH_MAX).min(RANGE_MAX);
+        if given >= HELD_MIN.get() {
+            HELD_MIN.note_crossing();
+        }
+        let most = RANGE_MAX.cap(given.saturating_mul(GROWTH_MAX));
         u64::try_from(paced).map_or(most, |paced| paced.min(most)).max(self.terms.least_range())
     }
 

@@ -15,14 +15,17 @@ use meridian_datum::{Datum, Result, row_id};
 use meridian_exec::sql_error;
 use meridian_exec::table::{IndexReader, Prefix, in_region, push_datum};
 use meridian_kv_api::{Kv, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, NodeId, ReadMostly, Span};
 use parking_lot::Mutex;
 
 use super::store::{Record, Source, Target};
 
-/// A node's first range of a table has so many numbers. Each further one is four times as large, up to a limit.
-const RANGE_MIN: u64 = 1 << 10;
-const RANGE_MAX: u64 = 1 << 20;
+tunable! {
+    /// A node's first range of a table has so many numbers. Each further one is four times as large, up to a limit.
+    const RANGE_MIN: u64 = 1 << 10, small = 2;
+    const RANGE_MAX: u64 = 1 << 20, small = 16;
+}
 
 /// Nodes with neighbouring ids get lanes that lie so far apart. It has no factor in common with the number of lanes.
 const LANE_STEP: u64 = 7;
@@ -138,19 +141,22 @@ impl NodeRowIds {
     ) -> Result<()> {
         let highest = self.highest(catalog, table, pool.next(probed)).await?;
         let old = pool.reserve.lock().take().filter(|old| old.probed.1 == probed.1);
-        let (rest, size) = old.map_or((None, RANGE_MIN), |old| (old.numbers, old.size));
+        let (rest, size) = old.map_or((None, RANGE_MIN.get()), |old| (old.numbers, old.size));
         let rest = rest.filter(|rest| highest.is_some_and(|highest| highest < rest.start));
         let (numbers, size) = match (highest, rest) {
             (None, _) => (None, size),
             // Only the storage has changed, as by TRUNCATE.
             (_, Some(rest)) if rest.start + count <= rest.end => (Some(rest), size),
             (Some(highest), rest) => {
+                if size.max(count) > RANGE_MIN.get() {
+                    RANGE_MIN.note_crossing();
+                }
                 let new = self.reserve(catalog, table, highest, size.max(count)).await?;
                 let joined = |new: Range<u64>| match rest {
                     Some(rest) if rest.end == new.start => rest.start..new.end,
                     _ => new,
                 };
-                (new.map(joined), (size * 4).min(RANGE_MAX))
+                (new.map(joined), RANGE_MAX.cap(size * 4))
             }
         };
         *pool.reserve.lock() = Some(Reserve { probed, numbers, size });
@@ -164,17 +170,17 @@ impl NodeRowIds {
         let probed = (table.storage, self.kv.site_epoch());
         let lasts = |reserve: &Reserve| {
             reserve.probed == probed
-                && reserve.numbers.as_ref().is_none_or(|left| left.end - left.start > RANGE_MAX / 2)
+                && reserve.numbers.as_ref().is_none_or(|left| left.end - left.start > RANGE_MAX.get() / 2)
         };
         if pool.reserve.lock().as_ref().is_some_and(lasts) {
             return Ok(());
         }
         let _renewal = pool.renewal.lock().await;
         let numbers = match self.highest(catalog, table, pool.next(probed)).await? {
-            Some(highest) => self.reserve(catalog, table, highest, RANGE_MAX).await?,
+            Some(highest) => self.reserve(catalog, table, highest, RANGE_MAX.get()).await?,
             None => None,
         };
-        *pool.reserve.lock() = Some(Reserve { probed, numbers, size: RANGE_MAX });
+        *pool.reserve.lock() = Some(Reserve { probed, numbers, size: RANGE_MAX.get() });
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meridian_catalog::{CatalogSnapshot, CounterSite, DatabaseId, SequenceDesc};
 use meridian_kv_api::Kv;
+use meridian_tuning::tunable;
 use meridian_types::Gate;
 
 use super::message::Rule;
@@ -15,8 +16,10 @@ use crate::planted::{self, Bug};
 pub(super) const STEADY: Duration = Duration::from_millis(500);
 /// The same where batches cost an order that CACHE 1 asks for: in a region's blocks, and below cluster version 5.
 const QUICK: Duration = Duration::from_millis(50);
-/// The least range of a holder. PostgreSQL loses as many values in a crash.
-const HELD_MIN: u64 = 32;
+tunable! {
+    /// The least range of a holder. PostgreSQL loses as many values in a crash.
+    pub(super) const HELD_MIN: u64 = 32, small = 2;
+}
 
 pub(super) struct Terms {
     pub(super) of: Arc<SequenceDesc>,
@@ -55,6 +58,6 @@ impl Terms {
 
     /// The fewest values that steady calls take at once.
     pub(super) fn least_range(&self) -> u64 {
-        self.of.cache.unsigned_abs().max(if self.pause() == STEADY { HELD_MIN } else { 2 })
+        self.of.cache.unsigned_abs().max(if self.pause() == STEADY { HELD_MIN.get() } else { 2 })
     }
 }

@@ -2,10 +2,13 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 
-/// So many failures within [`WINDOW_MICROS`] make a statement contended.
-const FAILURES_MIN: u32 = 8;
+tunable! {
+    /// So many failures within [`WINDOW_MICROS`] make a statement contended.
+    const FAILURES_MIN: u32 = 8, eager = 1;
+}
 
 const WINDOW_MICROS: i64 = 2_000_000;
 
@@ -28,7 +31,7 @@ impl Contention {
         let mut window = self.window.lock();
         let (start, failures) = *window;
         *window = if now.saturating_sub(start) > WINDOW_MICROS { (now, 1) } else { (start, failures + 1) };
-        if window.1 >= FAILURES_MIN {
+        if FAILURES_MIN.is_reached_by(window.1) {
             self.turns_left.store(TURNS, Ordering::Relaxed);
         }
     }
@@ -49,7 +52,7 @@ mod tests {
         let contention = Contention::default();
         (1..100).for_each(|second| contention.note_failure(second * 1_000_000));
         assert!(!contention.spend(1));
-        (0..FAILURES_MIN).for_each(|_| contention.note_failure(200_000_000));
+        (0..FAILURES_MIN.get()).for_each(|_| contention.note_failure(200_000_000));
         assert!(contention.spend(TURNS - 1) && contention.spend(PENALTY));
         assert!(!contention.spend(1));
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use meridian_exec::statements::{StatementRecord, StatementReport};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, ReadBound, ReadOnlyOptions, write_blindly};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, NodeId, Span};
 use tokio::time::{sleep, timeout};
 
@@ -26,8 +27,10 @@ const ROUNDS_PER_STORE: u64 = 40;
 const ROUNDS_PER_SWEEP: u64 = 1_440;
 /// Bytes of new statements in one round, so that a flood of texts does not become one of writes.
 const ROUND_BYTES: usize = 128 << 10;
-/// Bytes of one transaction.
-const WRITE_BYTES: usize = 256 << 10;
+tunable! {
+    /// Bytes of one transaction.
+    const WRITE_BYTES: usize = 256 << 10, small = 4 << 10;
+}
 /// A node that stops waits so long for its last write.
 const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// A reader waits so long for the other nodes, and as long again for the stored records.
@@ -220,7 +223,7 @@ async fn read(kv: &dyn Kv, spans: Vec<Span>) -> Result<Vec<(Key, StatementRecord
 async fn write(kv: &dyn Kv, mut writes: Vec<KvWrite>) -> Result<(), KvError> {
     while !writes.is_empty() {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while bytes < WRITE_BYTES
+        while !WRITE_BYTES.is_reached_by(bytes)
             && let Some(write) = writes.pop()
         {
             bytes += write.key.as_bytes().len() + write.value.as_ref().map_or(0, Bytes::len);

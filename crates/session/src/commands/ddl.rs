@@ -14,6 +14,7 @@ use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Scaffolding, Unsplit
 use meridian_services::modes::read_only_violation;
 use meridian_services::planted;
 use meridian_services::planted::Bug;
+use meridian_tuning::shortcut;
 
 use crate::api::{CommandTag, ResultSink, Severity};
 use crate::cache::{CachedPlan, Defer};
@@ -23,6 +24,11 @@ use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::journal::Call;
 use crate::txn::redo::Effect;
+
+shortcut! {
+    /// Consecutive CREATE INDEX statements share a scan.
+    const MERGED_INDEXES;
+}
 
 impl Txn {
     /// `true` if the schema change runs inside this transaction. Otherwise it runs online, in store transactions of its
@@ -218,7 +224,11 @@ impl Session {
             let Ok(found) = self.plan(next, &[]) else { break };
             let Some(Ddl::CreateIndex { table: same, index, .. }) = index_change(&found) else { break };
             let is_new = names.insert(index.name.clone());
-            if same.id != table.id || !is_new || is_name_of(&plan, &index.name) {
+            if same.id != table.id
+                || !is_new
+                || is_name_of(&plan, &index.name)
+                || !MERGED_INDEXES.is_allowed()
+            {
                 break;
             }
             more.push(index.clone());

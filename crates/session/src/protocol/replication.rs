@@ -29,6 +29,7 @@ use meridian_services::replication::command::{Command, Snapshot};
 use meridian_services::replication::keeper::SlotKeeper;
 use meridian_services::replication::plugin::{PluginOptions, of_slot, slot_reader};
 use meridian_stream::{Lsn, Reply, StreamMessage, keepalive, parse_reply, xlog_data};
+use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
@@ -42,8 +43,10 @@ const REST: Duration = Duration::from_millis(100);
 /// It rests for so many times as long as it took to find out that there is nothing.
 const REST_FACTOR: u32 = 5;
 
-/// About so much is sent before the subscriber is listened to again.
-const STEP_BYTES: usize = 64 << 10;
+tunable! {
+    /// About so much is sent before the subscriber is listened to again.
+    const STEP_BYTES: usize = 64 << 10, small = 64;
+}
 
 /// What a replication connection has beside a session.
 #[derive(Default)]
@@ -434,7 +437,7 @@ impl Client {
             self.cancel.guard(reading.slot.cover(Timestamp::from_nanos(newest))).await??;
         }
         let (mut frame, mut bytes) = (Vec::new(), 0);
-        while bytes < STEP_BYTES
+        while !STEP_BYTES.is_reached_by(bytes)
             && let Some(message) = reading.unsent.pop_front()
         {
             frame.clear();

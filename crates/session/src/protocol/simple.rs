@@ -19,12 +19,23 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, Datum, SqlError, parse_text};
 use meridian_plan::{Literal, ParsedStatement, Template};
+use meridian_tuning::{shortcut, tunable};
 
 use crate::cache;
 use crate::client::Client;
 use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::journal::Call;
+
+tunable! {
+    /// The use of a template at which it is planned. Its uses are counted only up to two.
+    const TEMPLATE_USES_MIN: u8 = 2, eager = 1;
+}
+
+shortcut! {
+    /// Texts that differ only in their literals share a plan.
+    const TEMPLATES;
+}
 
 /// The contents of a query string.
 pub(crate) enum Query {
@@ -49,7 +60,8 @@ impl Session {
             return Ok(Query::One(Call::described(plan, Vec::new())));
         }
         // A job stores the text of its statement, and a template has that of an earlier one.
-        let template = Template::of(sql).filter(|_| !self.client.settings.effective().partitions_dml);
+        let template = Template::of(sql)
+            .filter(|_| !self.client.settings.effective().partitions_dml && TEMPLATES.is_allowed());
         if let Some(template) = &template
             && let Some(found) = self.by_template(template, &text)
         {
@@ -105,10 +117,13 @@ impl Session {
         let key: Arc<str> = template.text.as_str().into();
         let is_forced = self.client.settings.effective().plan_choice
             == meridian_services::settings::profile::Choice::Generic;
-        match self.plans.note_template(&key) {
-            cache::Template::Known => {}
-            cache::Template::New if is_forced => {}
-            cache::Template::New | cache::Template::Unfit => return None,
+        let uses = match self.plans.note_template(&key) {
+            cache::Template::New => 1,
+            cache::Template::Known => 2,
+            cache::Template::Unfit => return None,
+        };
+        if !is_forced && !TEMPLATE_USES_MIN.is_reached_by(uses) {
+            return None;
         }
         let made = template.parametrise(parsed).and_then(|parsed| {
             let parsed = Arc::new(parsed);

@@ -78,7 +78,7 @@ impl Session {
             Some(known.unwrap_or_else(|| match inputs.unfit.get() {
                 Some(reason) => not_cached(*reason),
                 None if notices.has_warnings() => not_cached(Reason::Notice),
-                None if mode == Mode::Auto && begun.elapsed() < COSTLY => not_cached(Reason::Cheap),
+                None if mode == Mode::Auto && begun.elapsed() < COSTLY.get() => not_cached(Reason::Cheap),
                 None => "would miss, no result is kept yet".to_owned(),
             }))
         };

@@ -10,6 +10,7 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::results::look::{AGE_MAX, AGE_UNNAMED, Freshness};
 use meridian_services::results::planted::Bug;
 use meridian_services::results::{Habits, Mode, Reason};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::Duration;
 
 use crate::api::{Format, RowDescription};
@@ -19,7 +20,15 @@ use crate::client::Client;
 use crate::session::Session;
 use crate::txn::Txn;
 
-const KEY_BYTES_MAX: usize = 64 << 10;
+shortcut! {
+    /// A repeated query is answered from the result cache.
+    const CACHED_RESULTS;
+}
+
+tunable! {
+    /// A query with a longer key is not cached.
+    const KEY_BYTES_MAX: usize = 64 << 10, small = 1024;
+}
 
 /// The oids of `record` and `record[]`, whose encoded values do not tell the types of their fields.
 const ANONYMOUS_ROWS: [u32; 2] = [2249, 2287];
@@ -49,6 +58,7 @@ impl Session {
         refuse(!t.attempt.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
         refuse(plan.has_read_clock, Reason::Clock)?;
         refuse(!plan.is_planned_under(&effective.profile), Reason::Replan)?;
+        refuse(!CACHED_RESULTS.is_allowed(), Reason::Off)?;
         Ok(effective.result_cache)
     }
 }
@@ -77,7 +87,7 @@ impl Client {
     ) -> Option<(Vec<u8>, usize)> {
         let (cache, [text, hints]) = (&self.shared.results, plan.source.as_ref()?.0.identity());
         let bytes = text.len() + statement.params.iter().map(Datum::heap_size).sum::<usize>();
-        if bytes > KEY_BYTES_MAX {
+        if KEY_BYTES_MAX.is_exceeded_by(bytes) {
             return None;
         }
         let (effective, given) = {
@@ -117,7 +127,7 @@ impl Client {
             key.push(value.is_some().into());
             push(&mut key, &value.unwrap_or_default());
         }
-        (key.len() <= KEY_BYTES_MAX).then_some((key, names.len()))
+        (!KEY_BYTES_MAX.is_exceeded_by(key.len())).then_some((key, names.len()))
     }
 
     /// `None` if the statement must read at its transaction's timestamp.

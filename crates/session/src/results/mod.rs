@@ -116,7 +116,7 @@ impl Session {
         let took = begun.elapsed();
         habits.note_cost(took);
         if let Some(fill) = fill {
-            let is_costly = eagerness == Eagerness::Always || took >= COSTLY;
+            let is_costly = eagerness == Eagerness::Always || COSTLY.is_reached_by(took);
             habits.set_reason(fill.finish(habits, self.client.clock.row_count, is_costly).err());
             self.drain(sink).await?;
         }

@@ -7,12 +7,22 @@ use meridian_plan::modify::ModifyAction;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
 use meridian_services::settings::Effective;
+use meridian_tuning::shortcut;
 
 use crate::api::{Flow, ResultSink};
 use crate::client::Client;
 use crate::txn::Txn;
 use crate::txn::journal::{Lost, Request, Step, is_transient};
 use crate::txn::redo::Effect;
+
+shortcut! {
+    /// A statement takes its locks in batches, after it has used the rows.
+    const LATE_LOCKS;
+    /// The commit of a lone INSERT checks that its keys are free.
+    const CHECKS_AT_COMMIT;
+    /// A write of distant rows goes on with a near copy of them.
+    const FAR_GUESSES;
+}
 
 fn repeats_its_answer(step: &Step) -> bool {
     let Request::Run(call) = &step.request else { return false };
@@ -45,14 +55,16 @@ impl Txn {
             && self.retries() == 0
             && effective.lock_timeout.is_none()
             && !matches!(planned.plan, StatementPlan::Ddl(_))
-            && effective.plan_methods.has(PlanMethod::BatchedWrites);
+            && effective.plan_methods.has(PlanMethod::BatchedWrites)
+            && LATE_LOCKS.is_allowed();
         let checks = locks
             && !self.is_block()
             && self.calls.is_first
             && !self.has_more
             && self.journal.lost().is_some()
             && (is_plain_insert(planned) || planned.takes_claims())
-            && effective.plan_methods.has(PlanMethod::BatchedChecks);
+            && effective.plan_methods.has(PlanMethod::BatchedChecks)
+            && CHECKS_AT_COMMIT.is_allowed();
         // Rows for the client of a block would have to wait for the leader anyway. A function may save several waits.
         let guesses = locks
             && !planned.is_read_only
@@ -61,7 +73,9 @@ impl Txn {
             && !planned.locks_for_session
             && (self.commits_next() || planned.columns.is_none() || planned.writes_by_calls);
         let far = match &self.attempt.lease {
-            Some(lease) if guesses => FarWrites::Guess { from: lease.guard().valid_from() },
+            Some(lease) if guesses && FAR_GUESSES.is_allowed() => {
+                FarWrites::Guess { from: lease.guard().valid_from() }
+            }
             _ => FarWrites::Wait,
         };
         // A client that has turned retries off makes its own.

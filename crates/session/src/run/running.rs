@@ -11,6 +11,7 @@ use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_services::reliances::registry::Reliance;
+use meridian_tuning::tunable;
 
 use crate::txn::journal::is_transient;
 
@@ -21,9 +22,11 @@ const BATCHES_HELD: usize = 4;
 /// A cursor without SCROLL can go back until it has passed so many bytes of rows.
 const BEHIND_BYTES_MAX: usize = 1 << 20;
 
-/// Rows are copied for the client in pieces of this size.
-const PIECE_BYTES: usize = 1 << 20;
-const PIECE_ROWS: usize = 4096;
+tunable! {
+    /// Rows are copied for the client in pieces of this size.
+    const PIECE_BYTES: usize = 1 << 20, small = 128;
+    const PIECE_ROWS: usize = 4096, small = 2;
+}
 
 pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
@@ -202,7 +205,11 @@ impl Running {
         let there = if is_forward { batch.len() - first } else { first + 1 };
         let places =
             (0..most.min(there as u64) as usize).map(|n| if is_forward { first + n } else { first - n });
-        let count = batch.rows_within(places.take(PIECE_ROWS).map(|at| Some(at as u32)), PIECE_BYTES);
+        let rows = PIECE_ROWS.cap(places.len());
+        let count = batch.rows_within(places.take(rows).map(|at| Some(at as u32)), PIECE_BYTES.get());
+        if count < rows {
+            PIECE_BYTES.note_crossing();
+        }
         let rows = if is_forward {
             self.at += count as u64 - 1;
             batch.slice(first..first + count)

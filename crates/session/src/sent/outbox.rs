@@ -6,15 +6,18 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use meridian_datum::{Batch, EvalContext, SqlError};
+use meridian_tuning::tunable;
 
 use super::visit::Visit;
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
 use meridian_services::peers::message::{Ending, Reply};
 
-/// An answer up to this size takes one trip.
-const PAGE_BYTES: u64 = 1 << 20;
-/// The most output in one reply, below the limit of an administrative call. A visit waits while it has more.
-const REPLY_BYTES_MAX: usize = 3 << 20;
+tunable! {
+    /// An answer up to this size takes one trip.
+    const PAGE_BYTES: u64 = 1 << 20, small = 256;
+    /// The most output in one reply, below the limit of an administrative call. A visit waits while it has more.
+    const REPLY_BYTES_MAX: usize = 3 << 20, small = 128;
+}
 
 /// The output that the sender has yet to fetch.
 #[derive(Default)]
@@ -32,16 +35,16 @@ impl Outbox {
     }
 
     fn has_room(&self) -> bool {
-        self.pages.iter().map(Bytes::len).sum::<usize>() < REPLY_BYTES_MAX
+        !REPLY_BYTES_MAX.is_reached_by(self.pages.iter().map(Bytes::len).sum())
     }
 
     /// Takes the next reply. The one with the ending closes the outbox.
     pub(super) fn take_reply(&mut self) -> Reply {
-        if let Some(page) = self.pages.front_mut().filter(|page| page.len() > REPLY_BYTES_MAX) {
-            return Reply { output: page.split_to(REPLY_BYTES_MAX), is_partial: true, ending: None };
+        if let Some(page) = self.pages.front_mut().filter(|page| REPLY_BYTES_MAX.is_exceeded_by(page.len())) {
+            return Reply { output: page.split_to(REPLY_BYTES_MAX.get()), is_partial: true, ending: None };
         }
         let mut output = BytesMut::new();
-        while self.pages.front().is_some_and(|page| output.len() + page.len() <= REPLY_BYTES_MAX) {
+        while self.pages.front().is_some_and(|page| output.len() + page.len() <= REPLY_BYTES_MAX.get()) {
             output.extend_from_slice(&self.pages.pop_front().unwrap_or_default());
         }
         let ending = if self.pages.is_empty() { self.ending.take() } else { None };
@@ -131,7 +134,7 @@ impl ResultSink for VisitSink {
     }
 
     fn is_full(&self) -> bool {
-        self.inner.position() - self.visit.progress.lock().flushed >= PAGE_BYTES
+        PAGE_BYTES.is_reached_by(self.inner.position() - self.visit.progress.lock().flushed)
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {

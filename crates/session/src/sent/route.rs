@@ -18,6 +18,7 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_services::peers::message::{Bound, Column, Parameter};
 use meridian_services::settings::staleness::Staleness;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Gate, Key};
 use parking_lot::RwLock;
 
@@ -33,12 +34,19 @@ use crate::run::portal::Portal;
 use crate::session::Session;
 use crate::txn::Txn;
 
-/// More habits are all forgotten.
-pub(super) const HABITS_MAX: usize = 4096;
-/// A longer request would not fit into one call.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// The statements of a query string are planned once more to find their rows, so long scripts stay.
-const STATEMENTS_MAX: usize = 256;
+shortcut! {
+    /// A request runs at the node that has its rows.
+    const SENT_REQUESTS;
+}
+
+tunable! {
+    /// More habits are all forgotten.
+    pub(super) const HABITS_MAX: usize = 4096, small = 4;
+    /// A longer request would not fit into one call.
+    const REQUEST_BYTES_MAX: usize = 1 << 20, small = 512;
+    /// The statements of a query string are planned once more to find their rows, so long scripts stay.
+    const STATEMENTS_MAX: usize = 256, small = 4;
+}
 
 /// What the earlier runs of a kind of request have shown.
 #[derive(Default)]
@@ -65,7 +73,7 @@ impl Habits {
             return;
         }
         let mut habits = self.0.write();
-        if habits.len() >= HABITS_MAX {
+        if HABITS_MAX.is_reached_by(habits.len()) {
             habits.clear();
         }
         let habit = habits.entry(kind).or_default();
@@ -160,7 +168,7 @@ fn portable_session(
         && session.past.current.is_none()
         && !session.portals.any(|_| true)
         && sink.takes_encoded()
-        && text.len() <= REQUEST_BYTES_MAX
+        && !REQUEST_BYTES_MAX.is_exceeded_by(text.len())
         && !is_escaped(text)
         && catalog.has(Gate::Regions4)
         && shared.kv.site_role().writes()
@@ -168,7 +176,8 @@ fn portable_session(
     let is_portable = is_portable
         && session.client.identity.has_its_roles(catalog.shared_roles(), &session.client.settings);
     // The audit log of the client's node has all of its statements, also those of functions.
-    (is_portable && crate::audit::classes(&session.client) == 0).then_some(catalog)
+    (is_portable && crate::audit::classes(&session.client) == 0 && SENT_REQUESTS.is_allowed())
+        .then_some(catalog)
 }
 
 /// An access to a table by row, with its region; see [`PlannedStatement::named_regions`].
@@ -376,7 +385,7 @@ pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSi
             let stays = |parsed: &Arc<ParsedStatement>| {
                 reads_past(parsed) || parsed.is_planned_late() || parsed.is_about_backups()
             };
-            if statements.len() > STATEMENTS_MAX || statements.iter().any(stays) {
+            if STATEMENTS_MAX.is_exceeded_by(statements.len()) || statements.iter().any(stays) {
                 return None;
             }
             let (mut plans, mut named) = (Vec::new(), Vec::new());
@@ -432,6 +441,6 @@ pub(crate) fn of_portal(
         parameters,
         columns: columns.collect(),
     };
-    (prost::Message::encoded_len(&bound) <= REQUEST_BYTES_MAX)
+    (!REQUEST_BYTES_MAX.is_exceeded_by(prost::Message::encoded_len(&bound)))
         .then_some(Request { portal: Some(bound), ..request })
 }

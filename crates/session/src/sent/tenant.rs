@@ -13,6 +13,7 @@ use meridian_exec::table::IndexWriter;
 use meridian_kv_api::trips;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Literal, PlannedStatement, StatementPlan, Template};
+use meridian_tuning::tunable;
 use meridian_types::{FamilyKey, Key};
 use parking_lot::Mutex;
 
@@ -22,14 +23,16 @@ use super::send::Request;
 use crate::cache::CachedPlan;
 use crate::client::Client;
 
-/// A visit costs one call, a session and a plan, so a request with fewer calls stays.
-const CALLS_MIN: u64 = 3;
-/// So many runs in a row must be costly, because a first one also fills caches.
-const RUNS_MIN: u32 = 2;
-/// One of so many requests stays, to notice a new leader or a lower cost. A prime keeps out of step with clients' loops.
-const STAYS_EVERY: u32 = 61;
-/// Later values of a request are not taken for its tenant.
-const VALUES_MAX: usize = 64;
+tunable! {
+    /// A visit costs one call, a session and a plan, so a request with fewer calls stays.
+    const CALLS_MIN: u64 = 3, eager = 1;
+    /// So many runs in a row must be costly, because a first one also fills caches.
+    const RUNS_MIN: u32 = 2, eager = 1;
+    /// One of so many requests stays, to notice a new leader or a lower cost. A prime keeps out of step with clients' loops.
+    const STAYS_EVERY: u32 = 61, small = 5;
+    /// Later values of a request are not taken for its tenant.
+    const VALUES_MAX: usize = 64, small = 4;
+}
 
 /// `true` for a statement that calls a routine, or that reads a family in several operations.
 pub(crate) fn may_have_tenant(planned: &PlannedStatement, catalog: &CatalogSnapshot) -> bool {
@@ -61,7 +64,7 @@ impl Run {
         params: &[Datum],
     ) -> Run {
         let kind = kind_of(std::slice::from_ref(plan), catalog);
-        let params = params.iter().take(VALUES_MAX).cloned().collect();
+        let params = params.iter().take(VALUES_MAX.cap(params.len())).cloned().collect();
         Run { kind, text: text.clone(), plan: plan.clone(), params }
     }
 
@@ -170,8 +173,8 @@ impl Habits {
     /// Counts a request. Returns `None` if it is to stay and be watched.
     fn next(&self, kind: u64) -> Option<Arc<Spelling>> {
         let mut habits = self.0.lock();
-        let habit = habits.get_mut(&kind).filter(|habit| habit.costly_runs >= RUNS_MIN)?;
-        habit.requests = (habit.requests + 1) % STAYS_EVERY;
+        let habit = habits.get_mut(&kind).filter(|habit| RUNS_MIN.is_reached_by(habit.costly_runs))?;
+        habit.requests = if STAYS_EVERY.is_reached_by(habit.requests + 1) { 0 } else { habit.requests + 1 };
         (habit.requests > 0).then(|| habit.spelling.clone())
     }
 
@@ -182,7 +185,7 @@ impl Habits {
             Some((seen.shared_with(&habit.spelling)?, habit.costly_runs.saturating_add(1)))
         });
         let (spelling, costly_runs) = continued.unwrap_or((seen, 1));
-        if habits.len() >= HABITS_MAX {
+        if HABITS_MAX.is_reached_by(habits.len()) {
             habits.clear();
         }
         habits.insert(kind, Habit { spelling: Arc::new(spelling), costly_runs, requests: 0 });
@@ -241,7 +244,7 @@ pub(super) fn learn(
     if leader == Some(client.shared.cluster.local_node()) {
         return;
     }
-    let costly = seen.filter(|(_, trips)| trips + u64::from(has_written) >= CALLS_MIN);
+    let costly = seen.filter(|(_, trips)| CALLS_MIN.is_reached_by(trips + u64::from(has_written)));
     let spelling = costly.and_then(|(directory, _)| {
         Spelling::find(catalog, table_of_family(catalog, used)?, &run.values(), &directory)
     });

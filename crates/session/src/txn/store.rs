@@ -10,15 +10,23 @@ use meridian_services::cluster_settings::ClusterSettings;
 use meridian_services::receipts::Floors;
 use meridian_services::settings::Effective;
 use meridian_services::settings::staleness::Staleness;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Span, Timestamp, TtInterval};
 
 use super::Txn;
 
-/// Below SERIALIZABLE, a transaction takes read locks after this many retries.
-const WEAK_ATTEMPTS_MAX: u32 = 8;
+shortcut! {
+    /// A statement of one read lets the leader choose its timestamp.
+    const SINGLE_OPERATION;
+}
 
-/// After this many retries, a transaction locks the rows of GLOBAL tables at their leaders, and so wins eventually.
-const VOTED_RETRIES_MAX: u32 = 3;
+tunable! {
+    /// Below SERIALIZABLE, a transaction takes read locks after this many retries.
+    const WEAK_ATTEMPTS_MAX: u32 = 8, small = 2;
+
+    /// After this many retries, a transaction locks the rows of GLOBAL tables at their leaders, and so wins eventually.
+    const VOTED_RETRIES_MAX: u32 = 3, small = 1;
+}
 
 /// The greatest staleness of a read-write transaction's snapshot. Even distant replicas can serve it, and an older
 /// snapshot would only cause more retries.
@@ -85,7 +93,7 @@ impl Txn {
             };
             let is_shared =
                 self.is_explicit() || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
-            let single_operation = !is_shared && planned.single_operation;
+            let single_operation = !is_shared && planned.single_operation && SINGLE_OPERATION.is_allowed();
             self.attempt.kv_is_spent = !is_shared;
             self.attempt.began_stale = matches!(bound, ReadBound::AtLeast(_));
             let options = ReadOnlyOptions { bound, single_operation };
@@ -105,7 +113,9 @@ impl Txn {
                 _ if self.modes.pinned.is_some() => Reads::Snapshot,
                 // A retry takes read locks, so it cannot fail validation again.
                 Reads::Proved if self.retries > 0 => Reads::Locked,
-                Reads::Snapshot | Reads::Statement if self.was_large || self.retries > WEAK_ATTEMPTS_MAX => {
+                Reads::Snapshot | Reads::Statement
+                    if self.was_large || WEAK_ATTEMPTS_MAX.is_exceeded_by(self.retries) =>
+                {
                     Reads::Locked
                 }
                 reads => reads,
@@ -121,8 +131,8 @@ impl Txn {
             self.attempt.began_stale = old.is_some();
             let has_regions = store.geography().spans_regions()
                 && self.attempt.lease.as_ref().is_some_and(|lease| lease.base().has_regional_database());
-            let takes_votes =
-                self.retries <= VOTED_RETRIES_MAX && (has_regions || store.geography().has_own_replicas());
+            let takes_votes = (has_regions || store.geography().has_own_replicas())
+                && !VOTED_RETRIES_MAX.is_exceeded_by(self.retries);
             let kv = store.begin(ReadWriteOptions {
                 retry_of: self.retry_of,
                 reads: self.attempt.reads,

@@ -15,10 +15,16 @@ use meridian_kv_api::{Kv, KvError, Locking, ReadWriteOptions, Reads};
 use meridian_plan::session::Isolation;
 use meridian_services::statistics::contention::{PENALTY, TURNS};
 use meridian_services::statistics::shape_text;
+use meridian_tuning::shortcut;
 use meridian_types::Key;
 
 use super::Txn;
 use super::journal::Call;
+
+shortcut! {
+    /// Transactions wait for each other at a contended read, rather than conflict.
+    const TAKING_TURNS;
+}
 
 /// The longest wait for a turn. The holder may be idle, or may even wait for this session's client.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -47,6 +53,7 @@ impl Txn {
             && self.modes.reads(weakest) == Reads::Proved
             && self.attempt.kv.as_ref().is_none_or(|kv| kv.written_bytes() == 0)
             && contention.spend(1)
+            && TAKING_TURNS.is_allowed()
     }
 
     /// Waits for the turn. If that fails, the statement runs without one.

@@ -8,14 +8,17 @@ use meridian_kv_api::{
     Batching, FragmentPage, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, SpansRequest,
     Stretch, covered,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, SpanSet, Timestamp, TxnId};
 use parking_lot::Mutex;
 
 use crate::results::ResultCache;
 use crate::results::planted::Bug;
 
-/// The spans of a result. Neighbours are joined beyond that, which can only cause misses.
-const SPANS_MAX: usize = 64;
+tunable! {
+    /// The spans of a result. Neighbours are joined beyond that, which can only cause misses.
+    const SPANS_MAX: usize = 64, small = 2;
+}
 
 pub(super) struct Noting {
     snapshot: Arc<dyn KvTxn>,
@@ -35,14 +38,14 @@ fn coarsen(set: &mut SpanSet) {
     let mut gaps: Vec<(usize, Span)> =
         spans.windows(2).filter(|pair| pair[0].member() == pair[1].member()).filter_map(gap).collect();
     gaps.sort_by_key(|(alike, _)| *alike);
-    gaps.into_iter().skip(SPANS_MAX - 1).for_each(|(_, joined)| set.insert(joined));
+    gaps.into_iter().skip(SPANS_MAX.piece_of(spans.len()) - 1).for_each(|(_, joined)| set.insert(joined));
 }
 
 /// Copies the keys, because each may keep a page of rows alive.
 fn add(set: &mut SpanSet, span: &Span) {
     let copy = |key: &Key| Key::copy_from(key.as_bytes());
     set.insert(span.between(copy(&span.start), span.end.as_ref().map(copy)));
-    if set.len() > 4 * SPANS_MAX {
+    if set.len() > 4 * SPANS_MAX.get() {
         coarsen(set);
     }
 }
@@ -205,7 +208,7 @@ mod tests {
         let mut set = SpanSet::default();
         keys.iter().for_each(|key| add(&mut set, &Span::point(key)));
         coarsen(&mut set);
-        assert_eq!(set.len(), SPANS_MAX);
+        assert_eq!(set.len(), SPANS_MAX.get());
         assert!(keys.iter().all(|key| set.contains(key)));
         assert!(!set.contains(&key(2, 0)) && !set.contains(&key(4, 0)));
     }

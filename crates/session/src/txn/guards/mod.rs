@@ -25,14 +25,17 @@ use meridian_kv_api::{
 use meridian_schema::{DdlServices, Drained, TableLocks};
 use meridian_services::notices::Notices;
 use meridian_services::planted::{Bug, has};
+use meridian_tuning::tunable;
 use meridian_types::Span;
 use parking_lot::Mutex;
 
 use super::Txn;
 use crate::api::Severity;
 
-/// An UPDATE or DELETE of a table with fewer rows locks that table instead of the guarded ones.
-const SMALL_ROWS: usize = 1_000;
+tunable! {
+    /// An UPDATE or DELETE of a table with fewer rows locks that table instead of the guarded ones.
+    const SMALL_ROWS: usize = 1_000, small = 3;
+}
 /// The client is told about the lock of a table with so many rows, because its writers may wait for long.
 const NOTICE_ROWS: usize = 50_000;
 
@@ -405,14 +408,14 @@ impl Guarded {
     async fn is_small(&self, rows: &Span) -> Result<bool, KvError> {
         let snapshot =
             self.store.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-        let (mut rest, mut left) = (Some(rows.clone()), SMALL_ROWS);
+        let (mut rest, mut left) = (Some(rows.clone()), SMALL_ROWS.get());
         while let Some(span) = rest.filter(|_| left > 0) {
             let page = snapshot
                 .scan(ScanRequest { span, reverse: false, limit: left, locking: Locking::PLAIN })
                 .await?;
             (rest, left) = (page.resume, left.saturating_sub(page.rows.len()));
         }
-        Ok(left > 0)
+        Ok(!SMALL_ROWS.is_reached_by(SMALL_ROWS.get() - left))
     }
 
     /// Locks a span, and returns the number of its rows.
