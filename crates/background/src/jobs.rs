@@ -10,6 +10,7 @@ use meridian_datum::SqlError;
 use meridian_exec::CancelHandle;
 use meridian_schema::{DdlServices, Directive, LostParts, Running, is_outage};
 use meridian_session::{JobRunner, OnBehalf, Origin, SessionFactory};
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -20,8 +21,10 @@ use crate::walk::Walker;
 /// How often a node looks for jobs that nobody runs.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Removals of unreachable rows that a node runs at a time: they are in no hurry.
-const CLEANS_MAX: usize = 4;
+tunable! {
+    /// Removals of unreachable rows that a node runs at a time: they are in no hurry.
+    const CLEANS_MAX: usize = 4, small = 1;
+}
 
 /// Runs the jobs that a client's statement starts.
 pub struct Jobs;
@@ -66,10 +69,11 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
             () = &mut shutdown => return,
             () = upkeep.queue_due_jobs(&services, sweep_every) => {}
         }
+        let room = if CLEANS_MAX.is_reached_by(cleans.len()) { 0 } else { CLEANS_MAX.get() - cleans.len() };
         let adopted = tokio::select! {
             biased;
             () = &mut shutdown => return,
-            adopted = services.adopt_jobs(CLEANS_MAX.saturating_sub(cleans.len())) => adopted,
+            adopted = services.adopt_jobs(room) => adopted,
         };
         match adopted {
             Ok(jobs) => {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use async_trait::boxed;
 use bytes::Bytes;
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 
 use crate::folder::Folder;
@@ -20,8 +21,10 @@ const BEGUN: &str = "/begun";
 const COMPLETED: &str = "It was completed.\n";
 /// Manifests, or indexes of files, that are read at a time.
 pub(crate) const READS: usize = 16;
-/// Bytes from a file's end that are read to find its index: nearly always all of it.
-const TAIL: u64 = 64 << 10;
+tunable! {
+    /// Bytes from a file's end that are read to find its index: nearly always all of it.
+    const TAIL: u64 = 64 << 10, small = 16;
+}
 
 /// A folder that looks like a backup.
 #[derive(Clone, PartialEq, Debug)]
@@ -229,7 +232,7 @@ pub(crate) async fn read_index_of_size(
     size: u64,
 ) -> Result<(FileIndex, u32)> {
     let full_name = folder.full_name(name);
-    let from = size.saturating_sub(TAIL);
+    let from = size - TAIL.cap(size);
     // One byte more than there should be, so that a file that has grown is noticed, too.
     let tail = folder.get_range(name, from..size + 1).await?;
     let has_its_size = tail.len() as u64 == size - from;

@@ -7,6 +7,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_tuning::tunable;
 use meridian_types::{Key, KeyValues, Span, Timestamp};
 
 use crate::chain::read_index;
@@ -15,8 +16,10 @@ use crate::manifest::{File, History, Manifest};
 use crate::rows::{Block, BlockRef, version_of};
 use crate::{BackupError, Result};
 
-/// Bytes that are read at once. A request to an object store takes some 50 ms, however little it asks for.
-const READ_BYTES: u64 = 8 << 20;
+tunable! {
+    /// Bytes that are read at once. A request to an object store takes some 50 ms, however little it asks for.
+    const READ_BYTES: u64 = 8 << 20, small = 256;
+}
 
 /// Rows in the order of their keys.
 pub type Page = KeyValues;
@@ -219,7 +222,8 @@ impl Layer {
         let Some(start) = self.blocks.front().map(|b| b.offset) else { return Ok(()) };
         let end = |b: &BlockRef| b.offset + u64::from(b.stored);
         // The blocks of a storage lie side by side.
-        let count = self.blocks.iter().take_while(|b| end(b) - start <= READ_BYTES).count().max(1);
+        let count =
+            self.blocks.iter().take_while(|b| !READ_BYTES.is_exceeded_by(end(b) - start)).count().max(1);
         let blocks: Vec<BlockRef> = self.blocks.drain(..count).collect();
         let stop = blocks.last().map_or(start, end);
         let bytes = self.folder.get_range(&self.name, start..stop).await?;

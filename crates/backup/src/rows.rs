@@ -13,13 +13,16 @@
 //! timestamp (8 bytes, little-endian), then 1 and the row, or 0 where the row was deleted.
 
 use bytes::Bytes;
+use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 use prost::Message;
 
 use crate::{BackupError, Receipt, Result};
 
-/// A block is compressed once it has so many bytes: large enough to compress well, small enough to be read at once.
-const BLOCK_BYTES: usize = 512 << 10;
+tunable! {
+    /// A block is compressed once it has so many bytes: large enough to compress well, small enough to be read at once.
+    const BLOCK_BYTES: usize = 512 << 10, small = 64;
+}
 /// A block is never larger than this, whatever a file says: a row has at most some megabytes.
 const BLOCK_BYTES_MAX: u32 = 256 << 20;
 const MAGIC: &[u8; 4] = b"MBR1";
@@ -124,7 +127,7 @@ impl RowsWriter {
     }
 
     fn enter(&mut self, storage: u32) {
-        if self.storage != storage || self.block.len() >= BLOCK_BYTES {
+        if self.storage != storage || BLOCK_BYTES.is_reached_by(self.block.len()) {
             self.end_block();
             if self.storage != storage {
                 self.last.clear();

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::boxed;
 use futures::{StreamExt, TryStreamExt, stream};
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use crate::chain::{READS, read_index};
 use crate::{File, FileIndex, Folder, Manifest, Result};
 
-/// Neighbouring blocks are joined, so that a chain of any size has about so many samples, or one for each file.
-const SAMPLES: u64 = 1 << 16;
+tunable! {
+    /// Neighbouring blocks are joined, so that a chain of any size has about so many samples, or one for each file.
+    const SAMPLES: u64 = 1 << 16, small = 8;
+}
 
 /// For each of the storages: ascending keys, each with the uncompressed bytes of the blocks that begin there.
 ///
@@ -36,7 +39,10 @@ pub async fn weights(
     while let Some(index) = indexes.try_next().await? {
         let by_storage = index.blocks.chunk_by(|a, b| a.storage == b.storage);
         for blocks in by_storage.filter(|blocks| storages.contains(&blocks[0].storage)) {
-            let joined = (bytes / SAMPLES / u64::from(blocks[0].stored.max(1))).max(1);
+            let joined = (bytes / SAMPLES.get() / u64::from(blocks[0].stored.max(1))).max(1);
+            if joined > 1 {
+                SAMPLES.note_crossing();
+            }
             let samples = blocks.chunks(joined as usize).map(|blocks| {
                 (Key::copy_from(&blocks[0].first), blocks.iter().map(|block| u64::from(block.raw)).sum())
             });

@@ -11,6 +11,7 @@ use meridian_datum::Result;
 use meridian_exec::sql_error;
 use meridian_keys as keys;
 use meridian_kv_api::{Attempts, KvWrite, Locking, ScanPage, transact};
+use meridian_tuning::tunable;
 use meridian_types::{Span, limits};
 
 use crate::jobs::{Directive, Running};
@@ -20,12 +21,14 @@ use crate::{DdlServices, catalog_error};
 
 /// How often it is looked whether the rows are out of use.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(50);
-/// Items between two checkpoints. Their descriptors go in one version of the catalog.
-const ITEMS_PER_STEP: usize = 1_024;
-/// Items that are removed side by side, so that their log entries share a sync.
-const ITEMS_AT_ONCE: usize = 16;
-/// Waiting jobs that one transaction merges.
-const MERGED_MAX: usize = 1_024;
+tunable! {
+    /// Items between two checkpoints. Their descriptors go in one version of the catalog.
+    const ITEMS_PER_STEP: usize = 1_024, small = 3;
+    /// Items that are removed side by side, so that their log entries share a sync.
+    const ITEMS_AT_ONCE: usize = 16, small = 2;
+    /// Waiting jobs that one transaction merges.
+    const MERGED_MAX: usize = 1_024, small = 2;
+}
 
 /// The keys of one index of a storage.
 fn index_span(storage: TableId, index: IndexId) -> Span {
@@ -76,7 +79,7 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
     let (mut kept, mut outcome) = (Vec::new(), Ok(Directive::Go));
     while !waiting.is_empty() && !matches!(outcome, Ok(Directive::Pause)) {
         running.confirm().await?;
-        let step: Vec<Removal> = waiting.drain(..waiting.len().min(ITEMS_PER_STEP)).collect();
+        let step: Vec<Removal> = waiting.drain(..ITEMS_PER_STEP.cap(waiting.len())).collect();
         let (mut changes, mut has_progressed) = (Vec::new(), false);
         for (item, removed) in remove_all(services, running, step).await {
             if matches!(removed, Ok(Directive::Go)) {
@@ -108,7 +111,7 @@ async fn remove_all(
 ) -> Vec<(Removal, Result<Directive>)> {
     let (mut under_way, mut ended) = (FuturesUnordered::new(), Vec::new());
     for item in items {
-        if under_way.len() == ITEMS_AT_ONCE {
+        if ITEMS_AT_ONCE.is_reached_by(under_way.len()) {
             ended.extend(under_way.next().await);
         }
         under_way.push(async move { (item, remove(services, running, item).await) });
@@ -238,8 +241,11 @@ fn is_nested_under(key: &[u8], storage: TableId) -> Result<bool, keys::KeyError>
 /// Moves the items of waiting jobs into the oldest one, and deletes the others' records. A job costs more commits than the
 /// statement that has queued it, so a series of drops would otherwise outrun its clean-up.
 pub(crate) async fn merge(services: &DdlServices, jobs: &[&Job]) -> Result<()> {
-    let keys: &Vec<_> =
-        &jobs.iter().take(MERGED_MAX).map(|job| keys::SystemKey::Job(job.id).encode()).collect();
+    let keys: &Vec<_> = &jobs
+        .iter()
+        .take(MERGED_MAX.cap(jobs.len()))
+        .map(|job| keys::SystemKey::Job(job.id).encode())
+        .collect();
     transact(&*services.kv, Attempts::IDEMPOTENT, |txn| async move {
         let (mut oldest, mut items) = (None, Vec::new());
         for (key, row) in keys.iter().zip(txn.multi_get(keys.clone(), Locking::EXCLUSIVE).await?) {
@@ -251,7 +257,7 @@ pub(crate) async fn merge(services: &DdlServices, jobs: &[&Job]) -> Result<()> {
                 None => oldest = Some(job),
                 Some(_) => Job::delete(&*txn, job.id).await?,
             }
-            if items.len() >= ITEMS_PER_STEP {
+            if items.len() >= ITEMS_PER_STEP.get() {
                 break;
             }
         }

@@ -19,6 +19,7 @@ use meridian_exec::table::awaits_schema_change;
 use meridian_exec::{is_ambiguous, is_retry, outdated_plan, sql_error};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvTxn, LockWait, ReadBound, ReadOnlyOptions};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Duration, Timestamp};
 use tokio::time::Instant;
 
@@ -28,15 +29,24 @@ use crate::closing::Closing;
 use crate::pace::Activation;
 use crate::{DdlServices, catalog_error, scaffold};
 
-/// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
-const BUFFERED_BYTES_MAX: usize = 512 << 10;
+shortcut! {
+    /// Between far regions, the locks of a change travel beside its announcement.
+    const FAR_COMMIT;
+}
+
+tunable! {
+    /// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
+    const BUFFERED_BYTES_MAX: usize = 512 << 10, small = 128;
+}
 /// The least caution of such a block.
 const CAUTION_OF_LARGE: u32 = 3;
-/// A block with more writes is announced as in one region, and sends them ahead.
-const FAR_BYTES_MAX: usize = 256 << 10;
-/// So many changes read their records ahead, in lots, since all writers may have to wait while they are stored.
-const PREFETCHED_MIN: usize = 8;
-const PREFETCHED_AT_ONCE: usize = 256;
+tunable! {
+    /// A block with more writes is announced as in one region, and sends them ahead.
+    const FAR_BYTES_MAX: usize = 256 << 10, small = 256;
+    /// So many changes read their records ahead, in lots, since all writers may have to wait while they are stored.
+    const PREFETCHED_MIN: usize = 8, eager = 1;
+    const PREFETCHED_AT_ONCE: usize = 256, small = 8;
+}
 
 /// The owner of the committing transaction.
 pub(crate) enum Committer<'a> {
@@ -174,12 +184,12 @@ impl<'a> Commit<'a> {
     /// Locks, announces and writes in few round trips. Returns `None` if the draft must go on as in one region.
     async fn write_afar(&self, changes: &[CatalogChange]) -> Result<Option<Written<'a>>, Failure> {
         let Commit { services, txn, draft, closing, caution, .. } = *self;
-        if services.distances().is_none() {
+        if services.distances().is_none() || !FAR_COMMIT.is_allowed() {
             return Ok(None);
         }
         // A change that meets a scaffold first waits for its block's claims.
         let fits = !txn.is_large()
-            && txn.written_bytes() <= FAR_BYTES_MAX
+            && !FAR_BYTES_MAX.is_exceeded_by(txn.written_bytes())
             && self.wait_for_scaffolds(changes).is_ok();
         let beside = txn.lead_beside(&SystemKey::CatalogVersion.encode()).filter(|_| !self.is_lone());
         let change = FarChange {
@@ -206,7 +216,7 @@ impl<'a> Commit<'a> {
     async fn write_near(&mut self, changes: &[CatalogChange]) -> Result<Written<'a>, Failure> {
         let Commit { services, txn, draft, .. } = *self;
         let is_block = matches!(self.committer, Committer::Block { .. });
-        if is_block && draft.concerns_plans && txn.written_bytes() > BUFFERED_BYTES_MAX {
+        if is_block && draft.concerns_plans && BUFFERED_BYTES_MAX.is_exceeded_by(txn.written_bytes()) {
             services.cancel.guard(txn.send_buffer()).await?.map_err(sql_error)?;
             self.caution = self.caution.max(CAUTION_OF_LARGE);
         }
@@ -215,7 +225,8 @@ impl<'a> Commit<'a> {
         // A transaction with rows writes before it announces, so that its lead time need not allow for that.
         let prepare = async {
             let (previous, newest) = self.lock(changes).await?;
-            for some in changes.chunks(PREFETCHED_AT_ONCE).filter(|some| some.len() >= PREFETCHED_MIN) {
+            let lots = changes.chunks(PREFETCHED_AT_ONCE.piece_of(changes.len()));
+            for some in lots.filter(|some| PREFETCHED_MIN.is_reached_by(some.len())) {
                 services
                     .cancel
                     .guard(records.fetch(&Footprint::of(some), LockWait::Wait))

@@ -35,12 +35,15 @@ use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, contained, sql_error};
 use meridian_kv_api::{Locking, ScanRequest};
 use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Span};
 
-/// Rows that are read at a time: about a millisecond's work.
-const PAGE_ROWS: usize = 1_024;
-/// A snapshot is replaced at this age, long before garbage collection can reach it.
-const SNAPSHOT_AGE: Duration = Duration::from_secs(1);
+tunable! {
+    /// Rows that are read at a time: about a millisecond's work.
+    const PAGE_ROWS: usize = 1_024, small = 2;
+    /// A snapshot is replaced at this age, long before garbage collection can reach it.
+    const SNAPSHOT_AGE: Duration = Duration::from_secs(1), small = Duration::ZERO;
+}
 
 /// Activates the intermediate version together with its job, and waits for the job.
 pub(crate) async fn online(
@@ -208,13 +211,13 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
         if running.directive() != Directive::Go {
             return Ok(running.directive());
         }
-        if since.elapsed() > SNAPSHOT_AGE {
+        if SNAPSHOT_AGE.is_exceeded_by(since.elapsed()) {
             statement = services.reading(&planned).await?;
             since = tokio::time::Instant::now();
         }
         statement.checkpoint().await?;
         let (rows, left) = match conditions.parents.key_at(&statement.catalog, &rest[0])? {
-            Some(key) => match key.check_entries(&statement, rest[0].clone(), PAGE_ROWS).await {
+            Some(key) => match key.check_entries(&statement, rest[0].clone(), PAGE_ROWS.get()).await {
                 Err(error) if error.state == SqlState::FOREIGN_KEY_VIOLATION => {
                     rest = backfill::spans(services, &statement.catalog, &table).await?;
                     running.begin_phase(JobPhase::Constraints, total, rest.clone());
@@ -247,8 +250,11 @@ async fn read(
     span: Span,
 ) -> Result<(Batch, Option<Span>)> {
     let request =
-        ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+        ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS.get(), locking: Locking::SHARED };
     let page = statement.wait(statement.txn.scan(request)).await?;
+    if page.rows.len() >= PAGE_ROWS.get() {
+        PAGE_ROWS.note_crossing();
+    }
     let page = meridian_exec::for_schema::inline_page(&*statement.txn, reader, &span, page).await?;
     let at = statement.txn.read_timestamp().expect("a snapshot that was read has a timestamp");
     assert!(at >= table.valid_from, "rows are looked at above the time from which on writers check theirs");

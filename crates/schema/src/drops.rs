@@ -62,7 +62,7 @@ pub fn trim_drops(kv: &dyn Kv, gc_ttl: Duration) -> BoxFuture<'_, Result<()>> {
         let before = kv.trusted_time().map_err(sql_error)?.saturating_sub(gc_ttl).saturating_sub(GRACE);
         let expired =
             DroppedTable::expired(&*kv.begin_read_only(PRESENT), before).await.map_err(catalog_error)?;
-        for some in expired.chunks(TRIMMED_ROWS) {
+        for some in expired.chunks(TRIMMED_ROWS.piece_of(expired.len())) {
             write_blindly(kv, some).await.map_err(sql_error)?;
         }
         Ok(())

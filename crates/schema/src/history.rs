@@ -5,14 +5,17 @@ use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvTxn, ReadBound, ReadOnlyOptions, write_blindly};
+use meridian_tuning::tunable;
 use meridian_types::Gate;
 
 use crate::{DdlServices, catalog_error};
 
 /// Bytes of a statement that are kept.
 const STATEMENT_BYTES_MAX: usize = 1024;
-/// Rows that one transaction deletes.
-pub(crate) const TRIMMED_ROWS: usize = 1_000;
+tunable! {
+    /// Rows that one transaction deletes.
+    pub(crate) const TRIMMED_ROWS: usize = 1_000, small = 2;
+}
 
 impl DdlServices {
     /// Adds their record to changes that complete a statement or its job. The other steps of a job get none.
@@ -104,7 +107,7 @@ pub fn trim_history(kv: &dyn Kv) -> BoxFuture<'_, Result<()>> {
         let snapshot =
             kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
         let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
-        for some in expired.chunks(TRIMMED_ROWS) {
+        for some in expired.chunks(TRIMMED_ROWS.piece_of(expired.len())) {
             write_blindly(kv, some).await.map_err(sql_error)?;
         }
         Ok(())

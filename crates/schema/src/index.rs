@@ -14,16 +14,24 @@ use meridian_exec::table::{IndexReader, IndexWriter};
 use meridian_exec::{Statement, contained, sql_error};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
 use meridian_plan::ddl::NewIndex;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyValues};
 
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
 use crate::{DdlServices, backfill, claims, create, foreign_key, near};
 
-/// Entries that a transaction loads at a time.
-const LOT_BYTES: usize = 8 << 20;
-/// Fewer entries are buffered like other writes, because a load leaves marks at its shards.
-const LOAD_BYTES_MIN: usize = 256 << 10;
+shortcut! {
+    /// A transaction writes a new index's entries without a lookup for each.
+    const BULK_ENTRIES;
+}
+
+tunable! {
+    /// Entries that a transaction loads at a time.
+    const LOT_BYTES: usize = 8 << 20, small = 128;
+    /// Fewer entries are buffered like other writes, because a load leaves marks at its shards.
+    const LOAD_BYTES_MIN: usize = 256 << 10, small = 64;
+}
 
 /// Takes a table's next numbers of columns for the expressions of a new index.
 pub(crate) fn expression_columns(desc: &mut TableDesc, new: &NewIndex) -> Vec<ColumnId> {
@@ -367,13 +375,16 @@ async fn write_in_bulk(
     table: &TableDesc,
     ids: &[IndexId],
 ) -> Result<bool> {
+    if !BULK_ENTRIES.is_allowed() {
+        return Ok(false);
+    }
     let encoder = backfill::Encoder::new(catalog, table, &backfill::entries(catalog, table, ids)?)?;
     let is_unique = ids.iter().any(|id| table.index(*id).is_some_and(|index| index.unique));
     let mut pages = RowPages::read_by(statement, table, encoder.reader.clone(), Locking::SHARED)?;
     let mut is_loading = false;
     loop {
         let (mut lot, mut bytes): (Vec<KeyValues>, usize) = (Vec::new(), 0);
-        while bytes < LOT_BYTES
+        while !LOT_BYTES.is_reached_by(bytes)
             && let Some(page) = pages.next_stored().await?
         {
             let (_, entries) = encoder.encode(&page.rows)?;
@@ -383,7 +394,8 @@ async fn write_in_bulk(
         if bytes == 0 {
             return Ok(true);
         }
-        is_loading |= bytes >= LOAD_BYTES_MIN;
+        // More rows may follow a full lot.
+        is_loading |= LOAD_BYTES_MIN.is_reached_by(bytes) || bytes >= LOT_BYTES.get();
         if !is_loading {
             if !is_unique {
                 let writes = lot

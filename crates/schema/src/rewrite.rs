@@ -15,6 +15,7 @@ use meridian_exec::table::{IndexWriter, TableWriter};
 use meridian_exec::{Statement, contained, transact_sql};
 use meridian_kv_api::{Attempts, KvTxn, KvWrite, Locking};
 use meridian_plan::PlannedStatement;
+use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use crate::alter::Alteration;
@@ -22,8 +23,10 @@ use crate::jobs::{Directive, Running, cancelled};
 use crate::rows::RowPages;
 use crate::{DdlServices, backfill, claims};
 
-/// Pages of a rewrite whose commits are under way while the next one is read: enough to hide a quorum's disks.
-const PAGES_UNDER_WAY: usize = 4;
+tunable! {
+    /// Pages of a rewrite whose commits are under way while the next one is read: enough to hide a quorum's disks.
+    const PAGES_UNDER_WAY: usize = 4, small = 2;
+}
 
 fn locked(mut table: TableDesc) -> TableDesc {
     table.storage_parameters.push((REWRITE_LOCK.to_owned(), "on".to_owned()));
@@ -187,10 +190,10 @@ async fn rows(
             let rows: Vec<Vec<Datum>> = (0..rows.len()).map(|r| rows.row(r)).collect();
             under_way.push(copy.commit(services, running, &statement, rows));
             // Begins the new one, and waits for one where enough are under way.
-            while let Some(ended) = if under_way.len() < PAGES_UNDER_WAY {
-                under_way.next().now_or_never().flatten()
-            } else {
+            while let Some(ended) = if PAGES_UNDER_WAY.is_reached_by(under_way.len()) {
                 under_way.next().await
+            } else {
+                under_way.next().now_or_never().flatten()
             } {
                 ended?;
             }

@@ -14,10 +14,21 @@ use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
+use meridian_tuning::{shortcut, tunable};
 
 use crate::closing::Manner;
 use crate::commit::{Commit, Committer, Failure};
 use crate::{BlockChange, DdlServices, rows};
+
+tunable! {
+    /// Bounds the setting `schema_changes.small_table_rows`. A release follows the setting alone.
+    const SMALL_TABLE_ROWS: usize = usize::MAX, small = 2;
+}
+
+shortcut! {
+    /// A small table is changed without a job.
+    const ONE_STEP;
+}
 
 /// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(50);
@@ -98,7 +109,12 @@ impl DdlServices {
 
     /// `true` if the table has fewer rows than the setting allows. Counts them in a snapshot, without locks.
     async fn is_small(&self, table: &TableDesc) -> Result<bool> {
-        self.has_fewer_rows(table, self.pace.small_table_rows()).await
+        let is_small =
+            self.has_fewer_rows(table, self.pace.small_table_rows().min(SMALL_TABLE_ROWS.get())).await?;
+        if !is_small {
+            SMALL_TABLE_ROWS.note_crossing();
+        }
+        Ok(is_small && ONE_STEP.is_allowed())
     }
 
     /// `true` if the table is known to have fewer rows than `limit`.

@@ -15,17 +15,20 @@ use meridian_exec::table::{IndexWriter, corrupted};
 use meridian_exec::{Statement, sql_error};
 use meridian_keys::regional::Claim;
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ReadWriteOptions, Reads, ScanPage, ScanRequest};
+use meridian_tuning::{Tunable, tunable};
 use meridian_types::{Key, Span};
 
 use crate::jobs::{Directive, Running};
 use crate::{DdlServices, backfill, claims, flags};
 
-/// Keys of one read.
-const PAGE_KEYS: usize = 2_048;
-/// Flags of one transaction, which keeps their parents locked.
-const FLAGS_AT_ONCE: usize = 64;
-/// Claims of one transaction. Each transaction reads all entries of the index.
-const CLAIMS_AT_ONCE: usize = 100_000;
+tunable! {
+    /// Keys of one read.
+    const PAGE_KEYS: usize = 2_048, small = 2;
+    /// Flags of one transaction, which keeps their parents locked.
+    const FLAGS_AT_ONCE: usize = 64, small = 2;
+    /// Claims of one transaction. Each transaction reads all entries of the index.
+    const CLAIMS_AT_ONCE: usize = 100_000, small = 4;
+}
 /// The size of the filter of entries: 16 MB, which mistakes 2 % of the claims for used ones at ten million rows.
 const FILTER_WORDS: usize = 1 << 21;
 
@@ -64,8 +67,13 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
     flags::end(running, outcome).await
 }
 
-async fn page(txn: &dyn KvTxn, span: Span, limit: usize) -> Result<ScanPage> {
-    txn.scan(ScanRequest { span, reverse: false, limit, locking: Locking::PLAIN }).await.map_err(sql_error)
+async fn page(txn: &dyn KvTxn, span: Span, keys: Tunable<usize>) -> Result<ScanPage> {
+    let request = ScanRequest { span, reverse: false, limit: keys.get(), locking: Locking::PLAIN };
+    let page = txn.scan(request).await.map_err(sql_error)?;
+    if page.rows.len() >= keys.get() {
+        keys.note_crossing();
+    }
+    Ok(page)
 }
 
 async fn sweep_flags(services: &DdlServices, running: &Running, swept: Swept, span: Span) -> Result<()> {
@@ -147,7 +155,7 @@ async fn remove_claims(
         services.pace.rest().await;
     }
     let (mut rest, mut unused) = (Some(span), Vec::new());
-    while let Some(span) = rest.take_if(|_| unused.len() < CLAIMS_AT_ONCE) {
+    while let Some(span) = rest.take_if(|_| !CLAIMS_AT_ONCE.is_reached_by(unused.len())) {
         let found = page(txn, span, PAGE_KEYS).await?;
         for (key, value) in found.rows {
             // A flagged claim stands for rows that have no parent.
@@ -159,7 +167,7 @@ async fn remove_claims(
         services.pace.rest().await;
     }
     let mut removed = 0;
-    for keys in unused.chunks(PAGE_KEYS) {
+    for keys in unused.chunks(PAGE_KEYS.piece_of(unused.len())) {
         // A claim that is locked, or newer than the snapshot, reads as absent here.
         let locked = txn.lock_free(keys.to_vec(), Locking::EXCLUSIVE, keys.len()).await.map_err(sql_error)?;
         let unchanged = keys.iter().zip(locked).filter(|(_, value)| value.is_some());

@@ -14,19 +14,22 @@ use meridian_exec::table::check_writable;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanPage, ScanRequest};
 use meridian_plan::PlanMethod;
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key};
 
 use crate::{DdlServices, rows};
 
-/// Rows and index entries that a statement deletes one by one.
-const KEYS_MAX: usize = 1_000;
-/// The same where more statements follow. With a new storage their transaction could not be prepared, and would
-/// commit more slowly.
-const KEYS_MAX_IN_BLOCK: usize = 5_000;
-/// Once those are used up, each further table may still have so many: a descriptor and a job cost as much.
-const KEYS_OF_TABLE: usize = 100;
-/// A table is large once so many bytes of it were read.
-const BYTES_MAX: usize = 4 << 20;
+tunable! {
+    /// Rows and index entries that a statement deletes one by one.
+    const KEYS_MAX: usize = 1_000, small = 4;
+    /// The same where more statements follow. With a new storage their transaction could not be prepared, and would
+    /// commit more slowly.
+    const KEYS_MAX_IN_BLOCK: usize = 5_000, small = 8;
+    /// Once those are used up, each further table may still have so many: a descriptor and a job cost as much.
+    const KEYS_OF_TABLE: usize = 100, small = 2;
+    /// A table is large once so many bytes of it were read.
+    const BYTES_MAX: usize = 4 << 20, small = 256;
+}
 
 impl DdlServices {
     /// Empties tables. Returns the catalog changes that complete the statement.
@@ -75,10 +78,16 @@ impl DdlServices {
         }
         let spans = movable.iter().flat_map(|table| table.storage_spans()).collect();
         let mut pages = statement.wait(statement.txn.scan_many(spans, Locking::EXCLUSIVE)).await?.into_iter();
-        let mut room = if self.is_last { KEYS_MAX } else { KEYS_MAX_IN_BLOCK };
+        let shared = if self.is_last { KEYS_MAX } else { KEYS_MAX_IN_BLOCK };
+        let mut room = shared.get();
         for table in movable {
             let own = pages.by_ref().take(table.storage_spans().count()).collect();
-            match few_removals(statement, own, room.max(KEYS_OF_TABLE)).await? {
+            let removals = few_removals(statement, own, room.max(KEYS_OF_TABLE.get())).await?;
+            if removals.is_none() {
+                shared.note_crossing();
+                KEYS_OF_TABLE.note_crossing();
+            }
+            match removals {
                 Some(writes) => {
                     room = room.saturating_sub(writes.len());
                     statement.wait(statement.txn.write(writes)).await?;
@@ -147,7 +156,7 @@ async fn few_removals(
     while let Some(page) = pages.pop() {
         statement.checkpoint().await?;
         bytes += page.rows.bytes();
-        if writes.len() + page.rows.len() > most || bytes > BYTES_MAX {
+        if writes.len() + page.rows.len() > most || BYTES_MAX.is_exceeded_by(bytes) {
             return Ok(None);
         }
         writes.extend(rows::removals(page.rows));

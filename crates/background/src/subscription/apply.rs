@@ -14,6 +14,7 @@ use meridian_publisher::{Change, Remote, Value};
 use meridian_session::subscriptions::publisher_error;
 use meridian_session::{BindParams, Flow, Session, TransactionStatus};
 use meridian_stream::Lsn;
+use meridian_tuning::tunable;
 
 use super::find::{Table, condition, found, name, names, own_key, redrawn, value};
 use super::identity::{Publisher, check_log, forked};
@@ -21,9 +22,11 @@ use super::regions::SentRegion;
 use super::{import, regions};
 use crate::sink::NoSink;
 
-/// So many transactions of the publisher are committed together where they wait already. What readers see stays a state that the
-/// publisher had.
-const TOGETHER_MAX: u32 = 64;
+tunable! {
+    /// So many transactions of the publisher are committed together where they wait already. What readers see stays a state that the
+    /// publisher had.
+    const TOGETHER_MAX: u32 = 64, small = 2;
+}
 
 /// A copy of a table that the publisher has begun to send.
 pub(super) struct OpenCopy {
@@ -340,7 +343,7 @@ impl Applier {
                 self.followed.place = end;
                 if self.session.status() != TransactionStatus::Idle {
                     self.waiting += 1;
-                    if !more || self.waiting >= TOGETHER_MAX {
+                    if !more || TOGETHER_MAX.is_reached_by(self.waiting) {
                         self.settle().await?;
                     }
                 }

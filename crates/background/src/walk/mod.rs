@@ -18,6 +18,7 @@ use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, Scan
 use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
 use meridian_services::planted::{Bug, has};
 use meridian_session::{Batches, Begun, OnBehalf, Origin, SessionFactory};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, limits};
 use tokio::time::Instant;
 
@@ -26,12 +27,14 @@ use crate::schedules::Rule;
 use crate::sink::NoSink;
 use size::BatchSize;
 
-/// A batch ends with the page that brings its rows to so many bytes.
-const BYTES_MAX: usize = 4 << 20;
-/// Most spans of the checkpoint in one batch. Each takes its own requests.
-const SPANS_MAX: usize = 16;
-/// After so many conflicts in a row, a batch reads under locks, which no writer can invalidate.
-const OPTIMISTIC_ATTEMPTS: u32 = 3;
+tunable! {
+    /// A batch ends with the page that brings its rows to so many bytes.
+    const BYTES_MAX: usize = 4 << 20, small = 128;
+    /// Most spans of the checkpoint in one batch. Each takes its own requests.
+    const SPANS_MAX: usize = 16, small = 1;
+    /// After so many conflicts in a row, a batch reads under locks, which no writer can invalidate.
+    const OPTIMISTIC_ATTEMPTS: u32 = 3, small = 1;
+}
 
 /// The runner of one job.
 pub(crate) struct Walker {
@@ -200,7 +203,7 @@ impl Walker {
             return Ok(());
         }
         self.setbacks += 1;
-        if self.size.rows() == 1 && (!is_retry(&error) || self.setbacks > 2 * OPTIMISTIC_ATTEMPTS) {
+        if self.size.rows() == 1 && (!is_retry(&error) || self.setbacks > 2 * OPTIMISTIC_ATTEMPTS.get()) {
             // Writers that have queued behind the checkpoint's lock get their turn.
             tokio::time::sleep(WALK_PATIENCE / 4).await;
         }
@@ -215,10 +218,10 @@ impl Walker {
         let (mut stretch, mut bytes) = (Stretch::default(), 0);
         for span in &checkpoint.ahead {
             let mut rest = Some(span.clone());
-            let is_taken = stretch.rest.is_empty() && stretch.spans.len() < SPANS_MAX;
+            let is_taken = stretch.rest.is_empty() && !SPANS_MAX.is_reached_by(stretch.spans.len());
             while is_taken
                 && stretch.rows < self.size.rows()
-                && bytes < BYTES_MAX
+                && !BYTES_MAX.is_reached_by(bytes)
                 && let Some(part) = rest.take()
             {
                 let limit = (self.size.rows() - stretch.rows).min(limits::SCAN_PAGE_ROWS);
@@ -238,7 +241,7 @@ impl Walker {
     /// job's rule is no longer in force.
     async fn begin(&mut self) -> Result<Option<Begun>> {
         // After a change of the table, the next attempt compares the rule again.
-        self.batches.open(self.setbacks >= OPTIMISTIC_ATTEMPTS, self.rule.is_some()).await?;
+        self.batches.open(OPTIMISTIC_ATTEMPTS.is_reached_by(self.setbacks), self.rule.is_some()).await?;
         if self.rule.as_ref().is_some_and(|rule| !rule.is_in_force(&self.batches.session.snapshot())) {
             return Ok(None);
         }

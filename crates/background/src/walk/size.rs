@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
+use meridian_tuning::tunable;
+
 /// The time that a batch spends on its rows.
 const WORK: Duration = Duration::from_millis(50);
-const ROWS_MAX: usize = 16_384;
+tunable! {
+    /// The most rows of a batch.
+    const ROWS_MAX: usize = 16_384, small = 16;
+}
 /// A commit of so many rows takes hardly longer than one of a single row. A slow commit is no reason to go below it.
 const ROWS_OF_CHEAP_COMMIT: usize = 512;
 
@@ -41,7 +46,7 @@ impl BatchSize {
         let budget = self.rows as f64 * self.target().as_secs_f64();
         let fitting = |time: Duration| (budget / time.as_secs_f64().max(1e-6)) as usize;
         let rows = fitting(took).max(fitting(worked).min(ROWS_OF_CHEAP_COMMIT));
-        self.rows = rows.clamp(self.rows.div_ceil(2), most).min(ROWS_MAX);
+        self.rows = ROWS_MAX.cap(rows.clamp(self.rows.div_ceil(2), most));
     }
 
     /// A batch of `rows` has met a lock, an error or its time limit.
@@ -67,7 +72,7 @@ mod tests {
     fn batches_settle_at_the_time_for_work_whatever_a_commit_takes() {
         assert!((4_900..5_100).contains(&settled(2, 10)));
         assert!((9_900..10_100).contains(&settled(100, 10)));
-        assert_eq!(settled(2, 0), ROWS_MAX);
+        assert_eq!(settled(2, 0), ROWS_MAX.get());
         assert_eq!(settled(2, 10_000), 6);
     }
 

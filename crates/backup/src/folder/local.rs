@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_http::percent_decoded;
+use meridian_tuning::tunable;
 
 use super::{Folder, blocking, invalid};
 use crate::keys::KEYS;
@@ -18,8 +19,10 @@ use crate::{BackupError, Result};
 /// What a file is called until it is whole.
 const UNFINISHED: &str = ".unfinished";
 
-/// A file goes to the disk in pieces of this size, since a commit on the same disk waits for all that is on its way.
-const PIECE_BYTES: usize = 1 << 20;
+tunable! {
+    /// A file goes to the disk in pieces of this size, since a commit on the same disk waits for all that is on its way.
+    const PIECE_BYTES: usize = 1 << 20, small = 1 << 10;
+}
 
 /// A folder of files.
 #[derive(Clone, Debug)]
@@ -74,7 +77,7 @@ fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     unfinished.push(format!(".{:016x}{UNFINISHED}", RandomState::new().hash_one(path)));
     let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&unfinished);
     let written = file.and_then(|mut file| {
-        for piece in bytes.chunks(PIECE_BYTES) {
+        for piece in bytes.chunks(PIECE_BYTES.piece_of(bytes.len())) {
             file.write_all(piece)?;
             file.sync_data()?;
         }

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::boxed;
 use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, ReadGuard, ReadMostly, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
@@ -38,8 +39,10 @@ const ACQUIRE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 const ACQUIRE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 /// Pause after a standby could not read the catalog of its frontier.
 const FOLLOW_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
-/// Number of old snapshots cached for reads of the past. They share their unchanged descriptors.
-const HISTORY: usize = 8;
+tunable! {
+    /// Number of old snapshots cached for reads of the past. They share their unchanged descriptors.
+    const HISTORY: usize = 8, small = 1;
+}
 /// Two refreshes may fail before statements have to wait. A commit tries to start with at least one refresh interval of
 /// its lease left.
 const REFRESHES_PER_LEASE: u64 = 3;
@@ -486,7 +489,8 @@ impl CatalogCache {
         self.unless_changed(&site, |_| {
             let mut history = self.history.lock();
             history.retain(|s| s.version() != version);
-            history.truncate(HISTORY - 1);
+            let kept = HISTORY.cap(history.len() + 1);
+            history.truncate(kept - 1);
             history.push_front(Arc::clone(&snapshot));
         });
         Ok(snapshot)

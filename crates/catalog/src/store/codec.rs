@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use meridian_datum::{DataType, SqlError};
+use meridian_tuning::tunable;
 use meridian_types::{Timestamp, Version};
 use prost::Message;
 
@@ -260,10 +261,12 @@ pub(crate) fn encode_name(descriptor: u32, index: Option<IndexId>) -> Bytes {
     NameRecord { descriptor, index: index.map(|i| i.0) }.encode_to_vec().into()
 }
 
-/// Ids of changed objects that the record of the version holds: 16 KB. A node that has missed more reads everything.
-const CHANGES_MAX: usize = 4_096;
-/// Versions that it holds. Each change decodes the record several times, and a node that answers misses few versions.
-const VERSIONS_MAX: usize = 32;
+tunable! {
+    /// Ids of changed objects that the record of the version holds: 16 KB. A node that has missed more reads everything.
+    const CHANGES_MAX: usize = 4_096, small = 8;
+    /// Versions that it holds. Each change decodes the record several times, and a node that answers misses few versions.
+    const VERSIONS_MAX: usize = 32, small = 2;
+}
 
 /// What the last versions of the catalog have changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -273,10 +276,13 @@ impl Changes {
     /// A version has changed these objects. The oldest versions are forgotten where there is no room.
     pub(crate) fn note(&mut self, version: u64, ids: Vec<u32>) {
         self.0.push((version, ids));
-        let mut room = CHANGES_MAX;
-        let kept = self.0.iter().rev().take(VERSIONS_MAX).take_while(|(_, ids)| {
+        let mut room = CHANGES_MAX.get();
+        let kept = self.0.iter().rev().take(VERSIONS_MAX.cap(self.0.len())).take_while(|(_, ids)| {
             let needed = ids.len() + 2;
             let fits = needed <= room;
+            if !fits {
+                CHANGES_MAX.note_crossing();
+            }
             room -= needed.min(room);
             fits
         });

@@ -9,6 +9,7 @@ use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::{SystemKey, TableId as KeyTableId};
 use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Gate, Key, Span, Timestamp};
 use prost::Message;
 
@@ -21,12 +22,19 @@ use crate::role::{RoleDesc, Roles};
 use crate::snapshot::CatalogSnapshot;
 use crate::statistics::{self, TableStatistics};
 
-/// Each version deletes the row so many versions before it. Over a greater distance a full load is cheaper.
-const VERSIONS_KEPT: u64 = 16_384;
-/// Keys that one request reads.
-const KEYS_PER_READ: usize = 512;
-/// With so many analyzed tables, one scan of all statistics replaces a scan for each table.
-const SCANS_MAX: usize = 256;
+shortcut! {
+    /// A snapshot is derived from a known one by reading only the records that differ.
+    const DERIVED_SNAPSHOTS;
+}
+
+tunable! {
+    /// Each version deletes the row so many versions before it. Over a greater distance a full load is cheaper.
+    const VERSIONS_KEPT: u64 = 16_384, small = 4;
+    /// Keys that one request reads.
+    const KEYS_PER_READ: usize = 512, small = 3;
+    /// With so many analyzed tables, one scan of all statistics replaces a scan for each table.
+    const SCANS_MAX: usize = 256, small = 2;
+}
 /// A node that is cut off may have the past without the later journal. It loads the whole catalog after this time.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -71,7 +79,7 @@ impl Difference {
         let mut writes = Vec::new();
         if stored.cluster >= Gate::Migrations5.version() {
             writes.push(KvWrite { key: row_key(stored.version), value: Some(record.encode_to_vec().into()) });
-            let expired = stored.version.checked_sub(VERSIONS_KEPT);
+            let expired = stored.version.checked_sub(VERSIONS_KEPT.get());
             writes.extend(expired.map(|version| KvWrite { key: row_key(version), value: None }));
         }
         recent.note(stored.version, record.ids);
@@ -101,9 +109,13 @@ impl Difference {
         older: u64,
         newer: u64,
     ) -> Result<Option<Difference>, CatalogError> {
+        if !DERIVED_SNAPSHOTS.is_allowed() {
+            return Ok(None);
+        }
         let listed = recent.and_then(|recent| recent.between(older, newer));
         let listed = listed.map(|ids| Difference { ids, roles: BTreeSet::new() });
-        if listed.as_ref().is_some_and(|listed| !listed.ids.contains(&ROLES)) || newer - older > VERSIONS_KEPT
+        if listed.as_ref().is_some_and(|listed| !listed.ids.contains(&ROLES))
+            || VERSIONS_KEPT.is_exceeded_by(newer - older)
         {
             return Ok(listed);
         }
@@ -233,7 +245,7 @@ async fn derive(
 
 async fn read_all(txn: &dyn KvTxn, keys: &[Key]) -> Result<Vec<Option<Bytes>>, CatalogError> {
     let mut rows = Vec::with_capacity(keys.len());
-    for keys in keys.chunks(KEYS_PER_READ) {
+    for keys in keys.chunks(KEYS_PER_READ.piece_of(keys.len())) {
         rows.extend(txn.multi_get(keys.to_vec(), Locking::SHARED).await?);
     }
     Ok(rows)
@@ -244,9 +256,9 @@ async fn read_statistics(
     txn: &dyn KvTxn,
     tables: &[TableId],
 ) -> Result<BTreeMap<TableId, TableStatistics>, CatalogError> {
-    let spans = match tables.len() {
-        SCANS_MAX.. => vec![SystemKey::all_statistics()],
-        _ => tables.iter().map(|id| SystemKey::statistics_of(KeyTableId::new(id.0.into()))).collect(),
+    let spans = match SCANS_MAX.is_reached_by(tables.len()) {
+        true => vec![SystemKey::all_statistics()],
+        false => tables.iter().map(|id| SystemKey::statistics_of(KeyTableId::new(id.0.into()))).collect(),
     };
     let mut found = BTreeMap::new();
     for span in spans {

@@ -50,6 +50,7 @@ use meridian_kv_api::{
     ChangePosition, ChangesRequest, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound,
     ReadOnlyOptions, ScanRequest,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp, Version, limits};
 
 pub use claims::Claims;
@@ -76,8 +77,10 @@ pub const POSTGRES_DATABASE: DatabaseId = DatabaseId(5);
 /// The database `defaultdb`, for clients that name none.
 pub const DEFAULT_DATABASE: DatabaseId = DatabaseId(50);
 
-/// Page size for reading the history of the version record.
-const MOMENTS_BYTES: usize = 1 << 20;
+tunable! {
+    /// Page size for reading the history of the version record.
+    const MOMENTS_BYTES: usize = 1 << 20, small = 64;
+}
 
 /// The owner of the databases that [`CatalogStore::bootstrap`] creates.
 const ROOT: &str = "root";
@@ -229,7 +232,7 @@ impl CatalogStore {
         let (mut place, end) = (ChangePosition::end_of(after), ChangePosition::end_of(until));
         while place < end {
             let span = Span::point(&key);
-            let request = ChangesRequest { span, after: place, until, max_bytes: MOMENTS_BYTES };
+            let request = ChangesRequest { span, after: place, until, max_bytes: MOMENTS_BYTES.get() };
             let page = kv.changes(request).await?;
             for change in page.changes {
                 let Some(value) = change.value else { continue };
@@ -237,6 +240,9 @@ impl CatalogStore {
                 moments.push(change.at.max(stored.valid_from.prev()));
             }
             place = page.seen;
+            if place < end {
+                MOMENTS_BYTES.note_crossing();
+            }
         }
         moments.retain(|moment| after < *moment && *moment <= until);
         moments.dedup();

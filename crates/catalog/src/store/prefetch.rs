@@ -8,6 +8,7 @@ use async_trait::boxed;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvTxn, KvWrite, LockWait, Locking, ReadLock, ScanPage, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Timestamp};
 use parking_lot::Mutex;
 use prost::Message;
@@ -17,8 +18,10 @@ use super::{CatalogChange, CatalogStore, CatalogVersion, Descriptor, codec, desc
 use crate::ids::TableId;
 use crate::snapshot::CatalogSnapshot;
 
-/// Nodes read larger versions from the store.
-const RECORDS_BYTES_MAX: usize = 1 << 20;
+tunable! {
+    /// Nodes read larger versions from the store.
+    const RECORDS_BYTES_MAX: usize = 1 << 20, small = 256;
+}
 
 /// The keys that storing some changes reads. A key that is missing here costs a round trip, and nothing else.
 #[derive(Debug, Default)]
@@ -124,7 +127,11 @@ impl<'a> Prefetched<'a> {
                 _ => return Bytes::new(),
             }
         }
-        if records.encoded_len() > RECORDS_BYTES_MAX { Bytes::new() } else { records.encode_to_vec().into() }
+        if RECORDS_BYTES_MAX.is_exceeded_by(records.encoded_len()) {
+            Bytes::new()
+        } else {
+            records.encode_to_vec().into()
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use meridian_datum::{Result, SqlError};
 use meridian_exec::for_schema::inline_page;
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest, check_sizes};
+use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span, Timestamp};
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, JoinSet};
@@ -21,12 +22,14 @@ use crate::{DdlServices, Pace};
 
 /// Tasks that read, encode and sort. Some of them wait for remote shards.
 const WORKERS: usize = 4;
-/// Rows per read. Other statements queue behind a page, and a full one would delay commits by milliseconds.
-const PAGE_ROWS: usize = 2_048;
-/// Keys and values that are sorted at once, and so stay near the processor.
-const RUN_BYTES: usize = 2 << 20;
-/// Memory for the runs of a round: about ten million short entries.
-const ROUND_BYTES: usize = 128 << 20;
+tunable! {
+    /// Rows per read. Other statements queue behind a page, and a full one would delay commits by milliseconds.
+    const PAGE_ROWS: usize = 2_048, small = 2;
+    /// Keys and values that are sorted at once, and so stay near the processor.
+    const RUN_BYTES: usize = 2 << 20, small = 64;
+    /// Memory for the runs of a round: about ten million short entries.
+    const ROUND_BYTES: usize = 128 << 20, small = 256;
+}
 /// The least and the greatest age at which a snapshot ends its round. A runner that dies loses that much work.
 const AGE_MIN: Duration = Duration::from_secs(1);
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -34,8 +37,11 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 const RETENTION_PART: u32 = 16;
 /// How often a reading round checks its age and the user's request.
 const LOOK: Duration = Duration::from_millis(50);
-/// Keys and values of one write, and the writes under way. Each builds its files on a thread of its own.
-const WRITE_BYTES: usize = 4 << 20;
+tunable! {
+    /// Keys and values of one write.
+    const WRITE_BYTES: usize = 4 << 20, small = 128;
+}
+/// The writes under way. Each builds its files on a thread of its own.
 const WRITES_MAX: usize = 2;
 
 /// The shared state of a round's workers.
@@ -63,7 +69,7 @@ impl Reading {
                 pages += 1;
                 bytes += entries.bytes();
                 gathered.push(entries);
-                if bytes >= RUN_BYTES {
+                if RUN_BYTES.is_reached_by(bytes) {
                     runs.push(self.sort(std::mem::take(&mut gathered)));
                     bytes = 0;
                 }
@@ -77,9 +83,16 @@ impl Reading {
         let mut rest = self.spans[place].lock().await;
         let Some(span) = rest.take_if(|_| !self.is_over.load(Ordering::Relaxed)) else { return Ok(None) };
         self.pace.before_page(pages).await;
-        let request =
-            ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
+        let request = ScanRequest {
+            span: span.clone(),
+            reverse: false,
+            limit: PAGE_ROWS.get(),
+            locking: Locking::SHARED,
+        };
         let page = self.snapshot.scan(request).await.map_err(sql_error)?;
+        if page.rows.len() >= PAGE_ROWS.get() {
+            PAGE_ROWS.note_crossing();
+        }
         let page = inline_page(&*self.snapshot, &self.encoder.reader, &span, page).await?;
         *rest = page.resume;
         drop(rest);
@@ -90,7 +103,7 @@ impl Reading {
 
     fn sort(&self, entries: Vec<KeyValues>) -> Run {
         let run = Run::of(entries);
-        if self.bytes.fetch_add(run.bytes(), Ordering::Relaxed) + run.bytes() >= ROUND_BYTES {
+        if ROUND_BYTES.is_reached_by(self.bytes.fetch_add(run.bytes(), Ordering::Relaxed) + run.bytes()) {
             self.is_over.store(true, Ordering::Relaxed);
         }
         run
@@ -152,7 +165,10 @@ async fn write(services: &DdlServices, watch: &Watch, at: Timestamp, mut entries
     services.wait_until(at).await?;
     let (mut writes, mut written) = (JoinSet::new(), Ok(()));
     while !entries.is_empty() && written.is_ok() && watch.orders().directive != Directive::Cancel {
-        let next = entries.take(WRITE_BYTES);
+        let next = entries.take(WRITE_BYTES.get());
+        if !entries.is_empty() {
+            WRITE_BYTES.note_crossing();
+        }
         if writes.len() == WRITES_MAX
             && let Some(ended) = writes.join_next().await
         {

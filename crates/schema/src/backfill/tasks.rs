@@ -11,6 +11,7 @@ use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc, TableId};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_exec::table::{Entries, Occasion, all_entries, pieces_span};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, NodeId, Span};
 use prost::Message;
 
@@ -19,9 +20,11 @@ use crate::jobs::Running;
 use crate::jobs::crew::{Assignment, Crew, Terms, Watch, Work, decode};
 use crate::{DdlServices, claims};
 
-/// A node has its entries ingested after this many bytes, because replicas store them twice until then. Each ingestion
-/// briefly stalls the replicas' writes.
-const SETTLED_BYTES: usize = 64 << 20;
+tunable! {
+    /// A node has its entries ingested after this many bytes, because replicas store them twice until then. Each ingestion
+    /// briefly stalls the replicas' writes.
+    const SETTLED_BYTES: usize = 64 << 20, small = 256;
+}
 
 /// The indexes to fill, for a node that has the same descriptor. Tags are frozen.
 #[derive(Message)]
@@ -136,7 +139,7 @@ impl Filler {
 #[async_trait]
 impl Work for Filler {
     async fn run(&self, _number: u64, task: Bytes, watch: &Watch) -> Result<Option<Bytes>> {
-        if self.unsettled.load(Ordering::Relaxed) >= SETTLED_BYTES {
+        if SETTLED_BYTES.is_reached_by(self.unsettled.load(Ordering::Relaxed)) {
             let settled: Vec<_> =
                 self.filled.iter().map(|span| self.services.kv.settle_fills_so_far(span.clone())).collect();
             try_join_all(settled).await.map_err(sql_error)?;

@@ -100,7 +100,7 @@ impl<'a> Historian<'a> {
                     .await?;
                 continue;
             }
-            if bytes >= FILE_BYTES {
+            if FILE_BYTES.is_reached_by(bytes) {
                 self.put_epoch(&std::mem::take(&mut file), &mut epochs).await?;
                 bytes = 0;
             }
@@ -223,7 +223,7 @@ impl<'a> Historian<'a> {
         let snapshot =
             kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(between.0), single_operation: false });
         let roots: Vec<_> = self.counted.iter().map(|id| counter_key(*id)).collect();
-        for some in roots.chunks(COUNTERS) {
+        for some in roots.chunks(COUNTERS.piece_of(roots.len())) {
             let found = snapshot.multi_get(some.to_vec(), Locking::PLAIN).await.map_err(sql_error)?;
             found.iter().flatten().try_for_each(|root| note_buckets(root, &mut buckets))?;
         }
@@ -232,7 +232,7 @@ impl<'a> Historian<'a> {
             .take()
             .or_else(|| later.get_or_insert_with(|| buckets.iter().collect::<Vec<_>>().into_iter()).next())
         {
-            let mut changed = Versions::new(kv, span, between, PIECE_BYTES);
+            let mut changed = Versions::new(kv, span, between, PIECE_BYTES.get());
             while let Some(changes) = changed.next().await? {
                 for change in &changes {
                     if sequence_of(&change.key).is_some_and(|id| self.counted.contains(&id)) {
@@ -241,7 +241,7 @@ impl<'a> Historian<'a> {
                         versions.open.push_version(History::COUNTERS, key, change.at, value);
                     }
                 }
-                versions.write_from(self.writer, FILE_BYTES).await?;
+                versions.write_from(self.writer, FILE_BYTES.get()).await?;
             }
         }
         versions.write_from(self.writer, 1).await?;
@@ -289,7 +289,7 @@ pub(super) async fn described(
     manifest.omissions.clone_from(&last.omissions);
     let mut counters: BTreeMap<u32, Counter> = manifest.counters.drain(..).map(|c| (c.sequence, c)).collect();
     let mut changed = Layers::new(folder, chain, History::COUNTERS, at).map_err(file_error)?;
-    while let Some(page) = changed.next_page(usize::MAX, PIECE_BYTES).await.map_err(file_error)? {
+    while let Some(page) = changed.next_page(usize::MAX, PIECE_BYTES.get()).await.map_err(file_error)? {
         for (key, bytes) in page {
             let Some(sequence) = sequence_of(&key) else { continue };
             // Roots come first, and replace the epoch's counter. Their parts are then joined with them.

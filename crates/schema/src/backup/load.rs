@@ -14,6 +14,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::large_object::Space;
 use meridian_kv_api::KvWrite;
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Span, Timestamp};
 
 use super::history::described;
@@ -30,8 +31,10 @@ use crate::planted::{self, Bug};
 use crate::rows::table_span;
 use crate::{DdlServices, foreign_key};
 
-/// Counters of sequences that are written at a time.
-const COUNTERS: usize = 1_000;
+tunable! {
+    /// Counters of sequences that are written at a time.
+    const COUNTERS: usize = 1_000, small = 2;
+}
 
 /// 57014 for what an operator or the client has cancelled.
 #[cold]
@@ -297,7 +300,7 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
         Some(KvWrite { key, value: Some(Bytes::clone(&counter.bytes)) })
     });
     let counters: Vec<KvWrite> = counters.collect();
-    for some in counters.chunks(COUNTERS) {
+    for some in counters.chunks(COUNTERS.piece_of(counters.len())) {
         running.commit(some.to_vec()).await?;
     }
     // A table that is referred to gets another version, so that its writers know.

@@ -18,6 +18,7 @@ use meridian_exec::sql_error;
 use meridian_exec::table::corrupted;
 use meridian_keys as keys;
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, KeyValues, Span, Timestamp};
 use parking_lot::Mutex;
 
@@ -30,16 +31,20 @@ use crate::jobs::crew::Watch;
 use crate::jobs::{Directive, Running};
 use crate::{DdlServices, rows};
 
-/// Rows that are made into entries at a time.
-const PAGE_ROWS: usize = 4_096;
-const PAGE_BYTES: usize = 4 << 20;
+tunable! {
+    /// Rows that are made into entries at a time.
+    const PAGE_ROWS: usize = 4_096, small = 3;
+    const PAGE_BYTES: usize = 4 << 20, small = 128;
+}
 /// Pages that are read, or made into entries, while others are written.
 const PAGES_AHEAD: usize = 6;
-/// Entries that are written together: files of one time do not overlap, those of different times do.
-const GATHERED_ENTRIES: usize = 1 << 18;
-const GATHERED_BYTES: usize = 32 << 20;
-/// What was written is put in place whenever it is so much, since replicas keep it twice until then.
-const SETTLED_BYTES: usize = 128 << 20;
+tunable! {
+    /// Entries that are written together: files of one time do not overlap, those of different times do.
+    const GATHERED_ENTRIES: usize = 1 << 18, small = 4;
+    const GATHERED_BYTES: usize = 32 << 20, small = 256;
+    /// What was written is put in place whenever it is so much, since replicas keep it twice until then.
+    const SETTLED_BYTES: usize = 128 << 20, small = 512;
+}
 
 /// Where rows come from.
 pub(super) enum Pages {
@@ -52,7 +57,16 @@ pub(super) enum Pages {
 impl Pages {
     pub(super) async fn next(&mut self) -> Result<Option<KeyValues>> {
         match self {
-            Pages::Backup(layers) => layers.next_page(PAGE_ROWS, PAGE_BYTES).await.map_err(file_error),
+            Pages::Backup(layers) => {
+                let page = layers.next_page(PAGE_ROWS.get(), PAGE_BYTES.get()).await.map_err(file_error)?;
+                if page.as_ref().is_some_and(|page| page.len() >= PAGE_ROWS.get()) {
+                    PAGE_ROWS.note_crossing();
+                }
+                if page.as_ref().is_some_and(|page| page.bytes() >= PAGE_BYTES.get()) {
+                    PAGE_BYTES.note_crossing();
+                }
+                Ok(page)
+            }
             Pages::Past(rows) => rows.next_page().await,
         }
     }
@@ -93,7 +107,7 @@ impl Unsettled {
     fn add(&mut self, tables: &[TableRef], bytes: usize) -> BTreeSet<Span> {
         self.bytes += bytes;
         self.spans.extend(tables.iter().flat_map(|table| table.storage_spans()));
-        if self.bytes >= SETTLED_BYTES { std::mem::take(self).spans } else { BTreeSet::new() }
+        if SETTLED_BYTES.is_reached_by(self.bytes) { std::mem::take(self).spans } else { BTreeSet::new() }
     }
 }
 
@@ -170,7 +184,9 @@ impl Loading {
                 bytes += page.entries.iter().map(KeyValues::bytes).sum::<usize>();
                 gathered.extend(page.entries);
             }
-            if !gathered.is_empty() && (is_over || entries >= GATHERED_ENTRIES || bytes >= GATHERED_BYTES) {
+            if !gathered.is_empty()
+                && (is_over || GATHERED_ENTRIES.is_reached_by(entries) || GATHERED_BYTES.is_reached_by(bytes))
+            {
                 let at = services.kv.now().map_err(sql_error)?.earliest();
                 let written = std::mem::take(&mut gathered);
                 services.kv.fill(at, watch.lease(), written).await.map_err(sql_error)?;
@@ -230,7 +246,7 @@ impl Loading {
                 let request = ScanRequest {
                     span: span.clone(),
                     reverse: false,
-                    limit: PAGE_ROWS,
+                    limit: PAGE_ROWS.get(),
                     locking: Locking::PLAIN,
                 };
                 let mut page = txn.scan(request).await.map_err(sql_error)?;

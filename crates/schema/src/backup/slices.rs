@@ -14,6 +14,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_exec::table::pieces_span;
 use meridian_kv_api::FAR_ROUND_TRIP;
+use meridian_tuning::tunable;
 use meridian_types::{Key, NodeId, Span};
 use parking_lot::Mutex;
 use prost::Message;
@@ -27,11 +28,15 @@ use crate::DdlServices;
 use crate::jobs::crew::{Assignment, Crew, Terms, Watch, Work, decode};
 use crate::jobs::{Directive, Running};
 
-/// The least and the greatest size of a slice's rows. Between them, each node gets [`SLICES_PER_NODE`].
-const SLICE_BYTES: (u64, u64) = (2 << 20, 64 << 20);
+/// The greatest size of a slice's rows. Between the least and this, each node gets [`SLICES_PER_NODE`].
+const SLICE_BYTES_MAX: u64 = 64 << 20;
 const SLICES_PER_NODE: u64 = 8;
-/// A new table is split after so many bytes of rows, ahead of them.
-const SHARD_BYTES: u64 = 256 << 20;
+tunable! {
+    /// The least size of a slice's rows.
+    const SLICE_BYTES_MIN: u64 = 2 << 20, small = 128;
+    /// A new table is split after so many bytes of rows, ahead of them.
+    const SHARD_BYTES: u64 = 256 << 20, small = 4 << 10;
+}
 
 /// Keys of one of the backup's storages. In the cluster's own past they are the stored keys. Tags are frozen.
 #[derive(Clone, Message)]
@@ -175,10 +180,11 @@ impl Loader {
         let mut weights = self.weights(&storages).await?;
         let total: u64 = weights.values().flatten().map(|(_, bytes)| bytes).sum();
         let mut nodes: Vec<NodeId> = vec![cluster.local_node()];
-        if may_spread && total > 2 * SLICE_BYTES.0 {
+        if may_spread && SLICE_BYTES_MIN.is_exceeded_by(total.div_ceil(2)) {
             nodes.extend(cluster.live_peers().await.into_iter().filter(|node| self.is_near(*node)));
         }
-        let size = (total / SLICES_PER_NODE / nodes.len() as u64).clamp(SLICE_BYTES.0, SLICE_BYTES.1);
+        let size =
+            (total / SLICES_PER_NODE / nodes.len() as u64).clamp(SLICE_BYTES_MIN.get(), SLICE_BYTES_MAX);
         let mut slices = Vec::new();
         for storage in storages {
             let mut samples = weights.remove(&storage).unwrap_or_default();
@@ -192,7 +198,8 @@ impl Loader {
             let nodes: Vec<NodeId> =
                 nodes.iter().copied().filter(|node| self.may_load(storage, *node)).collect();
             if may_spread && from.storage == 0 {
-                self.split_ahead(storage, borders(&samples, SHARD_BYTES)).await;
+                let bytes = samples.iter().map(|(_, bytes)| bytes).sum();
+                self.split_ahead(storage, borders(&samples, SHARD_BYTES.piece_of(bytes))).await;
             }
             for end in ends.into_iter().map(|end| Some(end.into_bytes())).chain([None]) {
                 let start = std::mem::replace(&mut start, end.clone().unwrap_or_default());
@@ -213,7 +220,7 @@ impl Loader {
             for span in &self.targets[storage].sources {
                 let shards = self.services.cluster.holders(span.bounds(), false).await.map_err(sql_error)?;
                 let weigh =
-                    |shard: Span| (shard.start, if shard.end == span.end { 0 } else { SLICE_BYTES.1 });
+                    |shard: Span| (shard.start, if shard.end == span.end { 0 } else { SLICE_BYTES_MAX });
                 samples.extend(shards.into_iter().map(|shard| weigh(shard.span)));
             }
             samples.sort();

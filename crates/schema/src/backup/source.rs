@@ -5,11 +5,14 @@ use std::sync::Arc;
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanPage, ScanRequest};
+use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span, Timestamp};
 use tokio::task::JoinHandle;
 
-/// Rows that are read at a time. A statement that comes behind a page waits for it, so that pages are small.
-const PAGE_ROWS: usize = 4_096;
+tunable! {
+    /// Rows that are read at a time. A statement that comes behind a page waits for it, so that pages are small.
+    const PAGE_ROWS: usize = 4_096, small = 2;
+}
 
 /// The rows of a span at a moment. A page is read while the one before it is used.
 pub(super) struct Rows {
@@ -37,7 +40,7 @@ impl Rows {
     fn read(&mut self, rest: Option<Span>) {
         let Some(span) = rest.or_else(|| self.later.next()) else { return };
         let txn = Arc::clone(&self.txn);
-        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::PLAIN };
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking: Locking::PLAIN };
         self.ahead = Some(tokio::spawn(async move { txn.scan(request).await }));
     }
 
@@ -46,6 +49,9 @@ impl Rows {
         while let Some(ahead) = self.ahead.take() {
             let read = ahead.await.map_err(|e| SqlError::internal(format!("rows were not read: {e}")))?;
             let ScanPage { rows, resume } = read.map_err(sql_error)?;
+            if rows.len() >= PAGE_ROWS.get() {
+                PAGE_ROWS.note_crossing();
+            }
             self.read(resume);
             if !rows.is_empty() {
                 return Ok(Some(rows));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meridian_backup::{BackupPlan, Part, Pass, Position, Receipt, uncovered};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
+use meridian_tuning::tunable;
 use meridian_types::Span;
 
 use super::history::Life;
@@ -15,8 +16,10 @@ use crate::DdlServices;
 use crate::jobs::crew::{Assignment, Crew, Terms};
 use crate::jobs::{Directive, Running};
 
-/// The parts of one task. A restore reads a file's whole index for each of its storages.
-const PARTS_MAX: usize = 1_024;
+tunable! {
+    /// The parts of one task. A restore reads a file's whole index for each of its storages.
+    const PARTS_MAX: usize = 1_024, small = 2;
+}
 /// One task reads while the other uploads.
 const TASKS_PER_NODE: u32 = 2;
 
@@ -101,7 +104,7 @@ async fn by_shard(
             let own = (first..shards.len()).take_while(|at| shards[*at].span.overlaps(&bounds));
             cut.extend(own.map(|at| (at, part.over(span.intersect(&shards[at].span)))));
         }
-        for run in cut.chunk_by(|a, b| a.0 == b.0).flat_map(|run| run.chunks(PARTS_MAX)) {
+        for run in cut.chunk_by(|a, b| a.0 == b.0).flat_map(|run| run.chunks(PARTS_MAX.piece_of(run.len()))) {
             let parts = run.iter().map(|(_, part)| part.clone()).collect();
             tasks.push(Assignment {
                 task: Task { parts, lacks_history },

@@ -6,10 +6,13 @@
 use meridian_datum::Result;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Change, ChangePosition, ChangesRequest, Kv, KvError, covered};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp};
 
-/// Bytes of changes that are sorted at once. It is twice the size after which a shard takes no further key.
-pub(super) const PIECE_BYTES: usize = 8 << 20;
+tunable! {
+    /// Bytes of changes that are sorted at once. It is twice the size after which a shard takes no further key.
+    pub(super) const PIECE_BYTES: usize = 8 << 20, small = 256;
+}
 
 /// See the module.
 pub(super) struct Versions<'a> {
@@ -41,6 +44,9 @@ impl<'a> Versions<'a> {
         let request =
             ChangesRequest { span: span.clone(), after: after.clone(), until, max_bytes: self.max_bytes };
         let (mut page, rest) = self.kv.changes_of_first_keys(request).await.map_err(sql_error)?;
+        if page.seen < ChangePosition::end_of(until) || rest.is_some() {
+            PIECE_BYTES.note_crossing();
+        }
         let span = covered(&span, rest.as_ref(), false);
         self.pieces.extend(rest.map(|rest| (rest, after)));
         // The sort is stable, so the versions of a key stay in the order of time.
@@ -88,7 +94,7 @@ impl Lookout {
         }
         if !self.seen.as_ref().is_some_and(|seen| seen.encloses(span.start.as_bytes())) {
             let (ahead, after) = (Span::new(span.start.clone(), end), ChangePosition::end_of(since));
-            let request = ChangesRequest { span: ahead.clone(), after, until, max_bytes: PIECE_BYTES };
+            let request = ChangesRequest { span: ahead.clone(), after, until, max_bytes: PIECE_BYTES.get() };
             (self.seen, self.changed) = match kv.changes_of_first_keys(request).await {
                 Ok((page, rest)) => {
                     let mut keys: Vec<Key> = page.changes.into_iter().map(|change| change.key).collect();
@@ -132,7 +138,7 @@ mod tests {
         let between = (written[49].1, written[349].1);
         let mut expected = written[50..350].to_vec();
         expected.sort();
-        for max_bytes in [1, 500, PIECE_BYTES] {
+        for max_bytes in [1, 500, PIECE_BYTES.get()] {
             let mut versions = Versions::new(&kv, Span::new(Key::new(vec![0]), None), between, max_bytes);
             let mut found = Vec::new();
             while let Some(changes) = versions.next().await.unwrap() {

@@ -21,6 +21,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::{DescriptorId, JobId, SystemKey};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
+use meridian_tuning::tunable;
 use meridian_types::{Gate, Key, Timestamp};
 
 use super::history::Historian;
@@ -32,8 +33,10 @@ use super::{file_error, omissions, tasks};
 use crate::jobs::{Directive, Running, is_outage};
 use crate::{DdlServices, catalog_error};
 
-/// Counters of sequences that are read at a time.
-pub(super) const COUNTERS: usize = 1_000;
+tunable! {
+    /// Counters of sequences that are read at a time.
+    pub(super) const COUNTERS: usize = 1_000, small = 2;
+}
 
 /// Writes the file that says what the backup's folder is. The first time that makes the folder.
 pub(super) async fn mark(
@@ -386,7 +389,7 @@ pub(super) async fn counters(
     let options = ReadOnlyOptions { bound: ReadBound::At(until), single_operation: false };
     let txn = services.kv.begin_read_only(options);
     let mut counters: BTreeMap<_, _> = ids.iter().map(|id| (*id, None)).collect();
-    for some in ids.chunks(COUNTERS) {
+    for some in ids.chunks(COUNTERS.piece_of(ids.len())) {
         let keys = some.iter().map(|id| counter_key(*id)).collect();
         let found = txn.multi_get(keys, Locking::PLAIN).await.map_err(sql_error)?;
         for (sequence, root) in some.iter().copied().zip(found) {

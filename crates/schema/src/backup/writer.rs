@@ -13,6 +13,7 @@ use meridian_datum::{Result, SqlState};
 use meridian_exec::table::corrupted;
 use meridian_keys::{KeyBuilder, pieces};
 use meridian_kv_api::Change;
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp};
 use prost::Message;
 
@@ -25,12 +26,16 @@ use crate::DdlServices;
 use crate::jobs::crew::{Watch, Work, decode};
 use crate::pace::Throttle;
 
-/// A task ends once its files have so many bytes. They are made in memory.
-pub(super) const FILE_BYTES: usize = 32 << 20;
+tunable! {
+    /// A task ends once its files have so many bytes. They are made in memory.
+    pub(super) const FILE_BYTES: usize = 32 << 20, small = 512;
+}
 /// A step through many unchanged rows counts as so many bytes for the backup's rate.
 const SEARCHED_BYTES: usize = 256 << 10;
-/// A task with more parts first looks which of them have changed, with one request for many.
-const PARTS_ASKED_SINGLY: usize = 8;
+tunable! {
+    /// A task with more parts first looks which of them have changed, with one request for many.
+    const PARTS_ASKED_SINGLY: usize = 8, eager = 0;
+}
 
 /// Consecutive parts in one shard. Tags are frozen.
 #[derive(Message)]
@@ -156,7 +161,7 @@ impl Reading<'_> {
         for part in parts {
             let pass = part.start.pass();
             let is_unchanged = pass == Pass::Changed
-                && parts.len() > PARTS_ASKED_SINGLY
+                && PARTS_ASKED_SINGLY.is_exceeded_by(parts.len())
                 && lookout.is_unchanged(kv, &part.span(), end.clone(), times(part)).await?;
             let read = match pass {
                 _ if is_unchanged => Ok(None),
@@ -185,7 +190,7 @@ impl Reading<'_> {
 
     fn is_enough(&self) -> bool {
         let bytes = self.rows.bytes() + self.first_rows.open.bytes() + self.versions.open.bytes();
-        bytes >= FILE_BYTES || !self.versions.done.is_empty() || self.watch.is_stopped()
+        FILE_BYTES.is_reached_by(bytes) || !self.versions.done.is_empty() || self.watch.is_stopped()
     }
 
     /// This and the next method return the first key that they have not read, if there is one.
@@ -212,7 +217,7 @@ impl Reading<'_> {
 
     async fn read_changes(&mut self, part: &Part) -> Result<Option<Key>> {
         let (writer, storage) = (self.writer, part.start.storage);
-        let mut changed = Versions::new(&*writer.services.kv, part.span(), times(part), PIECE_BYTES);
+        let mut changed = Versions::new(&*writer.services.kv, part.span(), times(part), PIECE_BYTES.get());
         // All changes of the last key as one. More of them may follow.
         let mut open: Option<Change> = None;
         let mut rest: Option<Span> = None;
@@ -239,7 +244,7 @@ impl Reading<'_> {
                     None => self.push_difference(part, open.replace(change)),
                 }
             }
-            self.versions.write_from(writer, FILE_BYTES).await?;
+            self.versions.write_from(writer, FILE_BYTES.get()).await?;
             self.pause(if changed.rest().is_some() { bytes.max(SEARCHED_BYTES) } else { bytes }).await;
             rest = changed.rest().filter(|_| self.is_enough()).cloned();
         }

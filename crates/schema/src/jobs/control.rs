@@ -8,6 +8,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_retry, outdated_plan, sql_error, transact_sql};
 use meridian_keys::JobId;
 use meridian_kv_api::{Attempts, KvError, Locking, ReadBound, ReadOnlyOptions, transact};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 use tokio::task::JoinHandle;
 
@@ -26,8 +27,10 @@ const KEEP: Duration = Duration::from_secs(24 * 3600);
 const KEEP_MAX: usize = 256;
 /// So many replaced storages and dropped indexes count as one dropped table, whose clean-up also changes the catalog.
 const STORAGES_PER_DROP: usize = 8;
-/// More waiting clean-up jobs than this are merged.
-const BACKLOG_MAX: usize = 4;
+tunable! {
+    /// More waiting clean-up jobs than this are merged.
+    const BACKLOG_MAX: usize = 4, small = 1;
+}
 /// Between far regions a clean-up waits so long for a pause in the schema changes. Each of its commits would cost the
 /// next change a round trip.
 const CLEAN_DEFERRAL_MAX: Duration = Duration::from_secs(30);
@@ -385,7 +388,7 @@ impl DdlServices {
             let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
             let is_deferred = |job: &Job| is_migrating && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
             let backlog: Vec<&Job> = jobs.iter().filter(|job| job.can_merge() && !is_deferred(job)).collect();
-            if backlog.len() > BACKLOG_MAX.max(room) {
+            if backlog.len() > room && BACKLOG_MAX.is_exceeded_by(backlog.len()) {
                 clean::merge(self, &backlog).await?;
                 jobs = self.jobs().await?;
             }

@@ -19,14 +19,17 @@ use meridian_kv_api::{
     KvError, KvTxn, KvWrite, LockInfo, LockWait, Locking, ReadBound, ReadLock, ReadOnlyOptions,
     ReadWriteOptions, Reads, ScanRequest,
 };
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
 use tokio::time::Instant;
 
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::{ATTEMPTS_MAX, DdlServices, rows};
 
-/// Rows of one transaction. Their writers wait for its commit.
-const BATCH_ROWS: usize = 1_024;
+tunable! {
+    /// Rows of one transaction. Their writers wait for its commit.
+    const BATCH_ROWS: usize = 1_024, small = 2;
+}
 /// How often a wait for a row looks for a cancel request, `lock_timeout` and a deadlock.
 const LOOK: Duration = Duration::from_millis(500);
 /// A longer wait for a row counts as a deadlock, because the row's holder may wait for an advisory lock of the block.
@@ -89,8 +92,12 @@ impl Walk<'_> {
         let (mut rest, mut has_found) = (Some(span), false);
         while let Some(span) = rest {
             self.check_directive()?;
-            let request = ScanRequest { span, reverse: false, limit: BATCH_ROWS, locking: Locking::SHARED };
+            let request =
+                ScanRequest { span, reverse: false, limit: BATCH_ROWS.get(), locking: Locking::SHARED };
             let page = snapshot.scan(request).await.map_err(sql_error)?;
+            if page.rows.len() >= BATCH_ROWS.get() {
+                BATCH_ROWS.note_crossing();
+            }
             let mut keys = Vec::new();
             for (key, row) in page.rows.iter() {
                 if lacks_numbers(row, &self.numbering.columns)? {

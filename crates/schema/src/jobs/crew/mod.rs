@@ -21,6 +21,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_datum::{Result, SqlError};
 use meridian_kv_api::LeaseEnd;
+use meridian_tuning::tunable;
 use meridian_types::{Gate, NodeId, Timestamp};
 use parking_lot::Mutex;
 use prost::Message;
@@ -36,8 +37,10 @@ use super::{Directive, Running};
 const TICK: Duration = Duration::from_millis(50);
 /// A node that has failed gets no task for so long. It may lack the mount, the credentials or the key.
 const EXCLUDED_FOR: Duration = Duration::from_secs(300);
-/// The waiting tasks among which an idle node looks for one of its own.
-const LOOKED_AT_MAX: usize = 4_096;
+tunable! {
+    /// The waiting tasks among which an idle node looks for one of its own.
+    const LOOKED_AT_MAX: usize = 4_096, small = 2;
+}
 
 /// Runs the tasks of one job on one node.
 #[async_trait]
@@ -240,7 +243,7 @@ impl<'a, T: Message> Crew<'a, T> {
     fn start_tasks(&mut self) {
         self.excluded.retain(|_, since| since.elapsed() < EXCLUDED_FOR);
         let (local, mut at) = (self.running.services.cluster.local_node(), 0);
-        while at < self.queue.len().min(LOOKED_AT_MAX) {
+        while at < LOOKED_AT_MAX.cap(self.queue.len()) {
             let load = |node: &NodeId| self.loads.get(node).copied().unwrap_or_default();
             let fit = self.queue[at].nodes.iter().copied().filter(|node| !self.excluded.contains_key(node));
             let node = fit.min_by_key(|node| (load(node), *node != local)).unwrap_or(local);
