@@ -7,6 +7,7 @@ use crate::held::SessionMemory;
 use crate::measure::StatementClock;
 use crate::protocol::statements::PreparedStatements;
 use crate::roles::Identity;
+use crate::run::again::Again;
 use crate::txn::Txn;
 use crate::volatile::VolatileSources;
 use meridian_catalog::Job;
@@ -53,6 +54,8 @@ pub(crate) struct Client {
     pub(crate) last_tag: Option<(u64, u64)>,
     /// The client may also send replication commands.
     pub(crate) is_replication: bool,
+    /// Set under the variant `again`.
+    pub(crate) again: Option<Arc<Again>>,
 }
 
 /// The source of a session's statements.

@@ -31,6 +31,7 @@ use crate::protocol::several::Script;
 use crate::protocol::simple::Query;
 use crate::protocol::statements::PreparedStatements;
 use crate::roles::Identity;
+use crate::run::again::Again;
 use crate::run::portals::Portals;
 use crate::temporary::Temporaries;
 use crate::txn::journal::Request;
@@ -81,6 +82,11 @@ impl Session {
         let cancel = info.cancel.clone();
         let view = Arc::new(View::new(shared.clone(), info, is_unlisted, settings));
         shared.sessions.lock().insert(id, view.info.clone());
+        let again = Again::if_on();
+        let clock = match again.clone() {
+            None => Clock::new(move || clock.now()),
+            Some(again) => Clock::new(move || again.note_reading(clock.now())),
+        };
         let client = Client {
             factory,
             visit: None,
@@ -100,7 +106,8 @@ impl Session {
             sequences: view.sequences.clone(),
             view,
             clock: StatementClock::new(now, application),
-            volatile: VolatileSources::new(seed, Clock::new(move || clock.now())),
+            volatile: VolatileSources::new(seed, clock),
+            again,
             last_tag: None,
             cancel,
             last_timestamps: LastTimestamps::default(),

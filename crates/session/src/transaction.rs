@@ -289,9 +289,13 @@ impl Client {
             txn.attempt.kv_is_spent = false;
         }
         self.info.lock().txn = kv.id().filter(|_| !txn.available.is_at_base());
-        txn.attempt.kv = Some(match temporary {
+        let kv = match temporary {
             Some(temporary) => temporary.beside(kv),
             None => kv,
+        };
+        txn.attempt.kv = Some(match &self.again {
+            Some(again) if !txn.attempt.kv_read_only => again.clone().outdating(kv),
+            _ => kv,
         });
         txn.mark_earlier_savepoints(self.shared.server.cluster.weakest_isolation());
         txn.begin_guards((&self.shared.kv, &self.view.notices));

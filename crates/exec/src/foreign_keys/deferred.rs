@@ -396,6 +396,14 @@ impl Deferred {
         state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
     }
 
+    /// The numbers of foreign keys' values, of index entries and of trigger calls that wait for the commit.
+    pub fn counts(&self) -> [usize; 3] {
+        let state = self.0.state.lock();
+        let entries =
+            state.suspects.iter().flat_map(|(_, portions, _)| portions).map(|portion| portion.len());
+        [state.keys.values().map(BTreeSet::len).sum(), entries.sum(), state.calls.len()]
+    }
+
     /// The foreign keys with deferred checks, by table and oid.
     pub(crate) fn waiting_keys(&self) -> BTreeSet<(TableId, u32)> {
         self.0.state.lock().keys.keys().map(|(table, oid, _)| (*table, *oid)).collect()

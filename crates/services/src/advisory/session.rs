@@ -167,6 +167,14 @@ impl SessionLocks {
         })
     }
 
+    /// The locks that are held, each with the number of times that the session has taken it for itself.
+    pub fn counts(&self) -> Vec<(Wanted, u64)> {
+        let count = |(&(key, is_exclusive), held): (&Place, &Held)| {
+            (Wanted { key, is_exclusive, is_of_transaction: held.by_transaction > 0 }, held.by_session)
+        };
+        self.state.lock().held.iter().map(count).collect()
+    }
+
     pub fn holds_any(&self) -> bool {
         !self.state.lock().held.is_empty()
     }

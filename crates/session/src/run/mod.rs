@@ -7,6 +7,7 @@
 //! ```
 //! [`crate::txn::redo`] decides what runs again. A first attempt pays only for its entry in the journal.
 
+pub(crate) mod again;
 pub(crate) mod answer;
 pub(crate) mod begin;
 mod copy;
@@ -27,6 +28,7 @@ use async_trait::boxed;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
 use meridian_services::copied::Copied;
+use meridian_tuning::Variant;
 
 use crate::api::{Flow, ResultSink};
 use crate::carry::writers;
@@ -77,6 +79,7 @@ impl Session {
             }
         }
         let (mut seed, mut resume) = (self.client.volatile.pinned, None);
+        let mut stage = again::Stage::default();
         let result = loop {
             seed = self.client.seed_for(&request, part, seed);
             self.client.volatile.pinned = seed;
@@ -87,7 +90,10 @@ impl Session {
                     true => digest.insert(Digesting::recording(sink)),
                     false => sink,
                 };
-            let result = self.perform(&mut request, out).await;
+            let result = match Variant::Again.is_on() {
+                true => self.perform_or_lose(&mut request, part, &mut stage, out).await,
+                false => self.perform(&mut request, out).await,
+            };
             let answer = digest.map(|digest| digest.finish(&result));
             self.client.volatile.pinned = None;
             match result {

@@ -108,6 +108,11 @@ impl Running {
         self.execution.is_some()
     }
 
+    /// The number of the current row.
+    pub(crate) fn position(&self) -> u64 {
+        self.at
+    }
+
     pub(crate) fn is_at_start(&self) -> bool {
         self.at == 0
     }
