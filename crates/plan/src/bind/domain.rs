@@ -125,8 +125,9 @@ impl Binder<'_> {
         for check in checks {
             let ast = crate::parse::parse_expression(&check.expr)?;
             // The check has its own mark, whichever definition casts to the domain.
-            let (condition, _) =
-                self.with_mark(false, |b| b.in_definition(|b| b.value_condition(&ast, &domain.base)))?;
+            let (condition, _) = self.with_mark(false, |b| {
+                b.in_definition(Some(&desc.head.owner), |b| b.value_condition(&ast, &domain.base))
+            })?;
             if self.enforces(&condition, check.validated) {
                 rules.checks.push((check.name.clone(), condition));
             }

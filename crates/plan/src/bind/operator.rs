@@ -64,7 +64,7 @@ impl Resolver<'_> {
                 && schema.map_or_else(|| self.ctx.search_path.iter().any(|s| is_own(s)), is_own);
             match self.own_body() {
                 Some(body) => (is_found || schema.is_none()) && body.may_mean(self.ctx, operator, is_found),
-                None => is_found && (schema.is_some() || self.is_trusted(&operator.head)),
+                None => is_found,
             }
         };
         snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect()
@@ -111,7 +111,18 @@ impl Binder<'_> {
                 "Could not choose a best candidate operator. You might need to add explicit type casts.",
             ));
         }
-        Ok(Some(fits.swap_remove(0).1))
+        self.chosen_operator(schema, fits.swap_remove(0).1).map(Some)
+    }
+
+    fn chosen_operator(
+        &self,
+        schema: Option<&str>,
+        operator: Arc<OperatorDesc>,
+    ) -> Result<Arc<OperatorDesc>> {
+        if schema.is_none() && self.resolver.stored.is_none() {
+            self.resolver.check_trust("operator", &operator.head)?;
+        }
+        Ok(operator)
     }
 
     /// The user's operator for operands of which one has a domain: that over their very types, or else the usual one.
@@ -133,7 +144,7 @@ impl Binder<'_> {
                 o.operands.iter().map(DataType::oid).eq(operands.iter().zip(domains).map(oid))
             };
             if let Some(exact) = self.resolver.operators_named(schema, symbol).into_iter().find(is_exact) {
-                return Ok(Some(exact));
+                return self.chosen_operator(schema, exact).map(Some);
             }
         }
         self.user_operator(schema, symbol, operands)

@@ -23,6 +23,8 @@ pub(crate) struct Resolver<'a> {
     pub(super) stored: Option<Arc<[(ObjectId, Part)]>>,
     /// A check or a default is being bound. Its text does not belong to the routine's body that uses it.
     pub(super) is_in_definition: bool,
+    /// The owner of that check or default, if it is known and a body without quotes uses it.
+    pub(super) definition_owner: Option<String>,
     /// The user-defined types that were resolved. The plan depends on them.
     pub(super) types_used: RefCell<Vec<ObjectId>>,
     /// A name was resolved to a temporary object, so it would mean something else in another session.
@@ -35,6 +37,7 @@ impl<'a> Resolver<'a> {
             ctx,
             stored: None,
             is_in_definition: false,
+            definition_owner: None,
             types_used: RefCell::default(),
             names_temporary: Cell::new(false),
         }
@@ -47,7 +50,24 @@ impl<'a> Resolver<'a> {
 
     /// `false` for a function or an operator that the caller of a body without quotes may have put on the search path.
     pub(super) fn is_trusted(&self, object: &meridian_catalog::Head) -> bool {
+        // The owner of a check could have it call any function anyway.
         self.ctx.unquoted_body.is_none_or(|body| body.trusts(self.ctx, object))
+            || self.definition_owner.as_ref() == Some(&object.owner)
+    }
+
+    /// Refuses such an object as the meaning of a bare name in a check or a default. The stored text does not tell
+    /// whether it was meant, so running it could lend privileges, and passing over it could change the result.
+    pub(super) fn check_trust(&self, kind: &str, object: &meridian_catalog::Head) -> Result<()> {
+        if !self.is_in_definition || self.is_trusted(object) {
+            return Ok(());
+        }
+        let message = format!(
+            "a check or default may mean {kind} {} of role \"{}\", which would run with another role's privileges",
+            object.name, object.owner
+        );
+        Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
+            "If it is meant, give it to the owner of the routine. Otherwise take its schema from the search path.",
+        ))
     }
 
     /// The schema in which a body without quotes has found a bare name of a relation or a type.

@@ -130,6 +130,9 @@ impl Binder<'_> {
         let chosen =
             chosen.or_else(|| self.resolver.chosen_routine(name, given, is_variadic).transpose()).transpose();
         let Some(desc) = chosen.at(at)? else { return Ok(None) };
+        if dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
+            self.resolver.check_trust("function", &desc.head).at(at)?;
+        }
         let shown = || shown_call(name, given);
         if desc.is_procedure != is_call {
             let (message, hint) = if is_call {
@@ -232,8 +235,9 @@ impl Binder<'_> {
                 (Some(value), _) => value,
                 (None, Some(text)) => {
                     let ast = crate::parse::parse_expression(text)?;
-                    let default = self
-                        .in_definition(|b| b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default)))?;
+                    let default = self.in_definition(Some(&routine.desc.head.owner), |b| {
+                        b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default))
+                    })?;
                     let to = wanted(parameter, &parameter.ty, &default).of_values();
                     self.coerce(default, &to, CastContext::Assignment, at)?
                 }
@@ -465,7 +469,11 @@ impl Resolver<'_> {
         }
         for schema in schemas.into_iter().filter_map(schema_named) {
             for routine in snapshot.routines_in(schema.id, name) {
-                if is_qualified || self.is_trusted(&routine.head) {
+                // A body's own path has `pg_catalog` first, so a stranger's function hides no built-in one.
+                if is_qualified
+                    || self.is_trusted(&routine.head)
+                    || !super::builtin::has_signature_of(routine)
+                {
                     add(routine);
                 }
             }

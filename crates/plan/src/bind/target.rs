@@ -124,18 +124,21 @@ impl Binder<'_> {
     }
 
     /// Binds the stored text of a check or a default.
-    pub(super) fn in_definition<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn in_definition<T>(&mut self, owner: Option<&str>, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let owner = self.ctx.unquoted_body.and(owner).map(str::to_owned);
+        let outer_owner = std::mem::replace(&mut self.resolver.definition_owner, owner);
         let before = std::mem::replace(&mut self.resolver.is_in_definition, true);
         let bound = bind(self);
-        self.resolver.is_in_definition = before;
+        (self.resolver.is_in_definition, self.resolver.definition_owner) = (before, outer_owner);
         bound
     }
 
     /// A default as written, coerced to the column's type.
     pub(super) fn default_expr(&mut self, ast: &ast::Expr, column: &ColumnDesc) -> Result<Expr> {
         let scope = Scope::default();
-        let mut bound =
-            self.in_definition(|b| b.column_value(ast, &column.ty, &mut Cx::new(&scope, Clause::Default)))?;
+        let mut bound = self.in_definition(None, |b| {
+            b.column_value(ast, &column.ty, &mut Cx::new(&scope, Clause::Default))
+        })?;
         if column.default.is_some() && column.ty.user_type().is_some() {
             bound = self.with_added_fields(bound, &column.ty);
         }
@@ -179,7 +182,9 @@ impl Binder<'_> {
             let ast = crate::parse::parse_expression(&text)?;
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| {
-                binder.in_definition(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))
+                binder.in_definition(Some(&table.owner), |b| {
+                    b.condition(&ast, &mut Cx::new(&scope, Clause::Check))
+                })
             };
             let condition = virtual_columns.expanded(self.without_column_privileges(bind)?);
             if self.enforces(&condition, table.check_named(&name).is_some_and(|check| check.validated)) {
