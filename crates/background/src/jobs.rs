@@ -85,12 +85,23 @@ pub(crate) async fn run_jobs(sessions: SessionFactory, shutdown: impl Future<Out
                     };
                     let set =
                         if matches!(job.work, JobWork::Clean { .. }) { &mut cleans } else { &mut tasks };
-                    set.spawn_on(run_adopted(sessions.clone(), services.clone(), job), &threads);
+                    set.spawn_on(run_at_current_pace(sessions.clone(), services.clone(), job), &threads);
                 }
             }
             Err(error) => tracing::debug!(%error, "jobs could not be looked at"),
         }
     }
+}
+
+/// An operator may have set a throttle just before the job's statement, through another node.
+async fn run_at_current_pace(sessions: SessionFactory, services: DdlServices, job: Job) {
+    if !matches!(job.work, JobWork::Clean { .. }) {
+        let settings = sessions.services().server.cluster.load(&*services.kv);
+        if !matches!(tokio::time::timeout(LOOK, settings).await, Ok(Ok(()))) {
+            tracing::debug!(job = job.id.get(), "a job begins with the settings that this node last read");
+        }
+    }
+    run_adopted(sessions, services, job).await;
 }
 
 /// Runs a job that this node has claimed.
