@@ -3,6 +3,7 @@
 //! ```text
 //! Alone -> Primary <-> Switching -> Standby          Alone -> Pairing -> Standby -> Detached
 //!          Primary -> Deposed -> Rejoining -> Standby -> Promoting -> Beginning -> Primary
+//!                                Rejoining -> Beginning -> Alone
 //! ```
 
 use meridian_types::Timestamp;
@@ -56,6 +57,22 @@ impl SiteState {
             self.drop_arbiter();
         } else if self.leads() && (view.number, view.term) == (self.view, self.term) {
             self.take_lease(self.lease_end.max(view.lease_end));
+        } else if self.follows() && view.number == self.view && view.alone_until > self.alone_until {
+            self.forget_promise();
+        }
+    }
+
+    /// At a standby: the primary may have answered commits alone since it last promised not to.
+    fn forget_promise(&mut self) {
+        (self.answering, self.alone_until) = (Answering::Alone, Timestamp::MAX);
+    }
+
+    /// Heeds a record that the other site read after this one had asked for it. Unlike a late message, it can show that
+    /// the primary has taken another standby.
+    pub fn hear_reply(&mut self, other: &SiteState) {
+        let is_replaced = other.pair != self.pair && other.pair != 0;
+        if self.follows() && is_replaced && (other.lineage, &other.name) == (self.lineage, &self.other_name) {
+            self.detach();
         }
     }
 
@@ -114,10 +131,13 @@ impl SiteState {
         self.view = primary.view;
         self.synchronous = primary.synchronous;
         self.max_lag = primary.max_lag;
-        (self.answering, self.alone_until) = match primary.answering {
-            Answering::WithStandby => (Answering::WithStandby, primary.alone_until),
-            _ => (Answering::Alone, Timestamp::MAX),
-        };
+        // A view service can release the primary from its promise, and tells only a standby that asks it.
+        let would_learn = primary.arbiter.is_empty() || !self.arbiter.is_empty();
+        if primary.answering == Answering::WithStandby && would_learn {
+            (self.answering, self.alone_until) = (Answering::WithStandby, primary.alone_until);
+        } else {
+            self.forget_promise();
+        }
     }
 
     fn copy_arbiter(&mut self, other: &SiteState) {
@@ -145,6 +165,9 @@ impl SiteState {
 
     /// Goes on without a view service. A primary may do so only if that service can no longer promote the standby.
     pub fn drop_arbiter(&mut self) {
+        if self.follows() && !self.arbiter.is_empty() {
+            self.forget_promise();
+        }
         self.arbiter.clear();
         self.is_bound = false;
         self.take_lease(Timestamp::MAX);
@@ -157,6 +180,9 @@ impl SiteState {
         let is_current = self.view <= primary.view && self.enrolment <= primary.enrolment;
         if !is_partner || !is_current || self.leads() {
             return false;
+        }
+        if self.follows() && !primary.arbiter.is_empty() {
+            self.forget_promise();
         }
         self.enrolment = primary.enrolment;
         self.arbiter.clear();
@@ -210,6 +236,13 @@ impl SiteState {
         self.lease_end = Timestamp::ZERO;
         self.alone_until = Timestamp::ZERO;
         self.deadline = Timestamp::ZERO;
+    }
+
+    /// Ends a rejoin without the other site. All versions above the cut are erased, and no rewind acts after `safe`.
+    pub fn abandon_rejoin(&mut self, safe: Timestamp) {
+        self.detach();
+        self.promote(self.view + 1, self.cut, Timestamp::ZERO);
+        (self.step, self.deadline) = (Step::Beginning, safe);
     }
 
     /// Opens the view at `beginning`, which has passed.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_kv_api::{KvError, Runs, SiteRole, SiteStatus, ViewChange};
 use meridian_standby::planted::{Bug, is_planted};
+use meridian_standby::view::LEASE;
 use meridian_standby::{FrontierRecord, Role, SiteState, Step};
 use meridian_types::{Timestamp, TtInterval};
 
@@ -149,6 +150,10 @@ impl Known {
             Step::Primary if self.news.has_diverged => Some("diverged"),
             _ => None,
         };
+        // A view service would have promoted a lossless standby by now. Unheard, it may have let the primary go on alone.
+        let is_overdue = |frontier: Timestamp| {
+            state.follows() && !state.arbiter.is_empty() && frontier + LEASE + LEASE < self.read_at
+        };
         SiteStatus {
             role,
             name: state.name.clone(),
@@ -166,7 +171,7 @@ impl Known {
             is_paused: self.is_paused(),
             frontier,
             first_copy: self.first_copy().unwrap_or_default(),
-            lossless: frontier.is_some_and(|frontier| state.is_lossless(frontier))
+            lossless: frontier.is_some_and(|frontier| state.is_lossless(frontier) && !is_overdue(frontier))
                 && !self.news.is_lost
                 && flaw.is_none()
                 && !self.is_copying,

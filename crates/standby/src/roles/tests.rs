@@ -120,3 +120,61 @@ fn a_successor_deposes_the_primary_even_after_it_has_detached() {
     primary.hear_other(&standby, None);
     assert_eq!(primary.step, Step::Deposed);
 }
+
+/// The enrolled pair, after the primary has promised to answer nothing above second 101 alone.
+fn promised() -> (SiteState, SiteState, View) {
+    let (primary, mut standby, view) = enrolled();
+    let mut primary = primary.changed(|state| state.lowered(at(101)));
+    let view = ask(&view, &primary, Wish::Renew(primary.renewal()), 102);
+    primary.hear_service(&view, None);
+    standby.hear_other(&primary, None);
+    standby.hear_service(&view, None);
+    assert!(standby.is_lossless(at(102)));
+    (primary, standby, view)
+}
+
+#[test]
+fn a_standby_learns_from_the_service_that_the_primary_went_on_alone() {
+    let (primary, mut standby, view) = promised();
+    let alone = primary.changed(|state| state.answering = Answering::Alone);
+    standby.hear_service(&ask(&view, &alone, Wish::Renew(alone.renewal()), 103), None);
+    assert!(!standby.is_lossless(at(102)));
+}
+
+#[test]
+fn a_standby_without_the_service_trusts_only_a_primary_without_it() {
+    let leaves: [fn(&mut SiteState, &SiteState); 2] =
+        [|standby, _| standby.drop_arbiter(), |standby, primary| assert!(standby.release(primary))];
+    for leave in leaves {
+        let (mut primary, mut standby, _) = promised();
+        leave(&mut standby, &primary);
+        assert!(!standby.is_lossless(at(102)));
+        standby.hear_other(&primary, None);
+        assert!(!standby.is_lossless(at(102)));
+        primary.hear_other(&standby, None);
+        standby.hear_other(&primary, None);
+        assert!(standby.is_lossless(at(102)));
+    }
+}
+
+#[test]
+fn only_a_reply_tells_a_standby_that_it_was_replaced() {
+    let (primary, mut standby, _) = promised();
+    let remarried = SiteState { pair: 3, ..primary.clone() };
+    standby.hear_other(&remarried, None);
+    standby.hear_reply(&primary);
+    standby.hear_reply(&SiteState { lineage: 9, ..remarried.clone() });
+    assert_eq!(standby.step, Step::Standby);
+    standby.hear_reply(&remarried);
+    assert!(standby.step == Step::Detached && !standby.is_lossless(at(102)));
+}
+
+#[test]
+fn an_abandoned_rejoin_ends_as_a_cluster_without_a_lease() {
+    let (primary, ..) = promised();
+    let mut site = SiteState { step: Step::Rejoining, cut: at(105), ..primary };
+    site.abandon_rejoin(at(120));
+    assert_eq!((site.step, site.cut, site.deadline), (Step::Beginning, at(105), at(120)));
+    site.begin(at(121));
+    assert_eq!((site.step, site.view, site.lease_end), (Step::Alone, 2, Timestamp::MAX));
+}
