@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::{CatalogStore, ROOT};
-use meridian_keys::SystemKey;
+use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv::Gateway;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_node::Node;
@@ -53,6 +53,13 @@ impl RoleHost for Host {
         });
         let database =
             catalog.databases().find(|database| !FIRST_DATABASES.contains(&database.name.as_str()));
+        let mut large_objects = None;
+        for id in catalog.databases().map(|database| database.id.0).collect::<Vec<_>>() {
+            let mark = SystemKey::LargeObjects(DescriptorId::new(id.into())).encode();
+            if txn.get(mark, Locking::PLAIN).await?.is_some() {
+                large_objects = Some("large objects".to_owned());
+            }
+        }
         let found = [
             catalog.tables().next().map(|table| format!("the table {}", table.name)),
             database.map(|database| format!("the database {}", database.name)),
@@ -62,6 +69,7 @@ impl RoleHost for Host {
                 .map(|schema| format!("the schema {}", schema.name)),
             catalog.objects().next().map(|_| "functions, types or other objects".to_owned()),
             role,
+            large_objects,
         ];
         Ok(found.into_iter().flatten().next())
     }

@@ -35,6 +35,10 @@ async fn an_operator_takes_a_pair_through_the_loss_of_two_sites() {
     refused(&sites, EAST, &["switch"], "no second site").await;
     sites.pair().await;
     refused(&sites, WEST, &["switch"], "at the primary").await;
+    // Another spelling stands for a new address.
+    let moved = sites.hosts(EAST).replace("127.0.0.1", "localhost");
+    sites.insist(WEST, &["init", "--standby-of", &moved, "--name", "west"]).await;
+    assert!(sites.insist(WEST, &["standby", "status"]).await.contains(&moved));
     refused(&sites, EAST, &["arbiter", "--at", &sites.hosts(WEST)], "a third cluster").await;
 
     // The primary stops at the end of its lease, and only the operator's word opens it.

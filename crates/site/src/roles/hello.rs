@@ -52,7 +52,7 @@ pub(super) fn own(site: &Site) -> RoleHello {
     let encoded = state.encode();
     let addresses =
         if state.advertised.is_empty() { site.nodes().into_values().collect() } else { state.advertised };
-    RoleHello { state: encoded, addresses }
+    RoleHello { state: encoded, addresses, is_confirmed: false, version: site.version.get().get() }
 }
 
 pub(super) fn reply(site: &Site) -> RoleReply {
@@ -70,8 +70,20 @@ pub(super) fn opened(reply: RoleReply) -> Done<RoleHello> {
 
 /// Sends a message to the other site, and heeds the record with which it answers.
 pub(super) async fn send(site: &Arc<Site>, kind: Kind) -> Done<SiteState> {
-    let reply = first_answer(site, &record::cached(site).other, RoleRequest { kind: Some(kind) }).await?;
-    heed(site, &opened(reply)?).await
+    let before = record::cached(site);
+    let other = heed(site, &ask_at(site, &before.other, kind).await?).await?;
+    let hear = |state: &mut SiteState, _| {
+        if before.follows() && state.pair == before.pair {
+            state.hear_reply(&other);
+        }
+    };
+    record::hear(site, hear).await?;
+    Ok(other)
+}
+
+/// Sends a message to the cluster at these addresses, and returns its record without heeding it.
+pub(super) async fn ask_at(site: &Arc<Site>, addresses: &[String], kind: Kind) -> Done<RoleHello> {
+    opened(first_answer(site, addresses, RoleRequest { kind: Some(kind) }).await?)
 }
 
 /// Returns the other site's record, after each site has heeded the other's.
@@ -111,10 +123,10 @@ async fn heed(site: &Arc<Site>, hello: &RoleHello) -> Done<SiteState> {
     record::hear(site, |state, frontier| {
         state.hear_other(&other, frontier);
         // Nodes come and go. Addresses that the site does not know as its own are those of a proxy, and stay.
-        if state.pair == other.pair
-            && matches!(state.step, Step::Primary | Step::Standby)
-            && state.other.iter().any(|known| hello.addresses.contains(known))
-        {
+        let is_known = hello.is_confirmed && !hello.addresses.is_empty()
+            || state.other.iter().any(|known| hello.addresses.contains(known));
+        let is_paired = matches!(state.step, Step::Primary | Step::Standby) && !state.other.is_empty();
+        if state.pair == other.pair && state.other_name == other.name && is_paired && is_known {
             state.other.clone_from(&hello.addresses);
         }
     })

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_rpc::site::proto::role_request::Kind;
-use meridian_rpc::site::proto::{RolePair, RoleProbe, RoleReply, RoleRequest};
+use meridian_rpc::site::proto::{RoleHello, RolePair, RoleProbe, RoleReply, RoleRequest};
 use meridian_standby::{SiteState, Step};
 use meridian_types::{Gate, Timestamp};
 
 use super::{
-    Done, PATIENCE, RoleHost, enrol, eventually, gateways, hello, misplaced, now, record, refuse, say,
+    Done, PATIENCE, RoleHost, enrol, eventually, gateways, hello, misplaced, now, record, refuse, rejoin, say,
 };
 use crate::Site;
 
@@ -128,6 +128,21 @@ pub(super) async fn command(site: &Arc<Site>, request: RolePair) -> Done<RoleRep
     }
     let is_same =
         state.name == request.name && request.primary.iter().any(|address| state.other.contains(address));
+    if state.name == request.name && matches!(state.step, Step::Standby | Step::Deposed | Step::Rejoining) {
+        match renew_addresses(site, &state, &request).await {
+            Ok(()) => {
+                let other = &state.other_name;
+                let reply = match state.step {
+                    Step::Standby => format!("{} is the standby of {other}.", state.name),
+                    _ => format!("{} reaches {other} at {}.", state.name, request.primary.join(",")),
+                };
+                return Ok(say(reply));
+            }
+            // A command that is merely repeated does not need the primary.
+            Err(_) if is_same && state.follows() && request.advertise == state.advertised => {}
+            Err(error) => return Err(error),
+        }
+    }
     if !is_same || !matches!(state.step, Step::Pairing | Step::Standby) {
         return refuse(format!("this cluster is not empty: it is the site {} already", state.name));
     }
@@ -143,6 +158,26 @@ pub(super) async fn command(site: &Arc<Site>, request: RolePair) -> Done<RoleRep
         }
         _ => Ok(say(format!("{} is the standby of {}.", state.name, state.other_name))),
     }
+}
+
+/// Tells each site of a pair the other's present addresses, after a site has moved.
+async fn renew_addresses(site: &Arc<Site>, state: &SiteState, request: &RolePair) -> Done {
+    let found = hello::ask_at(site, &request.primary, Kind::Hello(hello::own(site))).await?;
+    let found = hello::decode(&found.state)?;
+    if (found.pair, &found.name) != (state.pair, &state.other_name) {
+        return refuse(format!(
+            "this cluster is not empty: it is the site {} already, and {} is not at those addresses",
+            state.name, state.other_name
+        ));
+    }
+    let next = record::change(site, |present, _| {
+        if present.pair == state.pair && !present.other.is_empty() {
+            present.other.clone_from(&request.primary);
+            present.advertised.clone_from(&request.advertise);
+        }
+    });
+    next.await?;
+    hello::send(site, Kind::Hello(RoleHello { is_confirmed: true, ..hello::own(site) })).await.map(|_| ())
 }
 
 /// Asks for the primary's consent. Nothing is erased before, so a refusal leaves an ordinary cluster.
@@ -203,7 +238,14 @@ pub(super) async fn detach(site: &Arc<Site>, force: bool) -> Done<RoleReply> {
                 "use `standby rejoin`. With --force it opens, without the commits of later views",
             );
         }
-        Step::Switching | Step::Rejoining | Step::Promoting | Step::Beginning => {
+        Step::Rejoining if force => return rejoin::abandon(site, &state).await,
+        Step::Rejoining => {
+            return misplaced(
+                &state,
+                "wait until that is done. With --force it opens at the cut, without the commits of later views",
+            );
+        }
+        Step::Switching | Step::Promoting | Step::Beginning => {
             return misplaced(&state, "wait until that is done");
         }
     }

@@ -185,7 +185,7 @@ async fn end_view(site: &Arc<Site>, state: &SiteState, frontier: Timestamp) -> D
     }
 }
 
-async fn opened(site: &Site) -> Done<RoleReply> {
+pub(super) async fn opened(site: &Site) -> Done<RoleReply> {
     let is_over = || !matches!(record::cached(site).step, Step::Promoting | Step::Beginning);
     if !eventually(PATIENCE, is_over).await {
         return refuse("the promotion is not done yet, and goes on by itself: see `standby status`");

@@ -10,7 +10,10 @@ use meridian_standby::{SiteState, Step};
 use meridian_types::{Duration, Span, Timestamp};
 use tokio::time::sleep;
 
-use super::{Done, PATIENCE, date, eventually, gateways, hello, lease, misplaced, now, record, refuse, say};
+use super::{
+    Done, PATIENCE, date, eventually, gateways, hello, lease, misplaced, now, pair, promote, record, refuse,
+    say,
+};
 use crate::{Site, SiteError, follow};
 
 /// How far ahead the deadline of rewinds is kept. It is waited out once.
@@ -31,10 +34,8 @@ pub(super) async fn command(site: &Arc<Site>, lost_into: String) -> Done<RoleRep
     let mut reply = match state.step {
         Step::Deposed => give_up_changes(site, &state, &lost_into).await?,
         Step::Rejoining => say("An earlier command has written the lost changes out."),
-        Step::Standby if state.flaw().is_some() => return give_up_copy(site, &state, &lost_into).await,
-        Step::Standby if site.gateway.site().state == "lost" => {
-            follow::copy_anew(site).await?;
-            return Ok(say(format!("{name} copies {other_name} anew.")));
+        Step::Standby if state.flaw().is_some() || site.gateway.site().state == "lost" => {
+            return give_up_copy(site, &state, &lost_into).await;
         }
         Step::Standby => return Ok(say(format!("{name} is the standby of {other_name} already."))),
         _ => return misplaced(&state, "only a deposed primary or a lost standby rejoins"),
@@ -57,7 +58,8 @@ pub(super) async fn command(site: &Arc<Site>, lost_into: String) -> Done<RoleRep
     Ok(reply)
 }
 
-/// A standby that is no copy of its primary writes out the commits that only it may have, and copies anew.
+/// A standby that cannot follow writes out the commits that only it may have, and copies anew. The primary must answer
+/// first, or this may be the only copy.
 async fn give_up_copy(site: &Arc<Site>, state: &SiteState, url: &str) -> Done<RoleReply> {
     let SiteState { name, other_name, .. } = state;
     let other = hello::exchange(site).await?;
@@ -156,6 +158,35 @@ pub(super) async fn finish(site: &Arc<Site>, state: SiteState) -> Done {
         }
     });
     next.await.map(|_| ())
+}
+
+/// Opens a rejoining site at its cut, as a cluster of its own. A rewind that has begun cannot be undone, so it is finished.
+pub(super) async fn abandon(site: &Arc<Site>, state: &SiteState) -> Done<RoleReply> {
+    let Some(safe) = rewind(site, state).await? else {
+        return refuse(format!(
+            "{} no longer has all versions of the cut, so it has no whole state to open: restore a backup",
+            state.name
+        ));
+    };
+    let past = record::fresh(site).await?.deadline.max(safe).next();
+    site.wait_past(past).await;
+    let lineage = pair::new_id(site, now(site)?);
+    let next = record::change(site, |present, beside| {
+        if is_same_rejoin(present, state) && present.deadline < past {
+            // Receipts of the views that this site has missed must not pass here.
+            pair::branch_off(site, present, lineage);
+            present.abandon_rejoin(past);
+            beside.follow_from(Some(state.cut), past);
+        }
+    });
+    let next = next.await?;
+    if next.lineage != lineage {
+        return misplaced(&next, "the pair has changed meanwhile");
+    }
+    let mut reply = promote::opened(site).await?;
+    reply.lines.push(format!("It has its commits up to the cut, {}.", date(state.cut)));
+    reply.lines.push(pair::inheritance(site).into());
+    Ok(reply)
 }
 
 /// Returns the safe time of the rewound rows, or `None` if their versions at the cut were collected.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_kv::SITE_LEASE;
 use meridian_kv_api::Kv;
 use meridian_rpc::site::proto::RoleReply;
+use meridian_rpc::site::proto::role_request::Kind;
 use meridian_standby::{SiteState, Step};
 use meridian_types::Timestamp;
 use tokio::time::{Instant, timeout};
@@ -80,6 +81,13 @@ async fn prepare(site: &Arc<Site>, state: &SiteState) -> Done {
     if let Some(flaw) = other.flaw() {
         return refuse(format!(
             "{} is {flaw}, so it is no copy of {}: run `standby rejoin` there first",
+            other.name, state.name
+        ));
+    }
+    let theirs = hello::ask_at(site, &state.other, Kind::Hello(hello::own(site))).await?.version;
+    if theirs > site.version.get().get() {
+        return refuse(format!(
+            "{} has cluster version {theirs}, which {} could not follow: finish its upgrade first",
             other.name, state.name
         ));
     }
