@@ -8,9 +8,8 @@ from typing import NamedTuple
 
 import cases
 from cargo import Target
-from phase import ALL_CORES, CI, DRILLS, FULL, QUICK, ROOT, SPARE, Phase
+from phase import ALL_CORES, CI, DRILLS, FULL, QUICK, ROOT, SHARED, SPARE, Phase
 
-SHARED = ROOT.parent / "shared"
 EVERYTHING = (".",)
 SCRIPTS = ("benches", "deploy", "sql-tests", ":!*.rs", ":!sql-tests/phases")
 # The programs that drills expect beside the server. `make drills` names them too.
@@ -180,6 +179,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("backups in Google Cloud Storage", "gs", ALL_CORES)
     yield drill("backups in Azure by a key", "azure key", ALL_CORES)
     yield drill("backups in Azure by a signature", "azure signature", ALL_CORES)
+    for system in ("bookworm", "trixie", "bookworm libclang1-19", "trixie libclang1-19"):
+        yield Phase(f"setup on a bare {system}", DRILLS, f"sql-tests/drills/bare-debian {system}", ALL_CORES)
     yield drill("Compose", "compose", ALL_CORES)
     yield drill("Kubernetes", "kubernetes", ALL_CORES)
     yield drill("the console in a browser", "console", ALL_CORES)

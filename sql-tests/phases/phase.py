@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+SHARED = ROOT.parent / "shared"
 TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 
 # The tiers: `make test` runs the first, `make test-all` the first two, and CI these three.
@@ -18,6 +19,9 @@ DRILLS = "drills"
 SPARE = 0.0
 # The `cores` of a phase with tight time limits.
 ALL_CORES = float("inf")
+
+# The time limits of phases. Spare work gets only the gaps, and may last until the others have ended.
+MINUTES_MAX, SPARE_MINUTES_MAX, DRILL_MINUTES_MAX = 35, 65, 120
 
 
 @dataclass(frozen=True)
@@ -40,6 +44,12 @@ class Phase:
     counts_tests: bool = False
     # A failure is shown, but does not fail the run.
     is_advisory: bool = False
+
+    @property
+    def seconds_max(self) -> float:
+        if self.tier == DRILLS:
+            return 60 * DRILL_MINUTES_MAX
+        return 60 * (SPARE_MINUTES_MAX if self.cores == SPARE else MINUTES_MAX)
 
     @property
     def slug(self) -> str:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from passes import Passes
-from phase import SPARE, Phase
+from phase import SHARED, SPARE, Phase
 
 # These lie above the ports of the Rust tests, and below those that the system gives to outgoing connections.
 FIRST_PORT, PORTS = 24000, 200
@@ -31,6 +31,7 @@ class Run:
     def __init__(self, phase: Phase, port: int, log: Path) -> None:
         self.phase, self.port, self.log = phase, port, log
         self.began, self.seconds, self.processor_seconds = time.monotonic(), 0.0, 0.0
+        self.is_late = False
         priority = ["nice", "-n", "19"] if phase.cores == SPARE else []
         with log.open("w") as output:
             self.process = subprocess.Popen(
@@ -45,7 +46,17 @@ class Run:
         if pid:
             self.process.returncode = os.waitstatus_to_exitcode(status)
             self.processor_seconds = usage.ru_utime + usage.ru_stime
+        elif self.seconds > self.phase.seconds_max:
+            self.end_late()
         return bool(pid)
+
+    def end_late(self) -> None:
+        """An interrupt comes first, so that a drill can end its servers."""
+        if not self.is_late:
+            self.is_late = True
+            self.send(signal.SIGINT)
+        elif self.seconds > self.phase.seconds_max + STOP_SECONDS:
+            self.send(signal.SIGKILL)
 
     def send(self, number: int) -> None:
         with suppress(ProcessLookupError):
@@ -59,7 +70,14 @@ class Run:
         return sum(map(int, self.find(r"^test result: \w+\. (\d+) passed")))
 
     @property
+    def skips(self) -> list[str]:
+        return sorted(set(self.find(r"^skipped: .*")))
+
+    @property
     def has_passed(self) -> bool:
+        # A clone without the files of other projects beside it may always skip those.
+        if self.is_late or (self.skips and "MERIDIAN_NO_SKIPS" in os.environ and SHARED.is_dir()):
+            return False
         return self.process.returncode == 0 and (self.tests_passed > 0 or not self.phase.counts_tests)
 
     def progress(self) -> str:
@@ -68,7 +86,8 @@ class Run:
 
     def __str__(self) -> str:
         tests = f", {self.tests_passed} passed" if self.phase.counts_tests else ""
-        return f"{self.phase.name}{tests} ({clock(self.seconds)}, processor {clock(self.processor_seconds)})"
+        late = ", over its time limit" if self.is_late else ""
+        return f"{self.phase.name}{tests}{late} ({clock(self.seconds)}, processor {clock(self.processor_seconds)})"
 
 
 def startable(ready: Sequence[Phase], running: Sequence[Phase], cores: int) -> Phase | None:
@@ -118,12 +137,11 @@ class Runner:
         self.running.remove(run)
         self.ended.append(run)
         self.say(f"ok {run}" if run.has_passed else f"FAILED {run}: see {run.log}")
-        skips = sorted(set(run.find(r"^skipped: .*")))
-        for skip in skips:
+        for skip in run.skips:
             self.say(f"   {skip}")
         if run.has_passed:
             self.passed.add(run.phase.name)
-            if not skips:
+            if not run.skips:
                 self.passes.remember(run.phase, self.keys[run.phase.name])
 
     def stop(self) -> None:

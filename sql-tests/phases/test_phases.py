@@ -24,6 +24,7 @@ class Runs(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.addCleanup(variables.stop)
         variables.start()
+        os.environ.pop("MERIDIAN_NO_SKIPS", None)
         self.folder = Path(folder.name)
         subprocess.run(["git", "init", "-q", self.folder], check=True)
 
@@ -55,6 +56,16 @@ class Runs(unittest.TestCase):
     def test_a_skip_is_not_remembered(self):
         for _ in range(2):
             self.assertEqual(self.run_phases(self.phase("a", "echo skipped: no tool")), (True, "a"))
+
+    def test_a_skip_fails_where_none_is_allowed(self):
+        os.environ["MERIDIAN_NO_SKIPS"] = "1"
+        with mock.patch("runner.SHARED", self.folder):
+            self.assertEqual(self.run_phases(self.phase("a", "echo skipped: no tool")), (False, "a"))
+
+    def test_a_phase_that_hangs_fails_however_it_ends(self):
+        with mock.patch("phase.MINUTES_MAX", 0.002), mock.patch("runner.STOP_SECONDS", 0.1):
+            for trap in ("exit 0", ""):
+                self.assertEqual(self.run_phases(self.phase("a", f"trap '{trap}' INT; sleep 600")), (False, "a"))
 
     def test_a_filter_that_leaves_no_test_fails(self):
         for count in (0, 1):
