@@ -45,6 +45,11 @@ fn hunt_under(faults: Faults, bug: Planted, load: Option<Load>, seeds: u64) -> B
     let found = likeliest_first(bug, seeds).find_map(|seed| run(seed, &options).err());
     let found = found.unwrap_or_else(|| panic!("{bug:?} was not found in {seeds} seeds"));
     println!("{bug:?}: {found}");
+    if likeliest_first(bug, seeds).next() != Some(found.seed) {
+        // The test harness hides what `eprintln!` writes in a test that passes.
+        let note = format!("note: leads.txt should say {bug:?}: seed {}\n", found.seed);
+        std::io::Write::write_all(&mut std::io::stderr(), note.as_bytes()).expect("stderr is open");
+    }
     let without = run(found.seed, &Options { planted: None, ..options });
     assert!(without.is_ok(), "seed {} fails without the bug, too", found.seed);
     found
