@@ -26,16 +26,20 @@ const SPLITS: &str = "
     SELECT meridian.split_at(indexname) FROM pg_indexes WHERE schemaname = 'public' AND indexname !~ 'pkey'";
 const ORDERS: u64 = 32;
 
-/// The counts of one order. Each is the least of several orders, which leaves out the nodes' own upkeep.
+/// The time in which the nodes' own messages are counted.
+const IDLE_MS: u64 = 2_000;
+
+/// The counts of one order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OrderCost {
     /// As `meridian.statements` counts them.
     pub trips: u64,
     pub shards_written: u64,
-    /// The gateway's requests to any node, before the commit and for it.
+    /// The gateway's requests to any node, before the commit and for it. They are medians, since the counters include
+    /// the node's own upkeep.
     pub statement_calls: u64,
     pub commit_calls: u64,
-    /// The answers and the messages of replication between all nodes.
+    /// The answers and the messages of replication between all nodes: the mean, less that of an idle cluster.
     pub messages: u64,
 }
 
@@ -48,15 +52,15 @@ pub fn shop(seed: u64, nodes: u32) -> Result<OrderCost, Violation> {
         cluster.run(admin, SCHEMA)?;
         cluster.run(admin, SPLITS)?;
         deal(cluster, admin, |place| 1 + (1 + place * nodes.div_ceil(10)) % nodes)?;
-        let (client, mut least) = (session(cluster, 1)?, [u64::MAX; 3]);
+        let client = session(cluster, 1)?;
         order(cluster, &client, 0)?;
         cluster.run(admin, "SELECT pg_stat_statements_reset()")?;
-        for id in 1..=ORDERS {
-            least
-                .iter_mut()
-                .zip(order(cluster, &client, id)?)
-                .for_each(|(least, count)| *least = count.min(*least));
-        }
+        let (began, first_messages) = (cluster.now(), messages_sent(cluster));
+        let calls = (1..=ORDERS).map(|id| order(cluster, &client, id)).collect::<Result<Vec<_>, _>>()?;
+        let (busy_messages, lasted) = (messages_sent(cluster) - first_messages, cluster.now() - began);
+        let before_rest = messages_sent(cluster);
+        cluster.pass(IDLE_MS);
+        let upkeep = (messages_sent(cluster) - before_rest) * lasted / IDLE_MS;
         let sums =
             "SELECT sum(node_trips), sum(shards_written) FROM meridian.statements WHERE executions > 1";
         let sums = cluster.run(admin, sums)?.rows.remove(0);
@@ -65,18 +69,27 @@ pub fn shop(seed: u64, nodes: u32) -> Result<OrderCost, Violation> {
         let counts = "SELECT sum(items) FROM purchase UNION SELECT sum(sold) FROM article UNION SELECT count(*) FROM item";
         expect(cluster, admin, counts, &(2 * ORDERS + 2).to_string(), "an order is not whole")?;
         cluster.run(admin, "SELECT meridian.check_table('purchase'), meridian.check_table('item')")?;
-        let [statement_calls, commit_calls, messages] = least;
+        let [statement_calls, commit_calls] = [0, 1].map(|part| {
+            let mut counts: Vec<u64> = calls.iter().map(|calls| calls[part]).collect();
+            counts.sort_unstable();
+            counts[counts.len() / 2]
+        });
+        let messages = busy_messages.saturating_sub(upkeep) / ORDERS;
         Ok(OrderCost { trips: mean(0)?, shards_written: mean(1)?, statement_calls, commit_calls, messages })
     })
 }
 
-/// Returns the calls of the statements, those of the commit, and the messages.
-fn order(cluster: &mut Globe, client: &Sql, id: u64) -> Result<[u64; 3], String> {
-    let members: Vec<_> = cluster.world.node_ids().into_iter().map(|node| cluster.member(node)).collect();
-    let gateway: &Counters = members[0].node.counters();
+fn messages_sent(cluster: &Globe) -> u64 {
+    let nodes = cluster.world.node_ids();
+    nodes.into_iter().map(|node| cluster.member(node).node.counters().messages_sent.get()).sum()
+}
+
+/// Returns the calls of the statements, and those of the commit.
+fn order(cluster: &mut Globe, client: &Sql, id: u64) -> Result<[u64; 2], String> {
+    let first = cluster.member(cluster.world.node_ids()[0]);
+    let gateway: &Counters = first.node.counters();
     let calls = || gateway.local_calls.get() + gateway.remote_calls.get();
-    let messages = || members.iter().map(|member| member.node.counters().messages_sent.get()).sum::<u64>();
-    let (first_calls, first_messages) = (calls(), messages());
+    let first_calls = calls();
     let mut block =
         format!("BEGIN; SELECT name FROM buyer WHERE id = 1; INSERT INTO purchase VALUES ({id}, 1, 1, 0);");
     for item in [2 * id, 2 * id + 1] {
@@ -87,5 +100,5 @@ fn order(cluster: &mut Globe, client: &Sql, id: u64) -> Result<[u64; 3], String>
     cluster.run(client, &format!("{block} UPDATE purchase SET items = 2 WHERE id = {id}"))?;
     let before_commit = calls();
     cluster.run(client, "COMMIT")?;
-    Ok([before_commit - first_calls, calls() - before_commit, messages() - first_messages])
+    Ok([before_commit - first_calls, calls() - before_commit])
 }
