@@ -4,14 +4,17 @@
 //! the vacuum asks for costs a flush, and hot rows would cause it in every pass. So markers are left for a while.
 
 use meridian_mvcc::Expired;
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Span, SpanSet, Timestamp};
 
-/// A step that frees fewer bytes leaves them to ordinary compactions.
-const DENSE_BYTES: usize = 32 << 10;
+tunable! {
+    /// A step that frees fewer bytes leaves them to ordinary compactions.
+    const DENSE_BYTES: usize = 32 << 10, small = 512;
 
-/// No more deleted versions than this wait for their compaction, nor more of their bytes.
-const VERSIONS_MAX: usize = 1 << 18;
-const BYTES_MAX: usize = 256 << 20;
+    /// No more deleted versions than this wait for their compaction, nor more of their bytes.
+    const VERSIONS_MAX: usize = 1 << 18, small = 64;
+    const BYTES_MAX: usize = 256 << 20, small = 4 << 10;
+}
 
 /// Overwritten versions wait if their replica was compacted less than this time ago.
 const INTERVAL: Duration = Duration::from_secs(300);
@@ -31,8 +34,8 @@ pub(crate) struct Markers {
 impl Markers {
     /// Adds a step through a span of versions, unless a compaction would mostly rewrite rows that stay.
     pub(super) fn note(&mut self, span: Span, step: &Expired) {
-        let has_dead_rows = step.dead_bytes >= DENSE_BYTES;
-        if has_dead_rows || step.bytes >= DENSE_BYTES.max(step.kept_bytes / 2) {
+        let has_dead_rows = DENSE_BYTES.is_reached_by(step.dead_bytes);
+        if has_dead_rows || (step.bytes >= step.kept_bytes / 2 && DENSE_BYTES.is_reached_by(step.bytes)) {
             self.spans.insert(span);
             self.versions += step.versions.len();
             self.bytes += step.bytes;
@@ -42,7 +45,7 @@ impl Markers {
 
     /// True if they can't wait for the end of the pass.
     pub(super) fn are_many(&self) -> bool {
-        self.versions >= VERSIONS_MAX || self.bytes >= BYTES_MAX
+        VERSIONS_MAX.is_reached_by(self.versions) || BYTES_MAX.is_reached_by(self.bytes)
     }
 
     /// True if they should not wait for another pass. Queues can't, since each search for a job begins among dead rows.
@@ -80,7 +83,20 @@ mod tests {
         assert!(markers.are_due(now) && !markers.take(now).is_empty(), "one UPDATE of all rows");
         markers.note(Span::ALL, &step(1 << 20, 0, 0));
         assert!(!markers.are_due(now) && !markers.are_many() && markers.are_due(now + INTERVAL));
-        markers.note(Span::ALL, &step(DENSE_BYTES, DENSE_BYTES, 3 << 20));
+        markers.note(Span::ALL, &step(DENSE_BYTES.get(), DENSE_BYTES.get(), 3 << 20));
         assert!(markers.are_due(now));
+    }
+
+    #[test]
+    fn many_versions_or_bytes_do_not_wait_for_the_end_of_a_pass() {
+        let half = vec![Default::default(); VERSIONS_MAX.get() / 2];
+        for half in [step(BYTES_MAX.get() / 2, 0, 0), Expired { versions: half, ..step(1 << 20, 0, 0) }] {
+            let mut markers = Markers::default();
+            markers.note(Span::ALL, &half);
+            assert!(!markers.are_many());
+            markers.note(Span::ALL, &half);
+            assert!(markers.are_many());
+            assert!(!markers.take(Timestamp::ZERO).is_empty() && !markers.are_many());
+        }
     }
 }

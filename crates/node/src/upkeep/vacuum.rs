@@ -15,6 +15,7 @@ use meridian_keys::version;
 use meridian_mvcc::{Expired, Expiry, Pending};
 use meridian_shard::{ReadMode, ReadOp, Request};
 use meridian_storage::{Family, Holes, Room, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, Span, SpanSet, Timestamp};
 use tokio::sync::oneshot;
 
@@ -25,15 +26,17 @@ use crate::host::Host;
 use crate::replicas::cell::{Cell, Core, Phase};
 use crate::replicas::driver::RequestState;
 
-/// Rows and versions that one step looks at.
-const STEP_VERSIONS: usize = 4_096;
+tunable! {
+    /// Rows and versions that one step looks at.
+    const STEP_VERSIONS: usize = 4_096, small = 16;
+
+    /// Versions that are deleted in one write, which the applies of the node wait behind.
+    const BATCH_VERSIONS: usize = 256, small = 2;
+}
 
 /// The pause after a step that has found nothing. Only rows count for it, so that the vacuum keeps up with writers.
 const STEP_PAUSE: Duration = Duration::from_millis(5);
 const STEP_PAUSE_MIN: Duration = Duration::from_millis(1);
-
-/// Versions that are deleted in one write, which the applies of the node wait behind.
-const BATCH_VERSIONS: usize = 256;
 
 /// After a pass, a replica rests for this multiple of the pauses in it.
 const REST_FACTOR: u64 = 10;
@@ -248,13 +251,14 @@ impl Upkeep {
             if pass.markers.are_many() && self.disk.rooms().room() != Room::Full {
                 self.compact(cell, &pass.markers.take(self.clock.mono()));
             }
-            let pause = STEP_PAUSE.as_nanos() * expired.rows as u64 / STEP_VERSIONS as u64;
+            let pause = STEP_PAUSE.as_nanos() * expired.rows as u64 / STEP_VERSIONS.usual() as u64;
             pass.paused += pause;
             tokio::time::sleep(Duration::from_nanos(pause).max(STEP_PAUSE_MIN).into()).await;
             resume = expired.resume;
             if resume.is_none() {
                 return Ok(true);
             }
+            STEP_VERSIONS.note_crossing();
         }
     }
 
@@ -286,10 +290,10 @@ impl Upkeep {
             return Ok(Step::Gone);
         }
         let expired =
-            meridian_mvcc::expired_in(self.disk.reader(), span, resume, pass.expiry, STEP_VERSIONS)?;
+            meridian_mvcc::expired_in(self.disk.reader(), span, resume, pass.expiry, STEP_VERSIONS.get())?;
         // A node that has just started knows no gaps.
         expired.sample.iter().for_each(|row| self.disk.tombstones().add(row.as_bytes(), None));
-        for versions in expired.versions.chunks(BATCH_VERSIONS) {
+        for versions in expired.versions.chunks(BATCH_VERSIONS.piece_of(expired.versions.len())) {
             if !self.disk.delete_expired(era, versions)? {
                 return Ok(Step::Overtaken);
             }
