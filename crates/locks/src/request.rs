@@ -67,6 +67,11 @@ pub struct Need {
 }
 
 impl Need {
+    /// True if two transactions cannot have both.
+    pub(crate) fn conflicts(&self, other: &Need) -> bool {
+        self.mode.conflicts(other.mode) && overlaps(&self.target, &other.target)
+    }
+
     /// The key in whose queue this need waits. Needs of the other modes do not queue: they can be grantable while
     /// the front of the queue is not.
     pub(crate) fn queue(&self) -> Option<&Key> {

@@ -81,7 +81,8 @@ impl LockTable {
                 self.hold(txn, &need);
                 return Tried::Held;
             }
-            if (free || self.upgrades_alone(&txn, key, mode)) && self.preparing.is_empty() {
+            let may_take = if free { self.preparing.is_empty() } else { self.overtakes(&txn, key, mode) };
+            if may_take {
                 self.hold(txn, &need);
                 return Tried::Taken;
             }
@@ -113,6 +114,20 @@ impl LockTable {
             self.owners.entry(txn).or_default().points.push(key.clone());
         }
         if known.is_some_and(certifies) { Tried::Held } else { answer }
+    }
+
+    /// Takes a point lock for SKIP LOCKED. `false` only if another transaction holds or awaits a conflicting lock on
+    /// this key.
+    pub fn take_if_free(&mut self, txn: TxnId, key: &Key, mode: Mode) -> bool {
+        if self.try_point(txn, key, mode) != Tried::Refused {
+            return true;
+        }
+        let need = Need { target: Target::Point(key.clone()), mode };
+        let is_free = !self.is_blocked(&txn, &need) && !self.is_wanted_by_prepare(&need);
+        if is_free {
+            self.hold(txn, &need);
+        }
+        is_free
     }
 
     /// Takes the locks in `needs` in order, and keeps the granted ones while it waits for the rest. Effects on other
@@ -259,7 +274,7 @@ impl LockTable {
         }
     }
 
-    /// True when a lock that `txn` does not hold itself conflicts with the need: SKIP LOCKED leaves such a row out.
+    /// True if the need conflicts with another transaction's lock, or with an older waiter.
     pub fn is_blocked(&self, txn: &TxnId, need: &Need) -> bool {
         !matches!(self.obstacle(txn, need, Discipline::NoWait), Obstacle::None)
     }

@@ -64,7 +64,7 @@ impl Request {
 impl From<Work> for Request {
     fn from(work: Work) -> Request {
         match work {
-            Work::Read { txn, mode, wait, ops, .. } => {
+            Work::Read { txn, mode, wait, ops } => {
                 Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops }
             }
             Work::Stage { txn, chunk, lock, writes } => Request::Stage { txn, chunk, lock, writes },

@@ -109,8 +109,8 @@ pub struct Serve {
     pub overlay: Vec<(usize, Option<bytes::Bytes>)>,
     /// For locking reads: the greatest commit timestamp in `overlay`.
     pub newest: Timestamp,
-    /// The rows to leave out (SKIP LOCKED).
-    pub skip: Vec<Key>,
+    /// For SKIP LOCKED: the only rows to return.
+    pub picked: Option<Box<crate::Picked>>,
     /// Which versions are hidden; `None` where none is.
     pub marks: Option<Arc<meridian_mvcc::Marks>>,
     /// For reads of changes and versions: the only keys that can have changed, if known, by position in `ops`.
@@ -136,8 +136,8 @@ impl Serve {
         at: Timestamp,
         marks: Option<Arc<meridian_mvcc::Marks>>,
     ) -> Self {
-        let (overlay, skip, newest, changed) = (Vec::new(), Vec::new(), Timestamp::ZERO, Vec::new());
-        Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed, parts: Vec::new() }
+        let (overlay, picked, newest, changed) = (Vec::new(), None, Timestamp::ZERO, Vec::new());
+        Serve { id, ops, at, registration: None, overlay, newest, picked, marks, changed, parts: Vec::new() }
     }
 
     /// At most `parts` reads that can run side by side. [`Serve::join`] makes one answer of theirs.
@@ -152,7 +152,7 @@ impl Serve {
             overlay: within(&self.overlay, number * size, size),
             changed: within(&self.changed, number * size, size),
             parts: within(&self.parts, number * size, size),
-            skip: self.skip.clone(),
+            picked: self.picked.clone(),
             marks: self.marks.clone(),
             ..*self
         };

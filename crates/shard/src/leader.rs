@@ -80,7 +80,6 @@ pub(crate) enum Work {
         mode: crate::LockMode,
         wait: WaitPolicy,
         ops: Vec<ReadOp>,
-        skip: Vec<Key>,
     },
     Stage {
         txn: TxnRef,

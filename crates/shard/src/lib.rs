@@ -118,6 +118,7 @@ pub use planted::Planted;
 pub use reads::serve;
 pub use replica::Replica;
 pub use sift::Sifted;
+pub use skip_locked::Picked;
 pub use state::{
     StoredPosition, dataless_rows, initial_state, is_kept_by_witness, recover, replacement_state,
     stored_position,

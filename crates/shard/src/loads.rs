@@ -369,7 +369,7 @@ impl Replica {
         }
         let ops = vec![ReadOp::Get(key.clone())];
         let mode = crate::LockMode::Exclusive;
-        let read = Work::Read { txn, mode, wait: WaitPolicy::SKIP_LOCKED, ops, skip: Vec::new() };
+        let read = Work::Read { txn, mode, wait: WaitPolicy::SKIP_LOCKED, ops };
         Ok(self.load_in_the_way(&read, true, cx)?.is_none())
     }
 

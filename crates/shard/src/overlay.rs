@@ -120,10 +120,10 @@ impl Replica {
 
     /// Serves a read that holds its locks. Point reads take values from the overlay; a scan that overlaps it waits.
     pub(crate) fn read_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait, ops, skip } = work else { unreachable!("the caller matched") };
+        let Work::Read { txn, mode, wait, ops } = work else { unreachable!("the caller matched") };
         let leader = self.leader_mut();
         if leader.overlay.is_empty() {
-            return self.serve_locked(id, txn.id, ops, (Vec::new(), Timestamp::ZERO), skip, cx);
+            return self.serve_locked(id, txn.id, ops, (Vec::new(), Timestamp::ZERO), None, cx);
         }
         let scans = ops.iter().filter_map(ReadOp::span);
         let scans = scans.filter_map(|span| leader.overlay.keys_in(span).map(|(_, slot)| slot).max());
@@ -146,7 +146,7 @@ impl Replica {
         if self.config.has(Planted::ReadUnderOverlay) {
             values.clear();
         }
-        self.serve_locked(id, txn.id, ops, (values, newest), skip, cx);
+        self.serve_locked(id, txn.id, ops, (values, newest), None, cx);
     }
 
     /// The overlay's keys that a SKIP LOCKED read must skip.

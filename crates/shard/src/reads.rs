@@ -337,7 +337,7 @@ impl Replica {
         txn: TxnId,
         ops: Vec<ReadOp>,
         (overlay, newest): (Vec<(usize, Option<Bytes>)>, Timestamp),
-        skip: Vec<Key>,
+        picked: Option<crate::Picked>,
         cx: &mut Step<'_>,
     ) {
         // A lock that is granted this late is missing among those that were passed on.
@@ -356,7 +356,7 @@ impl Replica {
             registration,
             overlay,
             newest,
-            skip,
+            picked: picked.map(Box::new),
             marks: Some(marks),
             changed: Vec::new(),
             parts: Vec::new(),
@@ -466,7 +466,9 @@ fn serve_op(
     newest: &mut Timestamp,
 ) -> Result<ReadResult, StorageError> {
     match op {
-        ReadOp::Get(key) if serve.skip.contains(key) => Ok(ReadResult::Value(None)),
+        ReadOp::Get(key) if serve.picked.as_ref().is_some_and(|picked| !picked.locked.contains(key)) => {
+            Ok(ReadResult::Value(None))
+        }
         ReadOp::Get(key) => {
             let found = match rows {
                 Some(rows) => rows.look(key.as_bytes(), serve.at)?,
@@ -519,27 +521,29 @@ fn serve_op(
             Ok(ReadResult::Changes { page, rest })
         }
         ReadOp::Scan { span, reverse, limit_rows, limit_bytes } => {
+            let skipped = serve.picked.as_ref().map_or(0, |picked| picked.skipped.len());
             let options = ScanOptions {
                 span,
                 at: serve.at,
                 reverse: *reverse,
-                limit_rows: if *limit_rows == 0 { 0 } else { limit_rows + serve.skip.len() },
+                limit_rows: if *limit_rows == 0 { 0 } else { limit_rows + skipped },
                 limit_bytes: *limit_bytes,
                 marks: serve.marks.as_deref(),
             };
             let page = scanner.scan(&options)?;
             *newest = page.newest.max(*newest);
-            if serve.skip.is_empty() {
+            let Some(picked) = &serve.picked else {
                 return Ok(ReadResult::Rows { rows: page.rows, resume: page.resume });
-            }
-            let is_served = |key: &[u8]| !serve.skip.iter().any(|skipped| skipped.as_bytes() == key);
-            let mut rows: KeyValues = page.rows.iter().filter(|(key, _)| is_served(key)).collect();
-            let mut resume = page.resume;
-            if rows.len() > *limit_rows {
-                rows.truncate(*limit_rows);
-                let (last, _) = rows.last().expect("no page is asked for without rows");
-                resume = rest_after(span, &Key::copy_from(last), *reverse);
-            }
+            };
+            let locked = page.rows.iter().filter(|(key, _)| picked.locked.contains(*key));
+            let rows: KeyValues = locked.take(*limit_rows).collect();
+            // The search has ended with the last row of a full page, so the rows behind it may be free.
+            let resume = match (rows.last(), page.rows.last()) {
+                (Some((last, _)), Some((read, _))) if rows.len() == *limit_rows && last != read => {
+                    rest_after(span, &Key::copy_from(last), *reverse)
+                }
+                _ => page.resume,
+            };
             Ok(ReadResult::Rows { rows, resume })
         }
     }

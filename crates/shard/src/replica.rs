@@ -509,7 +509,7 @@ impl Replica {
         }
         match request {
             Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops } => {
-                self.start(id, Work::Read { txn, mode, wait, ops, skip: Vec::new() }, cx);
+                self.start(id, Work::Read { txn, mode, wait, ops }, cx);
             }
             Request::Read { mode, ops } => self.read(id, mode, ops, cx),
             Request::Stage { txn, chunk, lock, writes } => {

@@ -30,7 +30,7 @@ impl Serve {
     /// locking read of many single keys.
     pub fn sift(&self, memory: &dyn Reader) -> Option<(Sifted, Serve)> {
         let is_of_keys = self.ops.iter().all(|op| matches!(op, ReadOp::Get(_)));
-        if self.registration.is_none() || self.ops.len() < KEYS_MIN || !self.skip.is_empty() || !is_of_keys {
+        if self.registration.is_none() || self.ops.len() < KEYS_MIN || self.picked.is_some() || !is_of_keys {
             return None;
         }
         let mut rows = None;

@@ -1,9 +1,9 @@
 //! SKIP LOCKED: locks the rows of a page that are free, row by row, and leaves out the others. The rest of the span is
 //! not locked: such a statement asks for some rows, not for all.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_locks::{Need, Target, Tried};
 use meridian_mvcc::Marks;
 use meridian_types::{Key, Span, Timestamp};
 
@@ -20,18 +20,24 @@ struct Search {
     txn: TxnRef,
     mode: LockMode,
     marks: Arc<Marks>,
-    /// The rows to leave out.
-    skip: Vec<Key>,
+    rows: Picked,
+}
+
+/// The rows that a SKIP LOCKED read has examined. The driver reads later, and may find further rows, which are unlocked.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Picked {
+    pub(crate) locked: BTreeSet<Key>,
+    pub(crate) skipped: BTreeSet<Key>,
 }
 
 impl Replica {
     pub(crate) fn skip_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait: wait @ WaitPolicy::SkipLocked { most, since }, ops, .. } = work
-        else {
+        let Work::Read { txn, mode, wait: wait @ WaitPolicy::SkipLocked { most, since }, ops } = work else {
             unreachable!("the caller matched")
         };
         // Rows in the overlay count as locked.
-        let mut search = Search { txn, mode, marks: self.marks_for(&txn.id), skip: self.overlaid_keys(&ops) };
+        let rows = Picked { skipped: self.overlaid_keys(&ops).into_iter().collect(), ..Picked::default() };
+        let mut search = Search { txn, mode, marks: self.marks_for(&txn.id), rows };
         let mut narrowed = ops.clone();
         let locked = self.lock_free_rows(&mut search, &mut narrowed, (most, since), cx);
         self.note_locks(&txn.id, cx);
@@ -39,7 +45,7 @@ impl Replica {
             let request = Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops };
             return self.await_fetch(id, request, missed, cx);
         }
-        self.serve_locked(id, txn.id, narrowed, (Vec::new(), Timestamp::ZERO), search.skip, cx);
+        self.serve_locked(id, txn.id, narrowed, (Vec::new(), Timestamp::ZERO), Some(search.rows), cx);
     }
 
     /// Locks up to `most` of the single rows, if they have not changed after `since`, and a page of each scan.
@@ -53,11 +59,10 @@ impl Replica {
         let mut free = 0;
         for position in 0..ops.len() {
             match &mut ops[position] {
-                ReadOp::Get(key) if search.skip.contains(key) => {}
-                ReadOp::Get(key) if free == most => search.skip.push(key.clone()),
+                ReadOp::Get(key) if search.rows.skipped.contains(key) || free == most => {}
                 ReadOp::Get(key) => match self.lock_if_unchanged(search, key, since, cx) {
                     Ok(true) => free += 1,
-                    Ok(false) => search.skip.push(key.clone()),
+                    Ok(false) => {}
                     Err(_) => {
                         let row = |op: &ReadOp| match op {
                             ReadOp::Get(key) => Some(Wanted::Row(key.clone())),
@@ -108,13 +113,13 @@ impl Replica {
                 if *locked == *limit_rows {
                     break;
                 }
-                if search.skip.contains(&key) {
+                if search.rows.skipped.contains(&key) {
                     continue;
                 }
                 if self.lock_if_free(search, &key, cx)? {
                     *locked += 1;
                 } else {
-                    search.skip.push(key);
+                    search.rows.skipped.insert(key);
                 }
             }
             rest = page.resume;
@@ -131,7 +136,7 @@ impl Replica {
 
     fn lock_if_unchanged(
         &mut self,
-        search: &Search,
+        search: &mut Search,
         key: &Key,
         since: Timestamp,
         cx: &Step<'_>,
@@ -148,13 +153,15 @@ impl Replica {
         self.lock_if_free(search, key, cx)
     }
 
-    fn lock_if_free(&mut self, search: &Search, key: &Key, cx: &Step<'_>) -> Result<bool, Missed> {
+    fn lock_if_free(&mut self, search: &mut Search, key: &Key, cx: &Step<'_>) -> Result<bool, Missed> {
         let (txn, mode) = (search.txn, search.mode.into());
         if !self.is_unhidden(txn, key, cx)? || self.state.holder(&txn.id, &Span::point(key), mode).is_some() {
             return Ok(false);
         }
-        let locks = &mut self.leader_mut().locks;
-        let need = Need { target: Target::Point(key.clone()), mode };
-        Ok(!locks.is_blocked(&txn.id, &need) && locks.try_point(txn.id, key, mode) != Tried::Refused)
+        let is_taken = self.leader_mut().locks.take_if_free(txn.id, key, mode);
+        if is_taken {
+            search.rows.locked.insert(key.clone());
+        }
+        Ok(is_taken)
     }
 }

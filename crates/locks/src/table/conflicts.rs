@@ -5,7 +5,7 @@ use std::ops::Bound;
 use meridian_types::{Key, TxnId};
 use smallvec::SmallVec;
 
-use super::{LockTable, WaiterKey};
+use super::{LockTable, Waiter, WaiterKey};
 use crate::request::{Discipline, Mode, Need, Target, Ticket, overlaps};
 use crate::segments::Holders;
 
@@ -69,12 +69,28 @@ impl LockTable {
         need.mode >= Mode::NoKeyCertify && self.holds(txn, &need.target, Mode::NoKeyExclusive)
     }
 
-    /// True if the only holder of a key goes from `NoKeyExclusive` to `Exclusive`. It must pass the key's waiters,
-    /// because they wait for it.
-    pub(super) fn upgrades_alone(&self, txn: &TxnId, key: &Key, mode: Mode) -> bool {
-        mode == Mode::Exclusive
-            && self.holds(txn, &Target::Point(key.clone()), Mode::NoKeyExclusive)
-            && self.is_alone_in(txn, &meridian_types::Span::point(key))
+    /// True if a holder of `key` may strengthen its lock ahead of older waiters. They wait for it, so queuing behind them
+    /// would be a deadlock.
+    pub(super) fn overtakes(&self, txn: &TxnId, key: &Key, mode: Mode) -> bool {
+        let holders = || self.points.get(key).into_iter().chain(self.segments.at(key)).flatten();
+        let own = || holders().filter(|(holder, _)| holder == txn).map(|(_, held)| *held);
+        if own().next().is_none() || holders().any(|(holder, held)| holder != txn && held.conflicts(mode)) {
+            return false;
+        }
+        let need = Need { target: Target::Point(key.clone()), mode };
+        let deletes = mode == Mode::Exclusive && own().any(|held| held.includes(Mode::NoKeyExclusive));
+        // Under the other disciplines an older waiter wounds this holder, and needs no such rule.
+        let waits_for_it = |waiter: &Waiter| {
+            waiter.discipline == Discipline::Patient && own().any(|held| held.conflicts(waiter.need().mode))
+        };
+        let older = self.waiters.range(..(*txn, Ticket(0))).map(|(_, waiter)| waiter);
+        (deletes || older.filter(|waiter| waiter.need().conflicts(&need)).all(waits_for_it))
+            && !self.is_wanted_by_prepare(&need)
+    }
+
+    /// True if granting the need would make a [`Discipline::Prepare`] wait for an unpinned holder.
+    pub(super) fn is_wanted_by_prepare(&self, need: &Need) -> bool {
+        self.preparing.iter().any(|key| self.waiters[key].need().conflicts(need))
     }
 
     fn judge(&self, holders: &Holders, mode: Mode, verdict: &mut Verdict<'_>) {

@@ -85,3 +85,49 @@ fn nowait_waits_neither_for_an_undecided_transaction_nor_for_a_later_outcome() {
     shard.step(Input::Applied(first));
     assert_eq!(shard.answer(read), Err(ShardError::WouldBlock));
 }
+
+#[test]
+fn a_waiting_prepare_makes_no_other_row_look_locked() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("job", "free"), put("stock", "1")]).unwrap();
+    shard.prepare(blind(10), vec![put("stock", "2")]).unwrap();
+    let waiting = shard.ask(prepare_of(blind(11), vec![put("stock", "3")]));
+    assert!(!shard.answers.contains_key(&waiting));
+    for age in [5, 20] {
+        assert!(gets_row(&mut shard, age, "job", Timestamp::MAX));
+        assert!(!gets_row(&mut shard, age + 1, "stock", Timestamp::MAX));
+    }
+}
+
+#[test]
+fn a_holder_strengthens_its_lock_ahead_of_an_older_transaction_that_waits_for_it() {
+    for wait in [WaitPolicy::Patient, WaitPolicy::SKIP_LOCKED] {
+        let mut shard = Shard::new();
+        shard.commit(blind(1), vec![put("parent", "1")]).unwrap();
+        let mut read = |age, mode, wait| {
+            let mode = ReadMode::Locking { txn: blind(age), mode, wait };
+            shard.ask(Request::Read { mode, ops: get("parent") })
+        };
+        read(20, LockMode::KeyShare, WaitPolicy::Patient);
+        let older = read(10, LockMode::Exclusive, WaitPolicy::Patient);
+        let update = read(20, LockMode::NoKeyExclusive, wait);
+        assert_eq!(shard.locked(update).0, [ReadResult::Value(Some("1".into()))]);
+        assert!(!shard.answers.contains_key(&older));
+    }
+}
+
+#[test]
+fn a_scan_leaves_out_a_row_that_arrives_between_its_locks_and_its_read() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("a", "1"), put("c", "1")]).unwrap();
+    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Exclusive, wait: WaitPolicy::SKIP_LOCKED };
+    let ops = vec![ReadOp::Scan { span: Span::ALL, reverse: false, limit_rows: 9, limit_bytes: 99 }];
+    let (input, now) =
+        (Input::Request { id: RequestId(99), request: Request::Read { mode, ops } }, shard.now());
+    let mut out = Outputs::default();
+    shard.replica.step(input, now, &shard.engine, &mut out);
+    shard.commit(blind(30), vec![put("b", "1")]).unwrap();
+    let Ok(Response::Read { results, .. }) = serve(&shard.engine, &out.serve[0]) else { panic!("not read") };
+    let [ReadResult::Rows { rows, resume: None }] = &results[..] else { panic!("{results:?}") };
+    assert_eq!(rows.iter().map(|(key, _)| key).collect::<Vec<_>>(), [b"a", b"c"]);
+}
