@@ -1,7 +1,7 @@
 //! Transactions at a shard leader: registration, locking, single-shard commit, rollback and expiry.
 
 use meridian_locks::{Acquired, Discipline, Event, Mode, Need, Target, Ticket, Tried};
-use meridian_types::{Duration, Span, Timestamp, TxnId, limits};
+use meridian_types::{Duration, Key, Span, Timestamp, TxnId, limits};
 
 use crate::command::{Command, StagedChunk};
 use crate::fetch::Missed;
@@ -299,7 +299,7 @@ impl Replica {
         }
     }
 
-    fn point_need(&mut self, txn: TxnId, key: &meridian_types::Key, mode: Mode, needs: &mut Needs) {
+    fn point_need(&mut self, txn: TxnId, key: &Key, mode: Mode, needs: &mut Needs) {
         match self.leader_mut().locks.try_point(txn, key, mode) {
             Tried::Held => {}
             Tried::Taken => needs.takes = true,
@@ -463,7 +463,8 @@ impl Replica {
     pub(crate) fn on_lock_events(&mut self, events: Vec<Event>, cx: &mut Step<'_>) {
         for event in &events {
             if let Event::Wounded { txn, by, key, tickets } = event {
-                let reason = AbortReason::Wounded { by: *by, key: Some(key.clone()) };
+                // The leader remembers wounds, and the key would keep a whole request alive.
+                let reason = AbortReason::Wounded { by: *by, key: Some(Key::copy_from(key.as_bytes())) };
                 for ticket in tickets {
                     self.leader_mut().lock_waits.remove(ticket);
                     cx.abort(RequestId(ticket.0), reason.clone());

@@ -25,6 +25,8 @@ use crate::{ReadOp, ReadSet, Write};
 /// Most keys tracked. Beyond that, the older half is dropped.
 const KEYS_MAX: usize = 16_384;
 const RESTING_KEYS_MAX: usize = 256;
+/// The same for the bytes of these keys.
+const KEY_BYTES_MAX: usize = 2 << 20;
 
 /// Most spans tracked, and the number of neighbouring keys that make one.
 const SPANS_MAX: usize = 512;
@@ -44,7 +46,9 @@ pub(crate) enum Proof {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Recent {
+    /// The keys are copies, because a key of a request keeps all its values alive.
     by_key: BTreeMap<Key, Timestamp>,
+    key_bytes: usize,
     since: Timestamp,
     /// Each with its greatest timestamp, in the order in which they were made.
     spans: VecDeque<(Span, Timestamp)>,
@@ -60,28 +64,29 @@ fn summary(keys: &[(&Key, &Timestamp)]) -> (Span, Timestamp) {
 impl Recent {
     /// An empty history that covers the commits above `since`.
     pub(crate) fn new(since: Timestamp) -> Self {
-        Recent { by_key: BTreeMap::new(), since, spans: VecDeque::new(), spans_since: since }
+        Recent { by_key: BTreeMap::new(), key_bytes: 0, since, spans: VecDeque::new(), spans_since: since }
     }
 
     /// Records writes that commit at `at`.
     pub(crate) fn wrote(&mut self, writes: &[Write], at: Timestamp) {
-        self.record(writes.iter().map(|write| (write.key.clone(), at)));
+        self.record(writes.iter().map(|write| (&write.key, at)));
     }
 
-    /// Records versions of another site. The keys are copied, because each would keep a whole page alive.
+    /// Records versions of another site.
     pub(crate) fn ingested(&mut self, versions: &[KeyVersion]) {
         let since = self.spans_since;
-        self.record(
-            versions.iter().filter(|v| v.at > since).map(|v| (Key::copy_from(v.key.as_bytes()), v.at)),
-        );
+        self.record(versions.iter().filter(|v| v.at > since).map(|v| (&v.key, v.at)));
     }
 
-    pub(crate) fn record(&mut self, written: impl Iterator<Item = (Key, Timestamp)>) {
+    pub(crate) fn record<'k>(&mut self, written: impl Iterator<Item = (&'k Key, Timestamp)>) {
         for (key, at) in written {
-            let newest = self.by_key.entry(key).or_default();
+            let newest = self.by_key.entry(Key::copy_from(key.as_bytes())).or_insert_with(|| {
+                self.key_bytes += key.as_bytes().len();
+                at
+            });
             *newest = at.max(*newest);
         }
-        if self.by_key.len() > KEYS_MAX {
+        while self.by_key.len() > KEYS_MAX || self.key_bytes > KEY_BYTES_MAX {
             self.forget_half();
         }
     }
@@ -111,15 +116,14 @@ impl Recent {
         }
         self.since = self.since.max(at);
         self.by_key.retain(|_, newest| *newest > at);
+        self.key_bytes = self.by_key.keys().map(|key| key.as_bytes().len()).sum();
     }
 
-    /// Frees most of the memory, for a shard that rests. A node has thousands of those, and each key of
-    /// [`Recent::wrote`] keeps its request alive.
+    /// Frees most of the memory, for a shard that rests. A node has thousands of those.
     pub(crate) fn shrink(&mut self) {
         while self.by_key.len() > RESTING_KEYS_MAX {
             self.forget_half();
         }
-        self.by_key = self.by_key.iter().map(|(key, at)| (Key::copy_from(key.as_bytes()), *at)).collect();
     }
 
     fn forget_half(&mut self) {
@@ -321,14 +325,24 @@ mod tests {
     }
 
     #[test]
+    fn long_keys_are_bounded_by_their_bytes() {
+        let mut recent = Recent::new(Timestamp::ZERO);
+        for n in 1..=250_u8 {
+            recent.wrote(&[Write { key: Key::new(vec![n; 16 << 10]), value: None }], ts(n.into()));
+            assert!(recent.by_key.len() * (16 << 10) <= KEY_BYTES_MAX);
+        }
+        assert_eq!(recent.changed(&Span::ALL, ts(248)).map(|keys| keys.len()), Some(2));
+    }
+
+    #[test]
     fn lasting_keys_do_not_keep_their_message_alive() {
         let message: bytes::Bytes = (0..1_000_u16).flat_map(u16::to_be_bytes).collect();
         let write = |n: usize| [Write { key: Key::new(message.slice(2 * n..2 * n + 2)), value: None }];
         let mut recent = Recent::new(Timestamp::ZERO);
         (0..1_000).for_each(|n| recent.wrote(&write(n), Timestamp::from_nanos(1 + n as u64)));
-        recent.shrink();
         let first = crate::marks::span_of(&write(0));
         assert!(message.is_unique());
+        recent.shrink();
         assert!((1..=RESTING_KEYS_MAX).contains(&recent.by_key.len()));
         assert_eq!(recent.is_unwritten(&first, Timestamp::ZERO, &mut 1_000), None);
     }

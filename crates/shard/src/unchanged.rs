@@ -78,8 +78,8 @@ impl Watch {
     pub(crate) fn wrote<'k>(&mut self, versions: impl Iterator<Item = (&'k Key, Timestamp)>) {
         let Some(listed) = &mut self.listed else { return };
         for (key, at) in versions {
+            listed.recent.record(std::iter::once((key, at)));
             let key = Key::copy_from(key.as_bytes());
-            listed.recent.record(std::iter::once((key.clone(), at)));
             let greatest = listed.tail.back().map_or(at, |last| last.greatest.max(at));
             if listed.tail.len() == TAIL_MAX
                 && let Some(oldest) = listed.tail.pop_front()
