@@ -14,7 +14,7 @@
 //! Invariants: the versions of a mark that is not settled lie above the horizon, since what hides below it would let the vacuum
 //! delete the version that reads still want; a mark lies within its shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -107,12 +107,12 @@ pub(crate) struct MarkBugs {
 #[derive(Debug, Default)]
 pub(crate) struct MarkTable {
     all: BTreeMap<Timestamp, Mark>,
-    /// How many are not shown.
-    hidden: usize,
+    by_txn: BTreeMap<TxnId, BTreeSet<Timestamp>>,
     /// Entries that erase versions and are not in the data engine yet: its readers may still meet versions whose mark is gone here.
     pub(crate) erasing: usize,
     /// Those whose versions are locks.
-    locking: Vec<Timestamp>,
+    locking: BTreeSet<Timestamp>,
+    dropped: BTreeSet<Timestamp>,
     pub(crate) greatest_shown: Timestamp,
     /// What readers get.
     view: Arc<Marks>,
@@ -126,14 +126,50 @@ impl MarkTable {
         table
     }
 
-    /// Brings what is derived up to date.
+    /// Rebuilds the indexes and the view from `all`.
     fn refresh(&mut self, horizon: Timestamp) {
-        let shown = |mark: &Mark| if let Fate::Shown(s) = mark.fate { Some(s) } else { None };
-        self.hidden = self.all.values().filter(|mark| shown(mark).is_none()).count();
-        self.locking = self.all.iter().filter(|(_, mark)| mark.fate.locks()).map(|(at, _)| *at).collect();
-        self.greatest_shown = self.all.values().filter_map(shown).max().unwrap_or_default();
-        let view = self.all.iter().map(|(at, mark)| (*at, shown(mark))).collect();
-        self.view = Arc::new(Marks { shown: view, settled: horizon });
+        let all = std::mem::take(&mut self.all);
+        let view = Arc::new(Marks { shown: BTreeMap::new(), settled: horizon });
+        *self = MarkTable { erasing: self.erasing, bugs: self.bugs, view, ..MarkTable::default() };
+        all.into_iter().for_each(|(at, mark)| self.insert(at, mark));
+    }
+
+    /// Adds a mark, or replaces one that is not shown. A load may have thousands, so this visits no others.
+    fn insert(&mut self, at: Timestamp, mark: Mark) {
+        self.locking.remove(&at);
+        let mut shown = None;
+        match mark.fate {
+            Fate::Open | Fate::Withdrawn => self.locking.extend([at]),
+            Fate::Dropped => self.dropped.extend([at]),
+            Fate::Shown(s) => (shown, self.greatest_shown) = (Some(s), self.greatest_shown.max(s)),
+        }
+        if self.view.shown.get(&at) != Some(&shown) {
+            Arc::make_mut(&mut self.view).shown.insert(at, shown);
+        }
+        self.by_txn.entry(mark.txn).or_default().insert(at);
+        self.all.insert(at, mark);
+    }
+
+    /// Removes a dropped mark.
+    fn remove(&mut self, at: Timestamp) {
+        assert!(self.dropped.remove(&at), "the mark {at} goes before it is dropped");
+        let txn = self.all.remove(&at).expect("a dropped mark is listed").txn;
+        Arc::make_mut(&mut self.view).shown.remove(&at);
+        let own = self.by_txn.get_mut(&txn).expect("each mark is indexed");
+        own.remove(&at);
+        if own.is_empty() {
+            self.by_txn.remove(&txn);
+        }
+    }
+
+    /// The marks of one transaction.
+    pub(crate) fn of<'a>(&'a self, txn: &TxnId) -> impl Iterator<Item = (Timestamp, &'a Mark)> + use<'a> {
+        self.by_txn.get(txn).into_iter().flatten().map(|at| (*at, &self.all[at]))
+    }
+
+    /// The transactions that have marks.
+    pub(crate) fn txns(&self) -> impl Iterator<Item = &TxnId> {
+        self.by_txn.keys()
     }
 
     /// What a read at `at` has to know; `None` where it sees the versions of all marks.
@@ -148,13 +184,9 @@ impl MarkTable {
     /// What a transaction has to know that reads the newest versions. That includes those that are hidden only after the read was
     /// let go, by a load that had the lock before and was wounded: nothing but the view tells them from others.
     pub(crate) fn for_txn(&self, txn: &TxnId) -> Arc<Marks> {
-        let own = self.locking.iter().filter(|at| {
-            let mark = &self.all[*at];
-            mark.txn == *txn && mark.fate == Fate::Open
-        });
         let mut view = self.all();
-        for at in own {
-            Arc::make_mut(&mut view).shown.insert(*at, Some(Timestamp::ZERO));
+        for (at, _) in self.of(txn).filter(|(_, mark)| mark.fate == Fate::Open) {
+            Arc::make_mut(&mut view).shown.insert(at, Some(Timestamp::ZERO));
         }
         view
     }
@@ -168,7 +200,7 @@ impl MarkTable {
 
     /// True when nothing is undecided, and nothing waits to be erased.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.hidden == 0 && self.erasing == 0
+        self.locking.is_empty() && self.dropped.is_empty() && self.erasing == 0
     }
 
     pub(crate) fn get(&self, mark: Timestamp) -> Option<&Mark> {
@@ -187,20 +219,17 @@ impl MarkTable {
 
     /// True for a transaction with hidden versions here.
     pub(crate) fn is_of(&self, txn: &TxnId) -> bool {
-        self.locking().any(|mark| mark.txn == *txn)
+        self.of(txn).any(|(_, mark)| mark.fate.locks())
     }
 
     /// Where a transaction has hidden versions.
     pub(crate) fn spans_of(&self, txn: &TxnId) -> Vec<Span> {
-        self.locking().filter(|mark| mark.txn == *txn).map(|mark| mark.span.clone()).collect()
+        self.of(txn).filter(|(_, mark)| mark.fate.locks()).map(|(_, mark)| mark.span.clone()).collect()
     }
 
     /// The first mark whose versions are to be erased.
     pub(crate) fn dropped(&self) -> Option<(Timestamp, &Mark)> {
-        if self.hidden == self.locking.len() {
-            return None;
-        }
-        self.all.iter().find(|(_, mark)| mark.fate == Fate::Dropped).map(|(at, mark)| (*at, mark))
+        self.dropped.first().map(|at| (*at, &self.all[at]))
     }
 
     /// Why nothing may be filled in at `at` in a span: a load has, or may have, written versions below that are seen only from above
@@ -293,13 +322,9 @@ impl State {
         }
         let span = known.map_or_else(|| span.clone(), |known| known.span.hull(&span));
         assert!(known.is_some() || mark > self.gc_horizon, "versions are hidden below the horizon");
-        let is_new = known.is_none();
         let known = Mark { txn, layer, span, fate: Fate::Open };
         put(self.group, mark, &known, batch);
-        self.marks.all.insert(mark, known);
-        if is_new {
-            self.marks.refresh(self.gc_horizon);
-        }
+        self.marks.insert(mark, known);
         Effect::Hidden
     }
 
@@ -318,46 +343,43 @@ impl State {
         Effect::Hidden
     }
 
-    fn change_marks(&mut self, batch: &mut WriteBatch, new: impl Fn(Timestamp, &Mark) -> Option<Fate>) {
-        let mut any = false;
-        for (at, mark) in &mut self.marks.all {
-            let Some(fate) = new(*at, mark) else { continue };
-            mark.fate = fate;
-            any = true;
-            put(self.group, *at, mark, batch);
-        }
-        if any {
-            self.marks.refresh(self.gc_horizon);
+    /// Gives new fates to those marks of a transaction whose versions are locks.
+    fn change_marks(
+        &mut self,
+        txn: &TxnId,
+        batch: &mut WriteBatch,
+        new: impl Fn(Timestamp, &Mark) -> Option<Fate>,
+    ) {
+        let locking = self.marks.of(txn).filter(|(_, mark)| mark.fate.locks());
+        let changed =
+            locking.filter_map(|(at, mark)| Some((at, Mark { fate: new(at, mark)?, ..mark.clone() })));
+        for (at, mark) in changed.collect::<Vec<_>>() {
+            put(self.group, at, &mark, batch);
+            self.marks.insert(at, mark);
         }
     }
 
     /// A transaction has committed at `s`.
     pub(crate) fn show_hidden(&mut self, txn: &TxnId, s: Timestamp, batch: &mut WriteBatch) {
-        if !self.marks.is_of(txn) {
-            return;
-        }
         let early = self.marks.bugs.shows_early;
-        self.change_marks(batch, |at, mark| match mark.fate {
-            Fate::Open if mark.txn == *txn => Some(Fate::Shown(if early { at } else { s })),
-            Fate::Withdrawn if mark.txn == *txn => Some(Fate::Dropped),
-            _ => None,
+        self.change_marks(txn, batch, |at, mark| {
+            Some(if mark.fate == Fate::Open {
+                Fate::Shown(if early { at } else { s })
+            } else {
+                Fate::Dropped
+            })
         });
     }
 
     /// A transaction has ended without effect.
     pub(crate) fn drop_hidden(&mut self, txn: &TxnId, batch: &mut WriteBatch) {
-        if self.marks.is_of(txn) {
-            self.change_marks(batch, |_, mark| {
-                (mark.txn == *txn && mark.fate.locks()).then_some(Fate::Dropped)
-            });
-        }
+        self.change_marks(txn, batch, |_, _| Some(Fate::Dropped));
     }
 
     /// A transaction has undone some layers.
     pub(crate) fn withdraw_hidden(&mut self, txn: &TxnId, layers: &Range<u32>, batch: &mut WriteBatch) {
-        self.change_marks(batch, |_, mark| {
-            (mark.txn == *txn && layers.contains(&mark.layer) && mark.fate == Fate::Open)
-                .then_some(Fate::Withdrawn)
+        self.change_marks(txn, batch, |_, mark| {
+            (layers.contains(&mark.layer) && mark.fate == Fate::Open).then_some(Fate::Withdrawn)
         });
     }
 
@@ -380,9 +402,8 @@ impl State {
                 put(self.group, mark, known, batch);
             }
             None => {
-                self.marks.all.remove(&mark);
+                self.marks.remove(mark);
                 batch.delete(Family::State, local::load_mark(self.group, mark));
-                self.marks.refresh(self.gc_horizon);
             }
         }
     }
