@@ -418,7 +418,8 @@ impl Core {
         wait_limits: &WaitLimits,
     ) -> Result<Registration, Failure> {
         let lock = members::span_of(&writes);
-        let make = || Request::Stage { txn: part.txn(id), chunk, lock: lock.clone(), writes: writes.clone() };
+        let (txn, by_keys) = (part.txn(id), self.is_open(Gate::Replication6));
+        let make = || Request::Stage { txn, chunk, lock: lock.clone(), writes: writes.clone(), by_keys };
         match self.ask(&part.shard, &mut Tries::with(wait_limits), Resend::Always, &make).await? {
             Response::Staged { registration }
                 if part.registration.is_none_or(|known| known == registration) =>

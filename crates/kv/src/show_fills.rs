@@ -73,7 +73,8 @@ impl Core {
         // With the span's member, so that the locks of a family's other tables are not in the way.
         let lock = span.between(key.clone(), Some(key.next()));
         let txn = TxnRef { id, registration: None };
-        let stage = || Request::Stage { txn, chunk: 0, lock: lock.clone(), writes: Vec::new() };
+        let stage =
+            || Request::Stage { txn, chunk: 0, lock: lock.clone(), writes: Vec::new(), by_keys: false };
         let txn = match self.ask(shard, &mut Tries::new(), Resend::Always, &stage).await? {
             Response::Staged { registration } => TxnRef { id, registration: Some(registration) },
             other => return Err(Failure::GaveUp(unexpected("Stage", &other))),

@@ -11,7 +11,7 @@ use crate::leader::Work;
 use crate::planted::Planted;
 use crate::recent::Proof;
 use crate::replica::{Replica, Step};
-use crate::{AbortReason, Expectation, ReadSet, RequestId, ShardError, TxnRef};
+use crate::{AbortReason, Expectation, LockMode, ReadSet, RequestId, ShardError, TxnRef};
 
 /// Why a request cannot go on.
 enum Obstacle {
@@ -106,8 +106,9 @@ impl Replica {
                 let rest = reads.expected[position..].iter();
                 Obstacle::Missed(Missed(rest.map(|expected| Wanted::Row(expected.key.clone())).collect()))
             };
-            let mode = if *exists { Mode::KeyShare } else { Mode::Exclusive };
-            if !self.is_unhidden(txn, key, cx).map_err(|_| missed())?
+            let asked = if *exists { LockMode::KeyShare } else { LockMode::Exclusive };
+            let mode = Mode::from(asked);
+            if !self.is_unhidden(txn, key, asked, cx).map_err(|_| missed())?
                 || self.state.holder(&txn.id, &Span::point(key), mode).is_some()
             {
                 return Err(Obstacle::Changed);

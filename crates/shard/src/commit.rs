@@ -6,6 +6,7 @@ use meridian_types::{Duration, Key, Span, Timestamp, TxnId, limits};
 use crate::command::{Command, StagedChunk};
 use crate::fetch::Missed;
 use crate::leader::{Await, InFlight, Phase, Work};
+use crate::loads::keeps_key;
 use crate::marks::span_of;
 use crate::overlay::RELEASED_WRITES_MAX;
 use crate::planted::Planted;
@@ -76,6 +77,7 @@ impl Replica {
         if let Some(owner) = self.state.hold_in_the_way(&work) {
             return self.meet_hold(owner, id, work, cx);
         }
+        let Some(work) = self.look_before_locking(id, work, deadline, cx) else { return };
         let (Needs { lacking: needs, takes }, discipline) = match self.needs(&work) {
             Some(needs) => needs,
             None => return self.skip_locked(id, work, cx),
@@ -252,8 +254,11 @@ impl Replica {
                 }
                 discipline
             }
-            Work::Stage { lock, .. } => {
-                needs.lacking.push(Need { target: Target::Span(lock.clone()), mode: Mode::Certify });
+            Work::Stage { lock, writes, by_keys, .. } => {
+                match crate::stage::spans_to_lock(&self.leader_mut().locks, &txn, lock, writes, *by_keys) {
+                    Some(spans) => needs.lacking = spans,
+                    None => self.write_needs(txn, writes, &mut needs),
+                }
                 Discipline::WoundWait
             }
             // No table lock is needed: once proposed, the chunk itself locks its keys.
@@ -265,7 +270,20 @@ impl Replica {
                 needs.takes = true;
                 Discipline::WoundWait
             }
-            Work::Commit { writes, .. } | Work::Hide { writes, .. } => {
+            Work::Hide { writes, .. } => {
+                for write in writes {
+                    // The lock table lists a released key for a while, which must not keep its chunk alive.
+                    let write =
+                        Write { key: Key::copy_from(write.key.as_bytes()), value: write.value.clone() };
+                    if keeps_key(&self.leader_mut().locks, &txn, &write) {
+                        self.point_need(txn, &write.key, Mode::NoKeyCertify, &mut needs);
+                    } else {
+                        self.write_needs(txn, &[write], &mut needs);
+                    }
+                }
+                Discipline::WoundWait
+            }
+            Work::Commit { writes, .. } => {
                 self.write_needs(txn, writes, &mut needs);
                 Discipline::WoundWait
             }
@@ -318,17 +336,12 @@ impl Replica {
         if !matches!(work, Work::Read { .. }) && (!self.can_propose() || self.leader_mut().is_draining()) {
             return self.defer(id, work, deadline, cx);
         }
-        match self.load_in_the_way(&work, cx.may_fetch(id), cx) {
-            Ok(Some(load)) if self.has_file_under_way(&load) => return self.defer(id, work, deadline, cx),
-            Ok(Some(load)) => return self.meet_load(load, id, work, deadline, cx),
-            Ok(None) => {}
-            Err(missed) => return self.await_fetch(id, work.into(), missed, cx),
-        }
+        let Some(work) = self.look_after_locking(id, work, deadline, cx) else { return };
         match work {
             Work::Read { .. } => self.read_locked(id, work, cx),
             Work::Hide { .. } => self.hide(id, work, deadline, cx),
             Work::File { .. } => self.hide_file(id, work, deadline, cx),
-            Work::Stage { txn, chunk, lock, writes } => {
+            Work::Stage { txn, chunk, lock, writes, .. } => {
                 let staged = StagedChunk { lock: lock.clone(), writes };
                 let flight = InFlight { spans: vec![lock], ..InFlight::default() };
                 self.propose(Command::Stage { txn: txn.id, chunk, staged }, flight, cx);
@@ -449,8 +462,14 @@ impl Replica {
         let txn = work.txn();
         let leader = self.leader_mut();
         // A duplicate of the request may have been proposed, and then decides the outcome.
-        let active = leader.txns.get(&txn.id).is_some_and(|t| t.phase == Phase::Active);
-        if active && leader.is_registered(&txn) {
+        let state = leader.txns.get(&txn.id).filter(|t| t.phase == Phase::Active);
+        // A load cannot be repeated, so its gateway asks again. Only a prepared part elsewhere forbids a long wait.
+        let may_end = match work {
+            Work::Read { .. } | Work::Hide { .. } | Work::File { .. } => false,
+            Work::Stage { .. } | Work::Commit { .. } => state.is_some_and(|t| t.load.is_none()),
+            Work::Prepare { .. } | Work::Decide { .. } => state.is_some(),
+        };
+        if may_end && leader.is_registered(&txn) {
             self.drop_txn(txn.id, cx);
             cx.abort(id, AbortReason::NoTimestamp);
         } else {
@@ -524,6 +543,7 @@ impl Replica {
             leader.patience.note_lifetime(cx.now.mono.since(state.begun));
         }
         leader.wounds.note(txn, &reason);
+        leader.fences.retain(|(_, owner)| *owner != txn);
         for (load, id, work) in leader.behind_loads.extract_if(.., |(l, _, w)| *l == txn || w.txn().id == txn)
         {
             if load == txn {

@@ -8,7 +8,7 @@
 
 use meridian_types::{Key, TxnId};
 
-use crate::fetch::{FetchId, Fetched, Missed};
+use crate::fetch::{FetchId, Fetched, Missed, Values};
 use crate::leader::{Leader, Work};
 use crate::load_files::FileStep;
 use crate::replica::{Replica, Step};
@@ -67,7 +67,9 @@ impl From<Work> for Request {
             Work::Read { txn, mode, wait, ops } => {
                 Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops }
             }
-            Work::Stage { txn, chunk, lock, writes } => Request::Stage { txn, chunk, lock, writes },
+            Work::Stage { txn, chunk, lock, writes, by_keys } => {
+                Request::Stage { txn, chunk, lock, writes, by_keys }
+            }
             Work::Hide { txn, chunk, layer, writes, into_void } => {
                 Request::Hide { txn, chunk, layer, writes, into_void }
             }
@@ -157,8 +159,14 @@ impl Replica {
         match deferred.find(|deferred| deferred.fetch == Some(fetched.id)) {
             Some(deferred) => {
                 deferred.fetch = None;
-                let id = deferred.id;
+                let (id, txn) = (deferred.id, deferred.request.transaction());
                 match fetched.values {
+                    Ok(Values::Survey(survey)) => {
+                        if let Some(state) = txn.and_then(|txn| self.leader_mut().txns.get_mut(&txn)) {
+                            state.survey = Some(survey);
+                        }
+                        self.resume_deferred(cx);
+                    }
                     Ok(_) => self.resume_deferred(cx),
                     Err(error) => {
                         cx.reply(id, Err(error));

@@ -18,6 +18,7 @@ use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{GroupId, Key, Slot, Span, Timestamp, TxnId, limits};
 
 use crate::absorb::Neighbour;
+use crate::hidden_locks::Survey;
 use crate::replica::Step;
 use crate::standby::RewindPage;
 use crate::{ShardError, outcomes};
@@ -49,6 +50,7 @@ pub(crate) enum Wanted {
         limit: usize,
         dropped: Option<Timestamp>,
     },
+    Survey(Box<Survey>),
     /// The first directories in which a member has versions.
     Directories {
         span: Span,
@@ -85,6 +87,7 @@ pub(crate) enum Values {
     #[default]
     None,
     Hidden(Hidden),
+    Survey(Box<Survey>),
     Directories(Directories),
     Erasure(Erasure),
     HasFiles(bool),
@@ -121,6 +124,7 @@ impl Wanted {
             Wanted::Hidden { ref span, limit, .. } => {
                 Values::Hidden(meridian_mvcc::hidden_in(reader, span, limit)?)
             }
+            Wanted::Survey(ref survey) => Values::Survey(Box::new(survey.read(reader)?)),
             Wanted::Directories { ref span, limit } => {
                 Values::Directories(meridian_mvcc::directories_in(reader, span, limit)?)
             }

@@ -190,8 +190,11 @@ impl State {
                 ReadOp::Get(key) => meets(&Span::point(key), (*mode).into()),
                 _ => meets(op.span()?, (*mode).into()),
             }),
-            Work::Stage { lock: keys, .. } | Work::File { keys, .. } => meets(keys, Mode::Certify),
-            Work::Hide { writes, .. }
+            Work::Stage { lock: keys, by_keys: false, .. } | Work::File { keys, .. } => {
+                meets(keys, Mode::Certify)
+            }
+            Work::Stage { writes, .. }
+            | Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }
             | Work::Decide { writes, .. } => writes.iter().find_map(|write| {

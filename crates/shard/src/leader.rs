@@ -70,6 +70,8 @@ pub(crate) struct Txn {
     pub(crate) is_concluded: bool,
     /// Its hidden writes at this shard.
     pub(crate) load: Option<Load>,
+    /// Its last search of long spans for the hidden versions of others.
+    pub(crate) survey: Option<Box<crate::hidden_locks::Survey>>,
 }
 
 /// A request that works on locks and may have to wait for them.
@@ -86,6 +88,7 @@ pub(crate) enum Work {
         chunk: u32,
         lock: Span,
         writes: Vec<Write>,
+        by_keys: bool,
     },
     Hide {
         txn: TxnRef,
@@ -341,6 +344,8 @@ pub(crate) struct Leader {
     pub(crate) fills: BTreeMap<Slot, RequestId>,
     /// Chunks of loads in flight.
     pub(crate) hiding: BTreeMap<Slot, Hiding>,
+    /// The staged spans of prepared transactions that this leader could not lock again; see `stage.rs`.
+    pub(crate) fences: Vec<(Span, TxnId)>,
     /// Work that is blocked by hidden versions or by a hold, with the transaction that owns them.
     pub(crate) behind_loads: Vec<(TxnId, RequestId, Work)>,
     /// The entry in flight that erases versions of a load.
@@ -393,6 +398,7 @@ impl Leader {
             changing: None,
             fills: BTreeMap::new(),
             hiding: BTreeMap::new(),
+            fences: Vec::new(),
             behind_loads: Vec::new(),
             erasing: None,
             next_scan: Timestamp::ZERO,
@@ -455,6 +461,7 @@ impl Leader {
             prepared_in: Slot::ZERO,
             is_concluded: false,
             load: None,
+            survey: None,
         };
         let previous = self.txns.insert(txn, fresh);
         assert!(previous.is_none(), "transaction {txn} is registered twice");

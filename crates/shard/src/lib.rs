@@ -16,6 +16,8 @@
 //! | `replica.rs` | dispatch, Paxos plumbing, role changes |
 //! | `leader.rs` | the leader's volatile state |
 //! | `commit.rs` | registration, locks, one-shard commit, rollback |
+//! | `stage.rs`, `loads.rs`, `marks.rs` | writes that come ahead of their commit |
+//! | `hidden_locks.rs` | the locks of loads, which the lock table does not list |
 //! | `overlay.rs` | locks released at proposal, and reads of proposed writes |
 //! | `participant.rs`, `coordinator.rs` | the two sides of two-phase commit |
 //! | `checks.rs`, `conclude.rs` | checks that come with a commit; outcomes that cost no round |
@@ -67,7 +69,9 @@ mod fetch;
 mod fill;
 mod garbage;
 mod hand_over;
+mod hidden_locks;
 mod holds;
+mod indexes;
 mod leader;
 mod load_files;
 mod loads;
@@ -93,6 +97,7 @@ pub mod shift;
 mod sift;
 mod skip_locked;
 mod split;
+mod stage;
 mod standby;
 mod state;
 mod status;

@@ -18,7 +18,7 @@ use meridian_types::{Span, Timestamp, TxnId};
 use crate::command::Command;
 use crate::fetch::Missed;
 use crate::leader::Work;
-use crate::loads::Keys;
+use crate::loads::{Keys, Piece};
 use crate::marks::{Fate, Mark};
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
@@ -63,7 +63,7 @@ impl Replica {
                 (Keys::InFile(keys.clone()), Command::HideFile { mark, keys, file })
             }
         };
-        self.propose_chunk(id, (txn.id, chunk), hidden, command, cx);
+        self.propose_chunk(id, (txn.id, chunk), vec![Piece { keys: hidden, keeps_keys: false, command }], cx);
     }
 
     fn is_free_for_file(&mut self, txn: &TxnId, keys: &Span, cx: &Step<'_>) -> Result<bool, Missed> {

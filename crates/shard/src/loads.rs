@@ -9,33 +9,31 @@
 //! Where nobody else holds a lock between a chunk's least and greatest key, it takes none in the table. Whoever comes for one of its keys
 //! meets it on its way, as it would meet its versions later.
 //!
-//! So a load of any size takes the memory of a few chunks. Who has the lock of a key, or of a span, looks for hidden versions
-//! before it goes on, as long as there are any here. What it finds of a transaction that stands here is a lock of that one, and
-//! wound-wait decides: who is older ends the load, who is younger waits for its end.
+//! So a load of any size takes the memory of a few chunks. `hidden_locks.rs` has the rules for other transactions.
+//!
+//! A chunk becomes one entry for each [`Class`] of its writes, and each class has its own mark.
 //!
 //! Invariants: no version of a key comes between a hidden one and the end of its transaction here; the versions of one whose end
 //! is known without effect lock nothing.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_keys::family;
-use meridian_locks::Event;
-use meridian_mvcc::{Marks, hidden_in, marks_of};
-use meridian_types::{FamilyMember, Key, Slot, Span, Timestamp, TxnId};
+use meridian_locks::{Event, LockTable, Mode, Target};
+use meridian_mvcc::Marks;
+use meridian_types::{Key, Slot, Span, Timestamp, TxnId, limits};
 
 use crate::command::Command;
 use crate::fetch::{Missed, Purpose, Values, Wanted};
-use crate::leader::{Await, InFlight, Phase, Work};
+use crate::indexes::Index;
+use crate::leader::{Await, Phase, Work};
 use crate::marks::{HiddenChunk, span_of};
-use crate::planted::Planted;
 use crate::replica::{LOG_BYTES_MAX, Replica, Step};
-use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, TxnRef, WaitPolicy};
+use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, TxnRef, Write};
 
-/// Versions that a lock of a span looks at. What lies beyond counts as locked where it may be.
-const LOOKED_AT_MAX: usize = 512;
+/// The most entries for one chunk. They must fit into the pipeline together, so beyond this its indexes share marks.
+const CLASSES_MAX: usize = limits::PIPELINE_SLOTS_MAX as usize / 4;
 
 /// Seeks over other members of a family, after which a span no longer counts as void. They hold the replica's lock.
 pub(crate) const VOID_SKIPS_MAX: usize = 16_384;
@@ -43,23 +41,49 @@ pub(crate) const VOID_SKIPS_MAX: usize = 16_384;
 /// Versions that are looked at for each entry that erases: a millisecond's work.
 const ERASED_AT_ONCE: usize = 2_048;
 
+/// The writes of a layer that share a mark.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Class {
+    index: Index,
+    /// See [`keeps_key`].
+    keeps_keys: bool,
+}
+
+/// True for a new value of a row that its transaction has locked for just that. It does not exclude key-share locks.
+pub(crate) fn keeps_key(locks: &LockTable, txn: &TxnId, write: &Write) -> bool {
+    let row = Target::Point(write.key.clone());
+    write.value.is_some()
+        && locks.holds(txn, &row, Mode::NoKeyExclusive)
+        && !locks.holds(txn, &row, Mode::Exclusive)
+}
+
 /// What a leader knows of a load.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Load {
-    /// The marks of the present layer. Each member of a family has its own, whose span holds up no neighbour.
-    marks: BTreeMap<(u32, Option<FamilyMember>), Timestamp>,
+    /// The marks of the present layer.
+    marks: BTreeMap<(u32, Class), Timestamp>,
+    /// The marks of all layers whose versions keep their keys.
+    pub(crate) updates: BTreeSet<Timestamp>,
     /// Chunks that were proposed: a late copy of one would undo what came after it.
     chunks: BTreeSet<u32>,
 }
 
-/// A chunk on its way into the data engine.
+/// One entry of a chunk, on its way into the data engine.
 #[derive(Debug)]
 pub(crate) struct Hiding {
-    txn: TxnId,
+    pub(crate) txn: TxnId,
     /// Whose locks it has. The transaction may have lost them and come back since.
     registration: Option<Registration>,
     chunk: u32,
     keys: Keys,
+    pub(crate) keeps_keys: bool,
+}
+
+/// An entry that is about to be proposed.
+pub(crate) struct Piece {
+    pub(crate) keys: Keys,
+    pub(crate) keeps_keys: bool,
+    pub(crate) command: Command,
 }
 
 /// The keys of a chunk.
@@ -74,7 +98,7 @@ pub(crate) enum Keys {
 }
 
 impl Hiding {
-    fn touches(&self, span: &Span) -> bool {
+    pub(crate) fn touches(&self, span: &Span) -> bool {
         match &self.keys {
             Keys::Listed(keys) => {
                 let first = keys.partition_point(|key| *key < span.start);
@@ -85,12 +109,16 @@ impl Hiding {
         }
     }
 
-    fn has(&self, key: &Key) -> bool {
+    pub(crate) fn has(&self, key: &Key) -> bool {
         match &self.keys {
             Keys::Listed(keys) => keys.binary_search(key).is_ok(),
             Keys::InFile(keys) | Keys::ToCome(keys, _) => keys.contains(key.as_bytes()),
         }
     }
+}
+
+fn distinct(classes: &[Class]) -> BTreeSet<Class> {
+    classes.chunk_by(|a, b| a == b).map(|run| run[0]).collect()
 }
 
 impl Replica {
@@ -110,18 +138,55 @@ impl Replica {
             }
             Some(Ok(false) | Err(_)) => return cx.reply(id, Err(ShardError::WouldBlock)),
         }
-        // Above the present, too: fills have come as far as that.
-        let Ok(at) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
+        let classes = self.classes_of(&txn.id, &writes, into_void);
+        let Some(mut parts) = self.date_classes(&classes, cx) else {
             return self.defer(id, Work::Hide { txn, chunk, layer, writes, into_void }, deadline, cx);
         };
+        for (write, class) in writes.into_iter().zip(&classes) {
+            parts.get_mut(class).expect("each class is dated").1.push(write);
+        }
         let load = self.load_of(&txn.id);
-        let member = family::common_member(writes.iter().map(|write| write.key.as_bytes()));
         load.marks.retain(|(other, _), _| *other == layer);
-        let mark = *load.marks.entry((layer, member)).or_insert(at);
-        let mut keys: Vec<Key> = writes.iter().map(|w| w.key.clone()).collect();
-        keys.sort_unstable();
-        let hidden = HiddenChunk { txn: txn.id, chunk, layer, mark, at, writes };
-        self.propose_chunk(id, (txn.id, chunk), Keys::Listed(keys), Command::Hide(hidden), cx);
+        let piece = |(class, (at, writes)): (Class, (Timestamp, Vec<Write>))| {
+            let mark = *load.marks.entry((layer, class)).or_insert(at);
+            load.updates.extend(class.keeps_keys.then_some(mark));
+            let mut keys: Vec<Key> = writes.iter().map(|w| w.key.clone()).collect();
+            keys.sort_unstable();
+            let command = Command::Hide(HiddenChunk { txn: txn.id, chunk, layer, mark, at, writes });
+            Piece { keys: Keys::Listed(keys), keeps_keys: class.keeps_keys, command }
+        };
+        let pieces = parts.into_iter().map(piece).collect();
+        self.propose_chunk(id, (txn.id, chunk), pieces, cx);
+    }
+
+    /// The class of each write.
+    fn classes_of(&mut self, txn: &TxnId, writes: &[Write], are_new: bool) -> Vec<Class> {
+        let locks = &self.leader_mut().locks;
+        let class = |write: &Write| Class {
+            index: Index::of(&write.key),
+            keeps_keys: !are_new && keeps_key(locks, txn, write),
+        };
+        let mut classes: Vec<Class> = writes.iter().map(class).collect();
+        if distinct(&classes).len() > CLASSES_MAX {
+            classes.iter_mut().for_each(|class| class.index = Index::Other);
+        }
+        classes
+    }
+
+    /// A new timestamp and an empty list for each class; `None` while their entries cannot all be proposed.
+    fn date_classes(
+        &mut self,
+        classes: &[Class],
+        cx: &Step<'_>,
+    ) -> Option<BTreeMap<Class, (Timestamp, Vec<Write>)>> {
+        let classes = distinct(classes);
+        if self.paxos.can_propose(cx.now) < classes.len() {
+            return None;
+        }
+        // Above the present, too: fills have come as far as that.
+        let date =
+            |class| Some((class, (self.assign(cx.now.latest(), Timestamp::MAX, cx).ok()?, Vec::new())));
+        classes.into_iter().map(date).collect()
     }
 
     /// False where a chunk is not to be proposed, and its request is dealt with.
@@ -154,24 +219,25 @@ impl Replica {
         state.load.get_or_insert_default()
     }
 
-    /// The request is answered when the entry is applied.
+    /// The request is answered when all entries are applied.
     pub(crate) fn propose_chunk(
         &mut self,
         id: RequestId,
         (txn, chunk): (TxnId, u32),
-        keys: Keys,
-        command: Command,
+        pieces: Vec<Piece>,
         cx: &mut Step<'_>,
     ) {
         let load = self.load_of(&txn);
         // Another copy of what opens a mark opens another one, which does no harm.
-        if !matches!(keys, Keys::ToCome(..)) {
+        if !matches!(pieces[0].keys, Keys::ToCome(..)) {
             load.chunks.insert(chunk);
         }
-        let slot = self.propose(command, InFlight::default(), cx);
+        let slots = self.propose_all(pieces.iter().map(|piece| &piece.command), cx);
         let leader = self.leader_mut();
         let registration = leader.registration(&txn);
-        leader.hiding.insert(slot, Hiding { txn, registration, chunk, keys });
+        for (slot, Piece { keys, keeps_keys, .. }) in slots.into_iter().zip(pieces) {
+            leader.hiding.insert(slot, Hiding { txn, registration, chunk, keys, keeps_keys });
+        }
         leader.wait_for(txn, id, Await::Stage(chunk));
     }
 
@@ -190,25 +256,38 @@ impl Replica {
                 .map_err(|_| Wanted::First(span.clone()))?)
     }
 
-    /// A chunk is applied: its hidden versions are its locks from now on.
+    /// An entry of a chunk is applied: its hidden versions are its locks from now on.
     pub(crate) fn on_hidden(&mut self, slot: Slot, cx: &mut Step<'_>) {
+        let deadline = cx.now.mono + self.config.stall_patience;
         let leader = self.leader_mut();
         let Some(hiding) = leader.hiding.remove(&slot) else { return };
-        let Hiding { txn, registration, chunk, keys } = hiding;
-        let Some(registration) = leader.registration(&txn).filter(|known| Some(*known) == registration)
+        let Hiding { txn, chunk, .. } = hiding;
+        let Some(registration) =
+            leader.registration(&txn).filter(|known| Some(*known) == hiding.registration)
         else {
             return;
         };
-        let response = match keys {
-            Keys::ToCome(_, mark) => Response::MarkOpened { registration, mark },
-            Keys::Listed(_) | Keys::InFile(_) => Response::Staged { registration },
+        let response = match hiding.keys {
+            Keys::ToCome(_, mark) => Some(Response::MarkOpened { registration, mark }),
+            _ if leader.hiding.values().any(|next| next.txn == txn && next.chunk == chunk) => None,
+            Keys::Listed(_) | Keys::InFile(_) => Some(Response::Staged { registration }),
         };
-        for id in leader.take_awaits(&txn, |what| what == Await::Stage(chunk)) {
-            cx.reply(id, Ok(response.clone()));
+        if let Some(response) = response {
+            for id in leader.take_awaits(&txn, |what| what == Await::Stage(chunk)) {
+                cx.reply(id, Ok(response.clone()));
+            }
         }
-        let Keys::Listed(keys) = keys else { return };
         let mut events = Vec::new();
-        self.leader_mut().locks.release_points(txn, keys, &mut events);
+        if matches!(hiding.keys, Keys::Listed(_)) {
+            leader.turn_away_readers(&hiding, deadline, &mut events);
+        }
+        if let Keys::Listed(mut keys) = hiding.keys {
+            if hiding.keeps_keys {
+                // A lock that has become stronger than its version stays in the table.
+                keys.retain(|key| !leader.locks.holds(&txn, &Target::Point(key.clone()), Mode::Exclusive));
+            }
+            leader.locks.release_points(txn, keys, &mut events);
+        }
         self.on_lock_events(events, cx);
     }
 
@@ -241,136 +320,9 @@ impl Replica {
         self.state.marks.for_txn(txn)
     }
 
-    /// The load whose hidden versions lock what this work, which has its other locks, is about to touch.
-    /// Without `may_fetch`, keys that are not in memory count as locked by any load whose span has them.
-    pub(crate) fn load_in_the_way(
-        &self,
-        work: &Work,
-        may_fetch: bool,
-        cx: &Step<'_>,
-    ) -> Result<Option<TxnId>, Missed> {
-        let Some(leader) = self.leader.as_ref() else { return Ok(None) };
-        let me = work.txn().id;
-        // One that has committed stands here until its end is in the data engine. Before that others might get a timestamp, or commit
-        // what they read at one, below its own.
-        let others = || {
-            let marks = self.state.marks.iter();
-            marks.filter(|mark| mark.txn != me && leader.txns.contains_key(&mark.txn))
-        };
-        let chunks = || {
-            let others = leader.hiding.values().filter(|h| h.txn != me && leader.txns.contains_key(&h.txn));
-            others.filter(|_| !self.config.has(Planted::PassOverChunks))
-        };
-        if (others().next().is_none() && chunks().next().is_none())
-            || self.config.has(Planted::OverwriteHidden)
-        {
-            return Ok(None);
-        }
-        let owner = |at: Timestamp| {
-            let mark = self.state.marks.get(at)?;
-            others().any(|other| other.txn == mark.txn).then_some(mark.txn)
-        };
-        let missed = RefCell::new(Vec::new());
-        let miss = |wanted: Wanted, suspect: TxnId| {
-            missed.borrow_mut().push(wanted);
-            (!may_fetch).then_some(suspect)
-        };
-        let point = |key: &Key| {
-            if let Some(chunk) = chunks().find(|chunk| chunk.has(key)) {
-                return Some(chunk.txn);
-            }
-            let suspect = others().find(|mark| mark.span.contains(key.as_bytes()))?.txn;
-            match marks_of(cx.reader, key.as_bytes()) {
-                Ok(marks) => marks.into_iter().find_map(owner),
-                Err(_) => miss(Wanted::Row(key.clone()), suspect),
-            }
-        };
-        let span = |span: &Span| {
-            if let Some(chunk) = chunks().find(|chunk| chunk.touches(span)) {
-                return Some(chunk.txn);
-            }
-            let suspect = others().find(|mark| mark.span.overlaps(span))?.txn;
-            let Ok(found) = hidden_in(cx.reader, span, LOOKED_AT_MAX) else {
-                return miss(
-                    Wanted::Hidden { span: span.clone(), limit: LOOKED_AT_MAX, dropped: None },
-                    suspect,
-                );
-            };
-            let rest = || {
-                let rest = found.rest.as_ref()?;
-                others().find(|mark| mark.span.overlaps(rest)).map(|mark| mark.txn)
-            };
-            found.versions.iter().find_map(|(_, _, mark)| owner(*mark)).or_else(rest)
-        };
-        let load = match work {
-            Work::Read { ops, .. } => ops.iter().find_map(|op| match op {
-                ReadOp::Get(key) => point(key),
-                ReadOp::Scan { span: scanned, .. }
-                | ReadOp::Changed { span: scanned, .. }
-                | ReadOp::Versions { span: scanned, .. }
-                | ReadOp::Unchanged { span: scanned, .. }
-                | ReadOp::Digest { span: scanned, .. }
-                | ReadOp::Changes { span: scanned, .. } => span(scanned),
-            }),
-            Work::Stage { lock, .. } => span(lock),
-            // It goes into a void, or nowhere.
-            Work::File { .. } => None,
-            Work::Hide { writes, .. }
-            | Work::Commit { writes, .. }
-            | Work::Prepare { writes, .. }
-            | Work::Decide { writes, .. } => writes.iter().find_map(|write| point(&write.key)),
-        };
-        let missed = missed.into_inner();
-        if load.is_none() && !missed.is_empty() { Err(Missed(missed)) } else { Ok(load) }
-    }
-
-    /// Work meets the hidden versions of a load.
-    pub(crate) fn meet_load(
-        &mut self,
-        load: TxnId,
-        id: RequestId,
-        work: Work,
-        deadline: Timestamp,
-        cx: &mut Step<'_>,
-    ) {
-        if matches!(work, Work::Read { wait: WaitPolicy::NoWait, .. }) {
-            return cx.reply(id, Err(ShardError::WouldBlock));
-        }
-        let me = work.txn().id;
-        let max = self.config.waiters_max;
-        let leader = self.leader_mut();
-        let is_pinned =
-            leader.txns.get(&load).is_some_and(|t| t.phase != Phase::Active) || leader.locks.is_pinned(&load);
-        let is_patient = matches!(work, Work::Read { wait: WaitPolicy::Patient, .. });
-        if !is_pinned && !is_patient && me.is_older_than(&load) {
-            self.drop_txn_for(load, AbortReason::Wounded { by: me, key: None }, cx);
-            return self.restart(id, work, deadline, cx);
-        }
-        // Who may be prepared elsewhere waits for nobody but those who are as far.
-        if !is_pinned && matches!(work, Work::Prepare { .. } | Work::Decide { .. }) {
-            self.drop_txn(me, cx);
-            return cx.abort(id, AbortReason::WouldDeadlock);
-        }
-        if leader.behind_loads.len() >= max {
-            return cx.reply(id, Err(ShardError::Overloaded));
-        }
-        leader.behind_loads.push((load, id, work));
-    }
-
     /// True while a chunk with keys of this span is on its way into the data engine.
     pub(crate) fn is_hiding_in(&self, span: &Span) -> bool {
         self.leader.iter().flat_map(|leader| leader.hiding.values()).any(|chunk| chunk.touches(span))
-    }
-
-    /// True when a key may be read or written under its lock.
-    pub(crate) fn is_unhidden(&self, txn: TxnRef, key: &Key, cx: &Step<'_>) -> Result<bool, Missed> {
-        if self.state.marks.iter().next().is_none() && !self.is_hiding() {
-            return Ok(true);
-        }
-        let ops = vec![ReadOp::Get(key.clone())];
-        let mode = crate::LockMode::Exclusive;
-        let read = Work::Read { txn, mode, wait: WaitPolicy::SKIP_LOCKED, ops };
-        Ok(self.load_in_the_way(&read, true, cx)?.is_none())
     }
 
     /// Removes the versions of loads that have ended without effect, a part after the other.

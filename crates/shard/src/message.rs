@@ -163,15 +163,17 @@ pub enum Request {
         /// What to read; answered in order.
         ops: Vec<ReadOp>,
     },
-    /// Replicates a part of a big transaction's writes ahead of its commit or prepare, taking exclusive locks on
-    /// `lock` (the span that covers the chunk). Answered with [`Response::Staged`] once chosen.
+    /// Replicates a part of a big transaction's writes ahead of its commit or prepare, and locks them.
+    /// Answered with [`Response::Staged`] once chosen.
     Stage {
         txn: TxnRef,
         /// Ascending from 0 at each shard.
         chunk: u32,
-        /// What is locked.
+        /// Covers the writes.
         lock: Span,
         writes: Vec<Write>,
+        /// The leader need lock only the writes, and not all of `lock`. Needs `Gate::Replication6`.
+        by_keys: bool,
     },
     /// Replicates a chunk of writes of a large, still open transaction. They are stored as hidden versions, which also
     /// lock their keys until the transaction ends (docs/decisions/0037). Answered with [`Response::Staged`] once

@@ -17,8 +17,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_locks::{Acquired, Discipline, LockTable, Mode, Need, Target, Ticket};
-use meridian_types::{Key, Span, Timestamp, TxnId};
+use meridian_types::{Key, Timestamp, TxnId};
 
 use crate::command::{Command, PrepareRecord};
 use crate::leader::{Await, InFlight, Phase, Timer, Work};
@@ -27,17 +26,6 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::Unassignable;
 use crate::{AbortReason, Outcome, Recovery, Request, RequestId, Response, ShardError, Vote};
-
-/// Restores a prepare record's locks at a new leader. The table holds only such locks then, so they cannot conflict.
-pub(crate) fn restore_locks(locks: &mut LockTable, record: &PrepareRecord, spans: Vec<Span>) {
-    let point = |w: &crate::Write| Need { target: Target::Point(w.key.clone()), mode: Mode::Certify };
-    let mut needs: Vec<Need> = record.writes.iter().map(point).collect();
-    needs.extend(spans.into_iter().map(|s| Need { target: Target::Span(s), mode: Mode::Certify }));
-    let mut events = Vec::new();
-    let answer = locks.acquire(Ticket(u64::MAX), record.txn, needs, Discipline::Prepare, &mut events);
-    assert!(answer == Acquired::Granted, "prepared transactions conflict: {answer:?} for {}", record.txn);
-    assert!(events.is_empty(), "a prepared transaction was wounded");
-}
 
 impl Replica {
     pub(crate) fn prepare(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {

@@ -15,7 +15,7 @@ mod proposals;
 
 use meridian_paxos as paxos;
 use meridian_storage::Reader;
-use meridian_types::{Duration, NodeId, Slot, Span, Timestamp};
+use meridian_types::{Duration, NodeId, Slot, Timestamp};
 
 use crate::accepts::{OpenQuestion, Question};
 use crate::apply::{Bugs, Effect, Emitted};
@@ -320,12 +320,9 @@ impl Replica {
         for (txn, prepared) in &self.state.prepared {
             leader.floor = leader.floor.max(prepared.record.prepare_ts);
             leader.register(*txn, Phase::Prepared, cx.now.mono);
-            if self.config.has(Planted::ForgetPrepared) {
-                continue;
-            }
-            let spans: Vec<Span> =
-                self.state.staged.get(txn).into_iter().flat_map(|c| c.values().cloned()).collect();
-            crate::participant::restore_locks(&mut leader.locks, &prepared.record, spans);
+        }
+        if !self.config.has(Planted::ForgetPrepared) {
+            leader.restore_locks(state);
         }
         leader.take_locks(self.state.passed.take(), cx.now);
         let hidden: std::collections::BTreeSet<_> = self.state.marks.locking().map(|mark| mark.txn).collect();
@@ -512,8 +509,8 @@ impl Replica {
                 self.start(id, Work::Read { txn, mode, wait, ops }, cx);
             }
             Request::Read { mode, ops } => self.read(id, mode, ops, cx),
-            Request::Stage { txn, chunk, lock, writes } => {
-                self.start(id, Work::Stage { txn, chunk, lock, writes }, cx);
+            Request::Stage { txn, chunk, lock, writes, by_keys } => {
+                self.start(id, Work::Stage { txn, chunk, lock, writes, by_keys }, cx);
             }
             Request::Hide { txn, chunk, layer, writes, into_void } => {
                 self.start(id, Work::Hide { txn, chunk, layer, writes, into_void }, cx);

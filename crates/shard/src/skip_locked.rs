@@ -155,7 +155,9 @@ impl Replica {
 
     fn lock_if_free(&mut self, search: &mut Search, key: &Key, cx: &Step<'_>) -> Result<bool, Missed> {
         let (txn, mode) = (search.txn, search.mode.into());
-        if !self.is_unhidden(txn, key, cx)? || self.state.holder(&txn.id, &Span::point(key), mode).is_some() {
+        if !self.is_unhidden(txn, key, search.mode, cx)?
+            || self.state.holder(&txn.id, &Span::point(key), mode).is_some()
+        {
             return Ok(false);
         }
         let is_taken = self.leader_mut().locks.take_if_free(txn.id, key, mode);

@@ -643,7 +643,7 @@ impl State {
                 let ops: Vec<String> = ops.iter().map(render_op).collect();
                 format!("Read {mode}: {}", ops.join(" "))
             }
-            Request::Stage { txn, chunk, lock, writes } => {
+            Request::Stage { txn, chunk, lock, writes, .. } => {
                 let (name, lock) = (self.name(txn.id), render_span(lock));
                 format!(
                     "Stage {name}{} #{chunk} {lock} {} writes",

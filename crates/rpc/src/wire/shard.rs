@@ -132,7 +132,8 @@ impl From<Request> for proto::Request {
         use q::Kind as K;
         let kind = match request {
             Request::Read { mode, ops } => K::Read(q::Read { mode: Some(mode.into()), ops: each(ops) }),
-            Request::Stage { txn, chunk, lock, writes } => K::Stage(q::Stage {
+            Request::Stage { txn, chunk, lock, writes, by_keys } => K::Stage(q::Stage {
+                by_keys,
                 txn: Some(txn.into()),
                 chunk,
                 lock: Some(lock.into()),
@@ -300,6 +301,7 @@ impl TryFrom<proto::Request> for Request {
         Ok(match need(request.kind, "request.kind")? {
             K::Read(m) => Request::Read { mode: need(m.mode, "read.mode")?.try_into()?, ops: all(m.ops)? },
             K::Stage(m) => Request::Stage {
+                by_keys: m.by_keys,
                 txn: txn(m.txn, "stage.txn")?,
                 chunk: m.chunk,
                 lock: need(m.lock, "stage.lock")?.into(),

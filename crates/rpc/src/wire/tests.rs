@@ -127,7 +127,13 @@ fn requests() -> Vec<Request> {
                 max_bytes: 9,
             }],
         },
-        Request::Stage { txn: txn_ref(), chunk: 2, lock: Span::point(&key("z")), writes: writes() },
+        Request::Stage {
+            txn: txn_ref(),
+            chunk: 2,
+            lock: Span::point(&key("z")),
+            writes: writes(),
+            by_keys: true,
+        },
         Request::Hide { txn: txn_ref(), chunk: 3, layer: 4, writes: writes(), into_void: true },
         Request::OpenMark { txn: txn_ref(), chunk: 3, layer: 4, keys: Span::point(&key("z")) },
         Request::HideFile {

@@ -27,6 +27,29 @@ impl Replica {
         self.propose_as(paxos::Input::Propose(vec![command]), flight, cx)
     }
 
+    /// Proposes commands that reads need not wait for, in one step of Paxos. The caller has checked that all fit.
+    pub(crate) fn propose_all<'c>(
+        &mut self,
+        commands: impl Iterator<Item = &'c Command>,
+        cx: &mut Step<'_>,
+    ) -> Vec<Slot> {
+        if self.ahead > Duration::ZERO {
+            self.paxos.lengthen_lease(cx.now);
+        }
+        self.paxos.hurry(cx.now);
+        let origin = self.leader_mut().ballot;
+        let commands: Vec<_> =
+            commands.map(|command| paxos::Command::Normal(command.encode(origin))).collect();
+        let count = commands.len();
+        self.propose_as(paxos::Input::Propose(commands), InFlight::default(), cx);
+        let slots = self.paxos_out.proposed.to_vec();
+        assert!(slots.len() == count, "{} of {count} commands were proposed", slots.len());
+        let leader = self.leader_mut();
+        leader.in_flight.extend(slots[1..].iter().map(|slot| (*slot, InFlight::default())));
+        leader.last_slot = slots[count - 1];
+        slots
+    }
+
     pub(crate) fn propose_as(&mut self, proposal: paxos::Input, flight: InFlight, cx: &mut Step<'_>) -> Slot {
         self.paxos(proposal, cx);
         let slot = *self.paxos_out.proposed.first().expect("a leader with room takes a proposal");

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod abandoned;
+mod bystanders;
 mod checks;
 mod done_before;
 mod expiry;
@@ -498,6 +499,7 @@ fn staged_chunks_commit_with_their_transaction_or_vanish() {
     let mut shard = Shard::new();
     let lock = Span::new(key("a"), Some(key("c")));
     let stage = |chunk, registration| Request::Stage {
+        by_keys: false,
         txn: TxnRef { id: txn(10), registration },
         chunk,
         lock: lock.clone(),
@@ -518,7 +520,15 @@ fn staged_chunks_commit_with_their_transaction_or_vanish() {
     assert!(matches!(shard.call(commit), Ok(Response::Committed { .. })));
     assert_eq!(shard.strong("a").0.as_deref(), Some(&b"new"[..]));
     assert_eq!(shard.strong("b").0.as_deref(), Some(&b"2"[..]));
-    shard.call(Request::Stage { txn: blind(20), chunk: 0, lock, writes: vec![put("a", "lost")] }).unwrap();
+    shard
+        .call(Request::Stage {
+            by_keys: false,
+            txn: blind(20),
+            chunk: 0,
+            lock,
+            writes: vec![put("a", "lost")],
+        })
+        .unwrap();
     shard.call(Request::Rollback { id: txn(20) }).unwrap();
     let recovered = recover(&shard.engine, GROUP).unwrap().unwrap();
     assert_eq!(recovered.staged, vec![]);
@@ -529,7 +539,8 @@ fn staged_chunks_commit_with_their_transaction_or_vanish() {
 fn what_waits_for_the_engine_asks_for_no_timer() {
     let mut shard = Shard::new();
     let lock = Span::new(key("a"), Some(key("c")));
-    let stage = Request::Stage { txn: blind(10), chunk: 0, lock, writes: vec![put("a", "1")] };
+    let stage =
+        Request::Stage { by_keys: false, txn: blind(10), chunk: 0, lock, writes: vec![put("a", "1")] };
     let Ok(Response::Staged { registration }) = shard.call(stage) else { panic!("not staged") };
     shard.held = Some(Slot::ZERO);
     let plain = commit_of(blind(11), vec![put("x", "1")]);

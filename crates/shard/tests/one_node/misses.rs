@@ -99,8 +99,13 @@ fn a_rollback_does_not_overtake_a_deferred_request() {
 #[test]
 fn an_entry_waits_for_its_chunks_with_all_behind_it_and_needs_no_cache() {
     let mut shard = Shard::new();
-    let stage =
-        Request::Stage { txn: blind(1), chunk: 0, lock: Span::point(&key("a")), writes: vec![put("a", "1")] };
+    let stage = Request::Stage {
+        by_keys: false,
+        txn: blind(1),
+        chunk: 0,
+        lock: Span::point(&key("a")),
+        writes: vec![put("a", "1")],
+    };
     let Ok(Response::Staged { registration }) = shard.call(stage) else { panic!("the chunk was refused") };
     let (other, _) = shard.reads(2, "b");
     shard.chill();

@@ -140,6 +140,7 @@ fn a_vote_that_overlooks_a_staged_delete_is_found() {
             txn: TXN,
             chunk: 0,
             lock: Span::point(&key("p")),
+            by_keys: false,
             writes: delete("p"),
         });
         shard.pass(5);
