@@ -7,16 +7,19 @@ mod waits_for;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, TxnId};
 
 use self::conflicts::Obstacle;
 use crate::request::{Acquired, Discipline, Event, LockView, Mode, Need, Target, Ticket, Tried};
 use crate::segments::{Holders, SpanLocks, add_holder, remove_holder};
 
-/// Most released keys that may stay in [`Owner::points`] before the list is compacted.
-const STALE_MAX: usize = 1 << 18;
-/// More locks than this are released in one pass over the table, if they are most of it.
-const MANY_LOCKS: usize = 64;
+tunable! {
+    /// Most released keys that may stay in [`Owner::points`] before the list is compacted.
+    const STALE_MAX: usize = 1 << 18, small = 1;
+    /// More locks than this are released in one pass over the table, if they are most of it.
+    const MANY_LOCKS: usize = 64, small = 2;
+}
 
 #[derive(Default, Debug)]
 struct Owner {
@@ -232,7 +235,7 @@ impl LockTable {
         if owner.stale == owner.points.len() {
             owner.points.clear();
             owner.stale = 0;
-        } else if owner.stale > STALE_MAX {
+        } else if STALE_MAX.is_exceeded_by(owner.stale) {
             // Compaction looks up every key, so it runs rarely.
             let holds = |key: &Key| self.points.get(key).is_some_and(|h| h.iter().any(|(t, _)| *t == txn));
             owner.points.retain(holds);
@@ -352,7 +355,7 @@ impl LockTable {
 
     /// Removes the locks of an owner that has left `owners`.
     fn remove_locks(&mut self, txn: &TxnId, owner: &Owner) {
-        let is_large = owner.points.len() + owner.spans.len() > MANY_LOCKS;
+        let is_large = MANY_LOCKS.is_exceeded_by(owner.points.len() + owner.spans.len());
         if is_large && self.owners.is_empty() {
             (self.points, self.segments) = (BTreeMap::new(), SpanLocks::default());
             return;

@@ -1,14 +1,17 @@
 //! How scans find runs of deleted rows, and skip the runs that are known as [`Gaps`].
 
 use meridian_storage::{Cursor, DeadRun, Family, Gaps, Reader, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{FamilyMember, Key, Span, Timestamp};
 
 use crate::member::MemberFilter;
 use crate::planted::{self, Planted};
 use crate::{Marks, leave_row, shown_since, split, split_stored};
 
-/// A gap is extended when this many dead rows lie beside it. Stepping over fewer is cheaper than a survey.
-const EXTEND_BY: usize = 8;
+tunable! {
+    /// A gap is extended when this many dead rows lie beside it. Stepping over fewer is cheaper than a survey.
+    const EXTEND_BY: usize = 8, small = 1;
+}
 
 /// A part of a span that must be read, and the gap behind it.
 pub(crate) struct Stretch {
@@ -95,7 +98,7 @@ impl Runs {
         if !self.is_open() {
             return;
         }
-        let joins = self.gaps > 1 || (self.gaps == 1 && self.rows >= EXTEND_BY);
+        let joins = self.gaps > 1 || (self.gaps == 1 && EXTEND_BY.is_reached_by(self.rows));
         if joins || self.rows_min.is_some_and(|min| self.rows >= min) {
             self.long.push(Span::new(Key::copy_from(&self.start), Some(Key::copy_from(&self.end))));
         }

@@ -10,16 +10,19 @@
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{Cursor, Reader, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{Change, ChangePosition, ChangesPage, FirstChanges, Key, Span, Timestamp};
 
 use crate::member::{MemberFilter, SKIPS_MAX};
 use crate::{Marks, corrupt, leave_row, shown_since, split, split_stored};
 
-/// So many versions are looked at for one page: some ten milliseconds' work.
-const LOOKED_AT_MAX: usize = 16_384;
-/// A page also ends with the row that brings its changes to this size. A caller that allows more thus gets all changes of
-/// the first rows, and can read a span once, in the order of keys.
-const TAKEN_BYTES_MAX: usize = 4 << 20;
+tunable! {
+    /// So many versions are looked at for one page: some ten milliseconds' work.
+    const LOOKED_AT_MAX: usize = 16_384, small = 4;
+    /// A page also ends with the row that brings its changes to this size. A caller that allows more thus gets all changes of
+    /// the first rows, and can read a span once, in the order of keys.
+    const TAKEN_BYTES_MAX: usize = 4 << 20, small = 256;
+}
 
 /// Which changes are looked for.
 #[derive(Clone, Debug)]
@@ -62,7 +65,7 @@ pub fn history<R: Reader + ?Sized>(
     } else {
         let floor = options.floor();
         let mut finder = reader.versions_above(&version::versions_in(options.span), floor);
-        let mut filter = MemberFilter::new(options.span.member(), SKIPS_MAX);
+        let mut filter = MemberFilter::new(options.span.member(), SKIPS_MAX.get());
         let rest =
             filter.read(&mut *finder, |finder| history.of_found(finder, floor, &mut *reader.rows()))?;
         rest.or(filter.stopped_at)
@@ -80,7 +83,7 @@ struct History<'a> {
 
 impl History<'_> {
     fn is_enough(&self) -> bool {
-        self.looked_at >= LOOKED_AT_MAX || self.taken_bytes >= TAKEN_BYTES_MAX
+        LOOKED_AT_MAX.is_reached_by(self.looked_at) || TAKEN_BYTES_MAX.is_reached_by(self.taken_bytes)
     }
 
     fn take(&mut self, change: Change) {

@@ -109,7 +109,7 @@ fn walk(
         Some(keys) => walk.read_keys(&mut *reader.rows(), keys),
         None => {
             let parts = interval.parts.unwrap_or(std::slice::from_ref(interval.span));
-            let mut filter = MemberFilter::new(interval.span.member(), SKIPS_MAX);
+            let mut filter = MemberFilter::new(interval.span.member(), SKIPS_MAX.get());
             for part in parts.iter().flat_map(shared_parts) {
                 let mut cursor = reader.cursor(Family::Data, &version::versions_in(&part));
                 let resume = filter.read(&mut *cursor, |cursor| walk.read_all(cursor))?;

@@ -57,12 +57,15 @@ pub use vacuum::{Expired, Expiry, Pending, TOMBSTONES_PER_SAMPLE, expired_in};
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{Cursor, Family, Reader, Recall, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Span, Timestamp};
 
 use crate::member::MemberFilter;
 
-/// So many versions are stepped over before a seek: a step costs a tenth of a seek, and most rows have few versions.
-const STEPS_BEFORE_SEEK: u32 = 8;
+tunable! {
+    /// So many versions are stepped over before a seek: a step costs a tenth of a seek, and most rows have few versions.
+    const STEPS_BEFORE_SEEK: u32 = 8, small = 1;
+}
 
 /// The single byte of a stored tombstone.
 const TOMBSTONE: u8 = 0x00;
@@ -273,7 +276,7 @@ pub fn erase_span(batch: &mut WriteBatch, span: &Span) {
 
 /// Moves to the first version of the next row.
 fn leave_row(cursor: &mut dyn Cursor, row: &mut Vec<u8>) -> Result<bool, StorageError> {
-    for _ in 0..STEPS_BEFORE_SEEK {
+    for _ in 0..STEPS_BEFORE_SEEK.get() {
         if !cursor.next()? {
             return Ok(false);
         }

@@ -117,7 +117,7 @@ pub fn hidden_in<R: Reader + ?Sized>(reader: &R, span: &Span, limit: usize) -> R
         return Ok(found);
     }
     let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
-    let mut filter = MemberFilter::new(span.member(), limit.clamp(1, SKIPS_MAX));
+    let mut filter = MemberFilter::new(span.member(), limit.clamp(1, SKIPS_MAX.get()));
     let next = filter.read(&mut *cursor, |cursor| find_hidden(cursor, limit, &mut found))?;
     found.rest = next.or(filter.stopped_at).map(|next| span.starting_at(next));
     Ok(found)

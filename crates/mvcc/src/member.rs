@@ -10,13 +10,16 @@
 
 use meridian_keys::{family, version};
 use meridian_storage::{Cursor, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{FamilyKey, FamilyMember, Key};
 
 use crate::planted::{self, Planted};
 use crate::{STEPS_BEFORE_SEEK, corrupt, split};
 
-/// A page ends after so many skips, so that a member which few tenants use holds no thread for long.
-pub(crate) const SKIPS_MAX: usize = 8_192;
+tunable! {
+    /// A page ends after so many skips, so that a member which few tenants use holds no thread for long.
+    pub(crate) const SKIPS_MAX: usize = 8_192, small = 2;
+}
 
 /// Hides other members' versions from the cursors of one page.
 #[derive(Default)]
@@ -88,7 +91,7 @@ impl Filtered<'_> {
         let target = &mut self.filter.buffer;
         target.clear();
         version::push_row_prefix(target, border.as_bytes());
-        for _ in 0..STEPS_BEFORE_SEEK {
+        for _ in 0..STEPS_BEFORE_SEEK.get() {
             let is_on_key = if reverse { self.cursor.prev()? } else { self.cursor.next()? };
             if !is_on_key || (self.cursor.key() < target.as_slice()) == reverse {
                 return Ok(is_on_key);

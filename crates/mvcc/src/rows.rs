@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use meridian_keys::version;
 use meridian_storage::{Cursor, Family, Reader, Recall, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{Span, Timestamp};
 
 use crate::{Marks, STEPS_BEFORE_SEEK, Seen, newest_shown, recalled};
 
-/// After this many ascending keys, the reads try to step from row to row.
-const ASCENDING_MIN: u32 = 16;
+tunable! {
+    /// After this many ascending keys, the reads try to step from row to row.
+    const ASCENDING_MIN: u32 = 16, small = 2;
+}
 
 /// Stepping is given up when it has failed this much more often than it has succeeded.
 const STEPPING_CREDIT: u32 = 4;
@@ -35,7 +38,7 @@ struct Stepping<'a> {
 impl Stepping<'_> {
     /// Moves forward to the first version at or after `sought`.
     fn advance(&mut self, sought: &[u8]) -> Result<bool, StorageError> {
-        for _ in 0..STEPS_BEFORE_SEEK {
+        for _ in 0..STEPS_BEFORE_SEEK.get() {
             if self.is_on_key && self.cursor.key() >= sought {
                 self.credit += 1;
                 return Ok(true);
@@ -66,13 +69,14 @@ impl<'a> Rows<'a> {
         version::push(&mut self.sought, key, at);
         let row = &self.sought[..self.sought.len() - version::SUFFIX_LEN];
         self.ascending = if row > self.sought_before.as_slice() { self.ascending + 1 } else { 0 };
-        if self.ascending == ASCENDING_MIN {
+        if self.ascending == ASCENDING_MIN.get() {
+            ASCENDING_MIN.note_crossing();
             let cursor = self.reader.cursor(Family::Data, &Span::ALL);
             self.stepping = Some(Stepping { cursor, is_on_key: false, credit: STEPPING_CREDIT });
         }
         let in_row = |key: &[u8]| key.starts_with(row);
         match &mut self.stepping {
-            Some(stepping) if self.ascending >= ASCENDING_MIN && stepping.credit > 0 => {
+            Some(stepping) if self.ascending >= ASCENDING_MIN.get() && stepping.credit > 0 => {
                 if !stepping.advance(&self.sought)? || !in_row(stepping.cursor.key()) {
                     return Ok(None);
                 }

@@ -2,18 +2,21 @@
 
 use meridian_keys::version;
 use meridian_storage::{Cursor, Entry, Family, Narrowed, Reader, Since, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{HeldBytes, Key, KeyValues, Span, Timestamp, limits};
 
 use crate::dead_rows::{Runs, stretches};
 use crate::member::{MemberFilter, SKIPS_MAX};
 use crate::{Marks, STEPS_BEFORE_SEEK, corrupt, is_shown, shown_since, split, split_stored, value_of};
 
-/// A page of user data ends after this many rows that the read does not see, so that no read holds its thread for long.
-/// System spans are exempt: their readers may count on a single page.
-const UNSEEN_ROWS_MAX: usize = 10_000;
+tunable! {
+    /// A page of user data ends after this many rows that the read does not see, so that no read holds its thread for long.
+    /// System spans are exempt: their readers may count on a single page.
+    const UNSEEN_ROWS_MAX: usize = 10_000, small = 2;
 
-/// A page is not kept if more of its rows have versions that its read does not see.
-const NEWER_MAX: usize = limits::SCAN_PAGE_ROWS / 8;
+    /// A page is not kept if more of its rows have versions that its read does not see.
+    const NEWER_MAX: usize = limits::SCAN_PAGE_ROWS / 8, small = 1;
+}
 
 /// What to scan.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +90,7 @@ impl<'a, R: Reader + ?Sized> Scanner<'a, R> {
         let reader = self.reader;
         let mut page = PageBuilder::new(options, Runs::new(reader.gaps()));
         let (member, mut filter) =
-            (options.span.sole_member(), MemberFilter::new(options.span.member(), SKIPS_MAX));
+            (options.span.sole_member(), MemberFilter::new(options.span.member(), SKIPS_MAX.get()));
         for stretch in stretches(reader.gaps(), member, versions, options.at, options.reverse) {
             let span = &stretch.versions;
             // A cursor must end at a gap: after a vacuum, the engine would step over its own deletion markers there.
@@ -103,6 +106,7 @@ impl<'a, R: Reader + ?Sized> Scanner<'a, R> {
                 }
             }
             if let Some(unread) = filter.stopped_at.take().filter(|_| !page.is_full()) {
+                SKIPS_MAX.note_crossing();
                 (page.unread, page.full) = (Some(unread), true);
             }
             let Some((gap, deleted)) = stretch.gap.filter(|_| !page.is_full()) else { break };
@@ -159,7 +163,7 @@ fn forward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), St
             page.note_newer(&row)?;
         }
         // Always step over a hidden version: a seek to `at` would not get past it.
-        entry = match (steps < STEPS_BEFORE_SEEK || is_hidden, is_read) {
+        entry = match (is_hidden || !STEPS_BEFORE_SEEK.is_reached_by(steps), is_read) {
             (true, _) => cursor.next_entry()?,
             (false, false) => entry_if(seek_version(cursor, &mut row, at)?, cursor),
             (false, true) => {
@@ -199,7 +203,7 @@ fn backward(cursor: &mut dyn Cursor, page: &mut PageBuilder<'_>) -> Result<(), S
                 page.newest = page.newest.max(seen_since(cursor, page.options)?);
                 found = take_visible(cursor, &mut visible)?;
             }
-            if steps == STEPS_BEFORE_SEEK {
+            if STEPS_BEFORE_SEEK.is_reached_by(steps) {
                 more = seek_version(cursor, &mut row, at)?;
                 assert!(more && cursor.key().starts_with(&row), "a version that was there is gone");
                 // The newest ones may be hidden.
@@ -276,7 +280,7 @@ fn seek_version(cursor: &mut dyn Cursor, row: &mut Vec<u8>, at: Timestamp) -> Re
 
 /// Moves from a version of `row` to the oldest version of the row before.
 fn skip_backward(cursor: &mut dyn Cursor, row: &[u8]) -> Result<bool, StorageError> {
-    for _ in 0..STEPS_BEFORE_SEEK {
+    for _ in 0..STEPS_BEFORE_SEEK.get() {
         if !cursor.prev()? {
             return Ok(false);
         }
@@ -334,7 +338,8 @@ impl<'a> PageBuilder<'a> {
     /// Counts the next row. False if the page ends before it.
     #[inline]
     fn enters(&mut self, row: &[u8]) -> Result<bool, StorageError> {
-        if self.met - self.len() == UNSEEN_ROWS_MAX && meridian_keys::user_span().contains(row) {
+        if self.met - self.len() == UNSEEN_ROWS_MAX.get() && meridian_keys::user_span().contains(row) {
+            UNSEEN_ROWS_MAX.note_crossing();
             self.unread = Some(version::user_key(row).map_err(|e| corrupt(row, &e.to_string()))?);
             self.full = true;
         }
@@ -345,7 +350,7 @@ impl<'a> PageBuilder<'a> {
     #[cold]
     fn note_newer(&mut self, row: &[u8]) -> Result<(), StorageError> {
         match &mut self.newer {
-            Some(newer) if newer.len() < NEWER_MAX => {
+            Some(newer) if !NEWER_MAX.is_reached_by(newer.len()) => {
                 newer.push(version::user_key(row).map_err(|e| corrupt(row, &e.to_string()))?);
             }
             _ => self.newer = None,

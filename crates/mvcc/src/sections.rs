@@ -6,15 +6,18 @@
 use bytes::Bytes;
 use meridian_keys::{family, version};
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{FamilyKey, Key, Span};
 
 use crate::{STEPS_BEFORE_SEEK, corrupt, erase_span, split};
 
-/// A section with more versions gets a range deletion.
-const SECTION_VERSIONS_MAX: usize = 2_048;
+tunable! {
+    /// A section with more versions gets a range deletion.
+    const SECTION_VERSIONS_MAX: usize = 2_048, small = 4;
 
-/// The most versions that one [`Erasure`] lists.
-const LISTED_MAX: usize = 8 * SECTION_VERSIONS_MAX;
+    /// The most versions that one [`Erasure`] lists.
+    const LISTED_MAX: usize = 8 * SECTION_VERSIONS_MAX.usual(), small = 8;
+}
 
 /// So many bytes of a directory's prefix count as one step, which bounds the size of a log entry.
 const BYTES_PER_STEP: usize = 16;
@@ -49,13 +52,16 @@ pub fn directories_in(reader: &dyn Reader, span: &Span, limit: usize) -> Result<
             let prefix = Key::copy_from(&key.as_bytes()[..own.directory_len]);
             let section = version::versions_in(&family::section(prefix.as_bytes(), member));
             let mut versions = 1;
-            while versions < SECTION_VERSIONS_MAX && cursor.next()? && section.contains(cursor.key()) {
+            while !SECTION_VERSIONS_MAX.is_reached_by(versions)
+                && cursor.next()?
+                && section.contains(cursor.key())
+            {
                 versions += 1;
             }
             steps += versions + own.directory_len / BYTES_PER_STEP;
             found.prefixes.push(prefix);
         }
-        steps += STEPS_BEFORE_SEEK as usize;
+        steps += STEPS_BEFORE_SEEK.get() as usize;
         more = cursor.seek(&next)?;
     }
     Ok(found)
@@ -74,7 +80,9 @@ impl Erasure {
     pub fn of(reader: &dyn Reader, sections: &[Span]) -> Result<Erasure, StorageError> {
         let mut erasure = Erasure::default();
         for section in sections {
-            match list(reader, section, SECTION_VERSIONS_MAX.min(LISTED_MAX - erasure.versions.len())) {
+            let listed = erasure.versions.len();
+            let most = LISTED_MAX.cap(listed + SECTION_VERSIONS_MAX.get()) - listed;
+            match list(reader, section, most) {
                 Ok(Some(versions)) => erasure.versions.extend(versions),
                 Ok(None) | Err(StorageError::Damaged { .. } | StorageError::Corruption { .. }) => {
                     erasure.sections.push(section.clone());
@@ -87,7 +95,7 @@ impl Erasure {
 
     /// About how many versions it deletes.
     pub fn versions(&self) -> usize {
-        self.versions.len() + self.sections.len() * SECTION_VERSIONS_MAX
+        self.versions.len() + self.sections.len() * SECTION_VERSIONS_MAX.get()
     }
 
     /// Adds the deletions to a batch.

@@ -154,7 +154,7 @@ fn long_histories_are_skipped_by_seeks() {
             let mut page = crate::scan::PageBuilder::new(&options, Default::default());
             crate::scan::visit(&mut counting, &mut page).unwrap();
             assert_eq!(page.len(), 3);
-            assert!(counting.1.get() <= 3 * 2 * (STEPS_BEFORE_SEEK + 2), "{} moves", counting.1.get());
+            assert!(counting.1.get() <= 3 * 2 * (STEPS_BEFORE_SEEK.get() + 2), "{} moves", counting.1.get());
         }
     }
 }

@@ -166,7 +166,7 @@ impl Search<'_> {
     fn move_to_base(&mut self, newest: Timestamp) -> Result<bool, StorageError> {
         let (horizon, mut at, mut steps) = (self.expiry.horizon, newest, 0);
         while at > horizon {
-            if steps == STEPS_BEFORE_SEEK {
+            if steps == STEPS_BEFORE_SEEK.get() {
                 // Any of the versions that the seek passes may be the next to shadow another.
                 self.found.pending.overwrite = horizon.next();
                 let mut base = self.row.clone();

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use meridian_tuning::tunable;
 use meridian_types::{Ballot, Duration, NodeId, SeededRng, Slot, Timestamp};
 
 use crate::admission::Admission;
@@ -16,9 +17,11 @@ use crate::{
     Persist, PersistToken, Recovered,
 };
 
-/// The hard state is written along with other writes when its commit index lags this many slots, so that a restarted
-/// replica has little to learn again.
-const COMMIT_LAG_SLOTS: u64 = 128;
+tunable! {
+    /// The hard state is written along with other writes when its commit index lags this many slots, so that a restarted
+    /// replica has little to learn again.
+    const COMMIT_LAG_SLOTS: u64 = 128, small = 2;
+}
 
 #[derive(Debug)]
 pub(crate) struct Core {
@@ -321,8 +324,10 @@ impl Core {
     /// Completes the outputs of a step.
     pub(crate) fn finish(&mut self, out: &mut Outputs) {
         let chosen = self.log.chosen();
-        let lag = if self.membership.has_dataless() { 1 } else { COMMIT_LAG_SLOTS };
-        if !out.persist.is_empty() && chosen.get() - self.written_commit.get() >= lag {
+        let lags = |slots| {
+            if self.membership.has_dataless() { slots > 0 } else { COMMIT_LAG_SLOTS.is_reached_by(slots) }
+        };
+        if !out.persist.is_empty() && lags(chosen.get() - self.written_commit.get()) {
             self.hard_dirty = true;
         }
         if std::mem::take(&mut self.hard_dirty) {

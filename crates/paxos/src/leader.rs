@@ -243,7 +243,7 @@ impl Leader {
         }
         self.in_flight_bytes += bytes;
         self.terms.note_proposal(now);
-        if self.in_flight_bytes >= UNSENT_BYTES_MAX {
+        if UNSENT_BYTES_MAX.is_reached_by(self.in_flight_bytes) {
             // Lease votes queue behind large writes.
             self.terms.keep_full(&core.config, now);
         }
@@ -254,7 +254,9 @@ impl Leader {
         let ballot = self.ballot;
         for (node, peer) in &mut self.peers {
             let lease = lease.filter(|_| core.membership.is_voting(*node));
-            let is_due = peer.is_prompt || lease.is_some() || peer.unsent_bytes + bytes >= UNSENT_BYTES_MAX;
+            let is_due = peer.is_prompt
+                || lease.is_some()
+                || UNSENT_BYTES_MAX.is_reached_by(peer.unsent_bytes + bytes);
             if peer.streaming && !is_due {
                 peer.unsent_bytes += bytes.max(1);
                 self.pace.put_off(core, now);

@@ -106,7 +106,7 @@ impl Core {
         let entries = entries.take_while(|e| {
             let is_first = bytes == 0;
             bytes += entry_bytes(e);
-            is_first || bytes <= MESSAGE_BYTES_MAX
+            is_first || !MESSAGE_BYTES_MAX.is_exceeded_by(bytes)
         });
         self.send(from, Message::Learn { entries: entries.cloned().collect(), chosen }, out);
     }

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use meridian_tuning::tunable;
 use meridian_types::Slot;
 
 use crate::{Command, LogEntry};
@@ -18,8 +19,10 @@ use crate::{Command, LogEntry};
 /// What an entry adds to a message besides its command.
 const ENTRY_OVERHEAD_BYTES: usize = 48;
 
-/// Entries of about this many bytes go into one message, so that one message does not hold up a connection.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 20;
+tunable! {
+    /// Entries of about this many bytes go into one message, so that one message does not hold up a connection.
+    pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 20, small = 512;
+}
 
 /// The size of an entry on the wire, roughly.
 pub(crate) fn entry_bytes(entry: &LogEntry) -> usize {
@@ -36,7 +39,7 @@ pub(crate) fn message_len(entries: &[LogEntry]) -> usize {
     let mut bytes = 0;
     for (i, entry) in entries.iter().enumerate() {
         bytes += entry_bytes(entry);
-        if bytes > MESSAGE_BYTES_MAX {
+        if MESSAGE_BYTES_MAX.is_exceeded_by(bytes) {
             return i.max(1);
         }
     }

@@ -9,6 +9,7 @@
 //! Pulses are multiples of [`Config::pace`](crate::Config::pace) on the node's monotonic clock. All groups of a node
 //! thus send together, and the receiver syncs once for all of them.
 
+use meridian_tuning::tunable;
 use meridian_types::{Duration, NodeId, Slot, Timestamp};
 
 use crate::core::Core;
@@ -16,8 +17,10 @@ use crate::leader::Leader;
 use crate::replica::{Replica, Role};
 use crate::{Command, LogEntry, MemberKind, Now, Outputs};
 
-/// A peer that lacks so many bytes gets them before the pulse.
-pub(crate) const UNSENT_BYTES_MAX: usize = 256 << 10;
+tunable! {
+    /// A peer that lacks so many bytes gets them before the pulse.
+    pub(crate) const UNSENT_BYTES_MAX: usize = 256 << 10, small = 512;
+}
 /// Pulses in a slow pulse, at which all messages leave that no client waits for.
 const SLOW_PULSE: u64 = 4;
 /// Pulses for which nothing is delayed after [`Replica::hurry`].

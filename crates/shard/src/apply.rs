@@ -20,6 +20,7 @@
 use meridian_keys::local;
 use meridian_paxos as paxos;
 use meridian_storage::{Family, WriteBatch};
+use meridian_tuning::tunable;
 use meridian_types::{Ballot, Duration, GroupId, Key, KeyValues, Slot, Span, Timestamp, TtInterval, TxnId};
 
 use crate::command::{Command, OutcomeRecord, StagedChunk};
@@ -132,11 +133,13 @@ pub(crate) struct Bugs {
     pub(crate) counts_behind_holes: bool,
 }
 
-/// From so many writes on, their versions share two buffers instead of having two allocations each.
-const PACKED_WRITES_MIN: usize = 16;
+tunable! {
+    /// From so many writes on, their versions share two buffers instead of having two allocations each.
+    const PACKED_WRITES_MIN: usize = 16, small = 2;
+}
 
 fn put_versions(batch: &mut WriteBatch, writes: &[Write], s: Timestamp) {
-    if writes.len() < PACKED_WRITES_MIN {
+    if !PACKED_WRITES_MIN.is_reached_by(writes.len()) {
         for w in writes {
             meridian_mvcc::write_version(batch, w.key.as_bytes(), s, w.value.as_deref());
         }

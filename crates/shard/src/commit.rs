@@ -1,6 +1,7 @@
 //! Transactions at a shard leader: registration, locking, single-shard commit, rollback and expiry.
 
 use meridian_locks::{Acquired, Discipline, Event, Mode, Need, Target, Ticket, Tried};
+use meridian_tuning::shortcut;
 use meridian_types::{Duration, Key, Span, Timestamp, TxnId, limits};
 
 use crate::command::{Command, StagedChunk};
@@ -8,7 +9,6 @@ use crate::fetch::Missed;
 use crate::leader::{Await, InFlight, Phase, Work};
 use crate::loads::keeps_key;
 use crate::marks::span_of;
-use crate::overlay::RELEASED_WRITES_MAX;
 use crate::planted::Planted;
 use crate::recent::Proof;
 use crate::replica::{Replica, Step};
@@ -16,6 +16,11 @@ use crate::timestamp::Unassignable;
 use crate::{
     AbortReason, LockMode, Outcome, ReadOp, RequestId, Response, ShardError, TxnRef, WaitPolicy, Write,
 };
+
+shortcut! {
+    /// A chunk of a load takes no locks in the table where nobody else has any.
+    const HIDE_ALONE;
+}
 
 impl From<LockMode> for Mode {
     fn from(mode: LockMode) -> Mode {
@@ -262,7 +267,9 @@ impl Replica {
                 Discipline::WoundWait
             }
             // No table lock is needed: once proposed, the chunk itself locks its keys.
-            Work::Hide { writes, .. } if self.leader_mut().locks.is_alone_in(&txn, &span_of(writes)) => {
+            Work::Hide { writes, .. }
+                if self.leader_mut().locks.is_alone_in(&txn, &span_of(writes)) && HIDE_ALONE.is_allowed() =>
+            {
                 needs.takes = true;
                 Discipline::WoundWait
             }
@@ -385,10 +392,7 @@ impl Replica {
                 let spans = self.staged_spans(&txn.id);
                 self.note_written(s, &writes, &spans);
                 let flight = InFlight::new(s, writes.clone(), spans);
-                let released = self.config.releases_at_proposal
-                    && staged_chunks == 0
-                    && !hides
-                    && writes.len() <= RELEASED_WRITES_MAX;
+                let released = staged_chunks == 0 && !hides && self.may_release_early(&writes);
                 let slot =
                     self.propose(Command::Commit { txn: txn.id, s, writes, staged_chunks }, flight, cx);
                 if released {

@@ -13,15 +13,20 @@
 
 use bytes::Bytes;
 use meridian_paxos as paxos;
+use meridian_tuning::shortcut;
 use meridian_types::{Key, Slot, Timestamp, TxnId};
 
 use crate::command::Command;
 use crate::leader::{Await, InFlight};
-use crate::overlay::RELEASED_WRITES_MAX;
 use crate::planted::Planted;
 use crate::reads::At;
 use crate::replica::{Replica, Step};
 use crate::{Now, Outcome, ReadOp, Request, RequestId, Response, ShardError};
+
+shortcut! {
+    /// Serves a read from a concluded commit that is not applied yet.
+    const READ_CONCLUDED;
+}
 
 /// Values that the data engine lacks, by their position in a read.
 type Values = Vec<(usize, Option<Bytes>)>;
@@ -65,8 +70,7 @@ impl Replica {
         leader.resolving.insert(txn, (outcome, true));
         leader.wait_for(txn, id, Await::Resolve);
         let command = Command::Resolve { txn, outcome, others };
-        let is_small = spans.is_empty() && writes.len() <= RELEASED_WRITES_MAX;
-        if is_small && self.config.releases_at_proposal && self.raise_floor(s, cx.now) {
+        if spans.is_empty() && self.may_release_early(&writes) && self.raise_floor(s, cx.now) {
             let flight = InFlight { is_concluded: true, ..InFlight::new(s, writes, spans) };
             let slot = self.propose_later(command, flight, cx);
             self.leader_mut()
@@ -137,7 +141,8 @@ impl Replica {
             At::Exactly(at) => (at, at),
             At::Present(_) => (self.state.shown.max(self.state.gc_horizon), Timestamp::MAX),
         };
-        if !self.holds_lease(now) || self.is_blocked_by_undecided(ops, until) {
+        if !self.holds_lease(now) || self.is_blocked_by_undecided(ops, until) || !READ_CONCLUDED.is_allowed()
+        {
             return None;
         }
         let (leader, tt) = (self.leader.as_mut()?, now.tt?);

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_locks::Ticket;
 use meridian_mvcc::{hidden_in, marks_of};
 use meridian_storage::{Reader, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp, TxnId};
 
 use crate::fetch::{Missed, Wanted};
@@ -25,8 +26,10 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::{AbortReason, LockMode, ReadOp, Registration, RequestId, ShardError, TxnRef, WaitPolicy};
 
-/// The versions of a span that are examined at once.
-const LOOKED_AT_MAX: usize = 512;
+tunable! {
+    /// The versions of a span that are examined at once.
+    const LOOKED_AT_MAX: usize = 512, small = 2;
+}
 
 /// The result of a search for hidden locks.
 pub(crate) enum Found {
@@ -63,7 +66,7 @@ impl Survey {
         while found.is_none()
             && let Some(span) = unread.pop()
         {
-            let page = hidden_in(reader, &span, LOOKED_AT_MAX)?;
+            let page = hidden_in(reader, &span, LOOKED_AT_MAX.get())?;
             found = page.versions.iter().map(|(_, _, mark)| *mark).find(|mark| self.marks.contains(mark));
             unread.extend(page.rest);
         }
@@ -119,15 +122,16 @@ impl Search<'_> {
         let first = met.next()?;
         let (suspect, hull) = (first.txn, met.fold(first.span.clone(), |hull, mark| hull.hull(&mark.span)));
         let marked = span.intersect(&hull.bounds());
-        let Ok(page) = hidden_in(self.reader, &marked, LOOKED_AT_MAX) else {
+        let Ok(page) = hidden_in(self.reader, &marked, LOOKED_AT_MAX.get()) else {
             self.suspect.get_or_insert(suspect);
-            self.missed.push(Wanted::Hidden { span: marked, limit: LOOKED_AT_MAX, dropped: None });
+            self.missed.push(Wanted::Hidden { span: marked, limit: LOOKED_AT_MAX.get(), dropped: None });
             return None;
         };
         if let Some(load) = page.versions.iter().find_map(|(_, _, mark)| self.owner(*mark)) {
             return Some(load);
         }
         let rest = page.rest?;
+        LOOKED_AT_MAX.note_crossing();
         self.long.push(span.clone());
         if let Some(Survey { locked, found, .. }) = self.survey {
             if found.is_none() && locked.iter().any(|cleared| cleared.contains_span(span)) {

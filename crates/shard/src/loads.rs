@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use meridian_locks::{Event, LockTable, Mode, Target};
 use meridian_mvcc::Marks;
+use meridian_tuning::tunable;
 use meridian_types::{Key, Slot, Span, Timestamp, TxnId, limits};
 
 use crate::command::Command;
@@ -35,11 +36,13 @@ use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, 
 /// The most entries for one chunk. They must fit into the pipeline together, so beyond this its indexes share marks.
 const CLASSES_MAX: usize = limits::PIPELINE_SLOTS_MAX as usize / 4;
 
-/// Seeks over other members of a family, after which a span no longer counts as void. They hold the replica's lock.
-pub(crate) const VOID_SKIPS_MAX: usize = 16_384;
+tunable! {
+    /// Seeks over other members of a family, after which a span no longer counts as void. They hold the replica's lock.
+    pub(crate) const VOID_SKIPS_MAX: usize = 16_384, small = 2;
 
-/// Versions that are looked at for each entry that erases: a millisecond's work.
-const ERASED_AT_ONCE: usize = 2_048;
+    /// Versions that are looked at for each entry that erases: a millisecond's work.
+    const ERASED_AT_ONCE: usize = 2_048, small = 16;
+}
 
 /// The writes of a layer that share a mark.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -250,10 +253,11 @@ impl Replica {
     /// True when no row of a span has a version, and none is about to get one by an entry that is proposed.
     pub(crate) fn is_void(&self, span: &Span, cx: &Step<'_>) -> Result<bool, Missed> {
         let all = ReadOp::Changed { span: span.clone(), since: Timestamp::ZERO };
-        Ok(!self.is_hiding_in(span)
-            && !self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX)
-            && meridian_mvcc::is_surely_empty(cx.reader, span, VOID_SKIPS_MAX)
-                .map_err(|_| Wanted::First(span.clone()))?)
+        if self.is_hiding_in(span) || self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX) {
+            return Ok(false);
+        }
+        let is_empty = meridian_mvcc::is_surely_empty(cx.reader, span, VOID_SKIPS_MAX.get());
+        Ok(is_empty.map_err(|_| Wanted::First(span.clone()))?)
     }
 
     /// An entry of a chunk is applied: its hidden versions are its locks from now on.
@@ -337,13 +341,14 @@ impl Replica {
             return;
         }
         // A dropped mark gets no more versions, so the result holds at any later slot.
-        let wanted = || Wanted::Hidden { span: mark.span.clone(), limit: ERASED_AT_ONCE, dropped: Some(at) };
+        let wanted =
+            || Wanted::Hidden { span: mark.span.clone(), limit: ERASED_AT_ONCE.get(), dropped: Some(at) };
         let Some(Values::Hidden(found)) = self.fetches.get(Purpose::Erase, Slot::ZERO, wanted, cx) else {
             return;
         };
         let mine = found.versions.into_iter().filter(|(_, _, of)| *of == at);
         let versions = mine.map(|(key, written, _)| (key, written)).collect();
-        let rest = found.rest.map(|rest| rest.start);
+        let rest = found.rest.map(|rest| rest.start).inspect(|_| ERASED_AT_ONCE.note_crossing());
         let slot = self.propose_plain(Command::Erase { mark: at, versions, rest }, cx);
         self.leader_mut().erasing = Some(slot);
     }

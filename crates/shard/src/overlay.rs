@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, Slot, Span, Timestamp, TxnId};
 
 use crate::leader::Work;
@@ -24,9 +25,15 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::{AbortReason, ReadMode, ReadOp, Request, RequestId, ShardError, WaitPolicy, Write};
 
-/// A commit with more writes keeps its locks until it is applied. Hot rows are written by small transactions, and a
-/// load should not fill the overlay.
-pub(crate) const RELEASED_WRITES_MAX: usize = 64;
+tunable! {
+    /// A commit with more writes keeps its locks until it is applied. Hot rows are written by small transactions, and a
+    /// load should not fill the overlay.
+    const RELEASED_WRITES_MAX: usize = 64, small = 2;
+}
+
+shortcut! {
+    const RELEASE_AT_PROPOSAL;
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Version {
@@ -91,6 +98,13 @@ pub(crate) struct Dependant {
 }
 
 impl Replica {
+    /// True if a commit with these writes, and no staged or hidden ones, may release its locks when it is proposed.
+    pub(crate) fn may_release_early(&self, writes: &[Write]) -> bool {
+        self.config.releases_at_proposal
+            && !RELEASED_WRITES_MAX.is_exceeded_by(writes.len())
+            && RELEASE_AT_PROPOSAL.is_allowed()
+    }
+
     /// Adds a proposed single-shard commit to the overlay. Its locks are released at the end of the step (life of a
     /// write, step 5).
     pub(crate) fn release_at_proposal(&mut self, txn: TxnId, slot: Slot) {

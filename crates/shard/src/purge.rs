@@ -15,6 +15,7 @@
 use meridian_keys::{family, local};
 use meridian_mvcc::Directories;
 use meridian_storage::WriteBatch;
+use meridian_tuning::tunable;
 use meridian_types::{Key, Slot, Span, Timestamp};
 
 use crate::codec::{CodecError, Decoder, Encoder};
@@ -24,11 +25,13 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::state::State;
 
-/// Steps of a cursor for each entry: a millisecond's work.
-const STEPS_AT_ONCE: usize = 2_048;
+tunable! {
+    /// Steps of a cursor for each entry: a millisecond's work.
+    const STEPS_AT_ONCE: usize = 2_048, small = 32;
 
-/// Fewer erased versions are left to ordinary compactions, because one of their own rewrites all neighbours.
-const COMPACTED_FROM: usize = 1 << 15;
+    /// Fewer erased versions are left to ordinary compactions, because one of their own rewrites all neighbours.
+    const COMPACTED_FROM: usize = 1 << 15, small = 8;
+}
 
 /// The erased versions whose space the data engine may still hold.
 #[derive(Debug)]
@@ -69,8 +72,9 @@ impl Purge {
 impl Replica {
     /// True once finished purges have erased enough for a compaction.
     pub fn has_purged(&self) -> bool {
-        let is_ripe =
-            |purged: &Purged| purged.versions >= COMPACTED_FROM && purged.last_step <= self.state.confirmed;
+        let is_ripe = |purged: &Purged| {
+            COMPACTED_FROM.is_reached_by(purged.versions) && purged.last_step <= self.state.confirmed
+        };
         self.state.purged.as_ref().is_some_and(is_ripe) && self.state.due_member().is_none()
     }
 
@@ -92,9 +96,12 @@ impl Replica {
             return;
         }
         let record = record.clone();
-        let wanted = || Wanted::Directories { span: record.1.clone(), limit: STEPS_AT_ONCE };
+        let wanted = || Wanted::Directories { span: record.1.clone(), limit: STEPS_AT_ONCE.get() };
         let found = self.fetches.get(Purpose::Purge, self.state.purges_from, wanted, cx);
         let Some(Values::Directories(mut directories)) = found else { return };
+        if directories.rest.is_some() {
+            STEPS_AT_ONCE.note_crossing();
+        }
         if self.config.has(Planted::PurgeEndsEarly) {
             directories.rest = None;
         }

@@ -21,6 +21,7 @@
 use bytes::Bytes;
 use meridian_mvcc::{HistoryOptions, Interval, KeptRows, Rows, ScanOptions, Scanner};
 use meridian_storage::{Reader, StorageError};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
 
 use crate::planted::Planted;
@@ -29,9 +30,18 @@ use crate::timestamp::FUTURE_MAX;
 use crate::unchanged::asks_for_changes;
 use crate::{ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError};
 
-/// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
-/// gains nothing from finer steps.
-const CLOSINGS_MAX: usize = 48;
+tunable! {
+    /// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
+    /// gains nothing from finer steps.
+    const CLOSINGS_MAX: usize = 48, small = 2;
+}
+
+shortcut! {
+    /// Admits a strong read without a request.
+    const STRONG_AT_ONCE;
+    /// Serves reads from cached pages of rows.
+    const KEPT_PAGES;
+}
 
 /// Resend interval of an unanswered `CloseTimestamp`.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -93,7 +103,7 @@ impl Replica {
     /// Fast path of an uncontended strong read, without allocation. Returns the timestamp at which the driver may read
     /// `ops` now, or `None` if it must submit a request.
     pub fn try_strong_read(&mut self, ops: &[ReadOp], now: Now) -> Option<Timestamp> {
-        if !ops_inside(ops, &self.state.descriptor.span) {
+        if !ops_inside(ops, &self.state.descriptor.span) || !STRONG_AT_ONCE.is_allowed() {
             return None;
         }
         match self.judge_strong(ops, now.latest(), now) {
@@ -299,7 +309,7 @@ impl Replica {
         if closed.closed <= newest {
             return;
         }
-        if self.closings.len() >= CLOSINGS_MAX {
+        if CLOSINGS_MAX.is_reached_by(self.closings.len()) {
             self.closings.pop();
         }
         self.closings.push(closed);
@@ -364,15 +374,17 @@ impl Replica {
     }
 }
 
-/// A request with at least this many reads shares one cursor among them. Smaller ones fill the row cache.
-const ROWS_AT_ONCE: usize = 16;
+tunable! {
+    /// A request with at least this many reads shares one cursor among them. Smaller ones fill the row cache.
+    const ROWS_AT_ONCE: usize = 16, small = 2;
 
-/// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
-/// case for the uniqueness checks of a load.
-const LOOK_BETWEEN: usize = 32;
+    /// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
+    /// case for the uniqueness checks of a load.
+    const LOOK_BETWEEN: usize = 32, small = 2;
 
-/// Rows that are looked at for one page of versions: some ten milliseconds' work.
-const VERSIONS_ROWS_MAX: usize = 16_384;
+    /// Rows that are looked at for one page of versions: some ten milliseconds' work.
+    const VERSIONS_ROWS_MAX: usize = 16_384, small = 8;
+}
 
 /// True when all reads are of single keys, and no version of any row lies between them.
 fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, StorageError> {
@@ -395,7 +407,7 @@ fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, Stora
 fn hull_of_scans(ops: &[ReadOp]) -> Option<Span> {
     let spans =
         ops.iter().filter_map(|op| if let ReadOp::Scan { span, .. } = op { Some(span) } else { None });
-    spans.clone().nth(ROWS_AT_ONCE - 1)?;
+    spans.clone().nth(ROWS_AT_ONCE.get() - 1)?;
     let start = spans.clone().map(|span| &span.start).min()?;
     let end = spans.map(|span| &span.end).max_by_key(|end| (end.is_none(), *end))?;
     Some(Span::new(start.clone(), end.clone()))
@@ -406,14 +418,14 @@ fn hull_of_scans(ops: &[ReadOp]) -> Option<Span> {
 pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageError> {
     let mut results = Vec::with_capacity(serve.ops.len());
     let mut newest = serve.newest;
-    if serve.ops.len() >= LOOK_BETWEEN && is_nothing_between(reader, &serve.ops)? {
+    if LOOK_BETWEEN.is_reached_by(serve.ops.len()) && is_nothing_between(reader, &serve.ops)? {
         results.resize(serve.ops.len(), ReadResult::Value(None));
     } else {
         let mut rows = None;
         let hull = hull_of_scans(&serve.ops);
         let mut scanner = Scanner::new(reader, hull.as_ref());
         let kept = || KeptRows::new(reader, serve.at, serve.marks.as_deref(), hull.as_ref());
-        let mut kept = serve.registration.is_none().then(kept).flatten();
+        let mut kept = serve.registration.is_none().then(kept).flatten().filter(|_| KEPT_PAGES.is_allowed());
         for (at, op) in serve.ops.iter().enumerate() {
             if let Some(kept) = &mut kept
                 && let Some(result) = serve_kept(kept, serve, op)?
@@ -421,7 +433,7 @@ pub fn serve(reader: &dyn Reader, serve: &Serve) -> Result<Response, StorageErro
                 results.push(result);
                 continue;
             }
-            if rows.is_none() && serve.ops.len() >= ROWS_AT_ONCE {
+            if rows.is_none() && ROWS_AT_ONCE.is_reached_by(serve.ops.len()) {
                 rows = Some(Rows::new(reader, serve.marks.as_deref()));
             }
             results.push(serve_op(reader, rows.as_mut(), &mut scanner, serve, (at, op), &mut newest)?);
@@ -493,7 +505,7 @@ fn serve_op(
                 keys: keys.map(|(_, keys)| keys.as_slice()),
                 marks: serve.marks.as_deref(),
                 max_bytes: *max_bytes,
-                max_rows: VERSIONS_ROWS_MAX,
+                max_rows: VERSIONS_ROWS_MAX.get(),
             };
             let mut page = meridian_mvcc::versions_during(reader, &interval)?;
             for gone in parts.iter().flat_map(|(_, parts)| &parts.except) {

@@ -16,24 +16,34 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyVersion, Span, Timestamp};
 
 use crate::planted::Planted;
 use crate::replica::Replica;
 use crate::{ReadOp, ReadSet, Write};
 
-/// Most keys tracked. Beyond that, the older half is dropped.
-const KEYS_MAX: usize = 16_384;
-const RESTING_KEYS_MAX: usize = 256;
-/// The same for the bytes of these keys.
-const KEY_BYTES_MAX: usize = 2 << 20;
+tunable! {
+    /// Most keys tracked. Beyond that, the older half is dropped.
+    const KEYS_MAX: usize = 16_384, small = 4;
+    const RESTING_KEYS_MAX: usize = 256, small = 1;
+    /// Most bytes of the tracked keys.
+    const KEY_BYTES_MAX: usize = 2 << 20, small = 64;
 
-/// Most spans tracked, and the number of neighbouring keys that make one.
-const SPANS_MAX: usize = 512;
-const KEYS_PER_SPAN: usize = 256;
+    /// Most spans tracked, and the number of neighbouring keys that make one.
+    const SPANS_MAX: usize = 512, small = 2;
+    const KEYS_PER_SPAN: usize = 256, small = 2;
 
-/// Most keys examined for one commit: about a millisecond of work.
-const LOOKED_AT_MAX: usize = 4_096;
+    /// Most keys examined for one commit: about a millisecond of work.
+    const LOOKED_AT_MAX: usize = 4_096, small = 1;
+}
+
+shortcut! {
+    /// Validates a read set from memory, and not under locks.
+    const PROOF_FROM_MEMORY;
+    /// Reads changes only at the keys that were written.
+    const CHANGES_BY_KEY;
+}
 
 /// The result of validating a read set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,7 +96,7 @@ impl Recent {
             });
             *newest = at.max(*newest);
         }
-        while self.by_key.len() > KEYS_MAX || self.key_bytes > KEY_BYTES_MAX {
+        while KEYS_MAX.is_exceeded_by(self.by_key.len()) || KEY_BYTES_MAX.is_exceeded_by(self.key_bytes) {
             self.forget_half();
         }
     }
@@ -101,7 +111,11 @@ impl Recent {
     pub(crate) fn wrote_in(&mut self, spans: &[Span], writes: &[Write], at: Timestamp) {
         // The bounds are copied, because each may keep a large message alive.
         let copy = |key: &Key| Key::copy_from(key.as_bytes());
-        for span in spans.iter().cloned().chain(writes.chunks(KEYS_PER_SPAN).map(crate::marks::span_of)) {
+        for span in spans
+            .iter()
+            .cloned()
+            .chain(writes.chunks(KEYS_PER_SPAN.piece_of(writes.len())).map(crate::marks::span_of))
+        {
             self.spans.push_back((span.between(copy(&span.start), span.end.as_ref().map(copy)), at));
         }
         self.summarize(at);
@@ -110,8 +124,8 @@ impl Recent {
     /// Replaces the keys up to `at` by spans.
     fn summarize(&mut self, at: Timestamp) {
         let old: Vec<_> = self.by_key.iter().filter(|(_, newest)| **newest <= at).collect();
-        self.spans.extend(old.chunks(KEYS_PER_SPAN).map(summary));
-        for (_, newest) in self.spans.drain(..self.spans.len().saturating_sub(SPANS_MAX)) {
+        self.spans.extend(old.chunks(KEYS_PER_SPAN.piece_of(old.len())).map(summary));
+        for (_, newest) in self.spans.drain(..self.spans.len() - SPANS_MAX.cap(self.spans.len())) {
             self.spans_since = self.spans_since.max(newest);
         }
         self.since = self.since.max(at);
@@ -121,7 +135,7 @@ impl Recent {
 
     /// Frees most of the memory, for a shard that rests. A node has thousands of those.
     pub(crate) fn shrink(&mut self) {
-        while self.by_key.len() > RESTING_KEYS_MAX {
+        while RESTING_KEYS_MAX.is_exceeded_by(self.by_key.len()) {
             self.forget_half();
         }
     }
@@ -138,16 +152,16 @@ impl Recent {
         if reads.since < self.since {
             return Proof::Unknown;
         }
-        let mut left = LOOKED_AT_MAX;
+        let mut looked_at = 0;
         for span in reads.spans.iter().filter(|span| !span.is_empty()) {
             for (key, newest) in self.keys_between(span) {
                 if *newest > reads.since && span.contains(key.as_bytes()) {
                     return Proof::Changed;
                 }
-                if left == 0 {
+                if LOOKED_AT_MAX.is_reached_by(looked_at) {
                     return Proof::Unknown;
                 }
-                left -= 1;
+                looked_at += 1;
             }
         }
         Proof::Holds
@@ -185,7 +199,7 @@ impl Recent {
             return None;
         }
         let keys: Vec<_> = span.entries(&self.by_key).filter(|(_, newest)| **newest > since).collect();
-        let listed = keys.chunks(1 + keys.len() / SPANS_MAX).map(summary);
+        let listed = keys.chunks(1 + keys.len() / SPANS_MAX.get()).map(summary);
         let written = self.spans.iter().filter(|(_, newest)| *newest > since).cloned().chain(listed);
         let parts = written.map(|(part, _)| part.intersect(span).bounds());
         let mut parts: Vec<Span> = parts.filter(|part| !part.is_empty()).collect();
@@ -224,7 +238,7 @@ impl Replica {
             ReadOp::Versions { span, after, .. } => Some((at, self.keys_written_after(span, (*after)?)?)),
             _ => None,
         });
-        keys.collect()
+        keys.filter(|_| CHANGES_BY_KEY.is_allowed()).collect()
     }
 
     /// The keys of a span with an applied commit above `after`, and maybe others; `None` where only a scan can tell.
@@ -240,7 +254,9 @@ impl Replica {
         if reads.spans.is_empty() || self.config.has(Planted::BelieveReads) {
             return Proof::Holds;
         }
-        if reads.spans.iter().any(|span| !self.state.descriptor.span.contains_span(span)) {
+        if reads.spans.iter().any(|span| !self.state.descriptor.span.contains_span(span))
+            || !PROOF_FROM_MEMORY.is_allowed()
+        {
             return Proof::Unknown;
         }
         let proof = self.leader_mut().recent.compare(reads);
@@ -304,7 +320,7 @@ mod tests {
         recent.wrote(&many, ts(50));
         let parts = recent.changed_parts(&Span::ALL, ts(40)).unwrap();
         assert!(many.iter().all(|write| parts.iter().any(|part| part.contains(write.key.as_bytes()))));
-        (0..SPANS_MAX).for_each(|_| recent.wrote_in(&staged, &[], ts(60)));
+        (0..SPANS_MAX.get()).for_each(|_| recent.wrote_in(&staged, &[], ts(60)));
         assert_eq!(recent.changed_parts(&Span::ALL, ts(40)), None);
         assert_eq!(recent.changed_parts(&Span::ALL, ts(50)).unwrap(), staged);
     }
@@ -312,15 +328,15 @@ mod tests {
     #[test]
     fn what_is_not_remembered_is_not_known() {
         let mut recent = Recent::new(ts(10));
-        for n in 0..KEYS_MAX as u64 + 1 {
+        for n in 0..KEYS_MAX.get() as u64 + 1 {
             recent.wrote(&[Write { key: key(n), value: None }], ts(100 + n));
         }
-        assert!(recent.by_key.len() <= KEYS_MAX / 2 + 1);
-        let last = 100 + KEYS_MAX as u64;
+        assert!(recent.by_key.len() <= KEYS_MAX.get() / 2 + 1);
+        let last = 100 + KEYS_MAX.get() as u64;
         assert_eq!(recent.compare(&reads(50, 0, 1)), Proof::Unknown);
         assert_eq!(recent.compare(&reads(last, 0, u64::MAX)), Proof::Unknown, "too many to look at");
-        assert_eq!(recent.compare(&reads(last, KEYS_MAX as u64, u64::MAX)), Proof::Holds);
-        assert_eq!(recent.compare(&reads(last - 1, KEYS_MAX as u64, u64::MAX)), Proof::Changed);
+        assert_eq!(recent.compare(&reads(last, KEYS_MAX.get() as u64, u64::MAX)), Proof::Holds);
+        assert_eq!(recent.compare(&reads(last - 1, KEYS_MAX.get() as u64, u64::MAX)), Proof::Changed);
         assert_eq!(recent.compare(&reads(last - 1, 0, 1)), Proof::Holds);
     }
 
@@ -329,7 +345,7 @@ mod tests {
         let mut recent = Recent::new(Timestamp::ZERO);
         for n in 1..=250_u8 {
             recent.wrote(&[Write { key: Key::new(vec![n; 16 << 10]), value: None }], ts(n.into()));
-            assert!(recent.by_key.len() * (16 << 10) <= KEY_BYTES_MAX);
+            assert!(recent.by_key.len() * (16 << 10) <= KEY_BYTES_MAX.get());
         }
         assert_eq!(recent.changed(&Span::ALL, ts(248)).map(|keys| keys.len()), Some(2));
     }
@@ -343,7 +359,7 @@ mod tests {
         let first = crate::marks::span_of(&write(0));
         assert!(message.is_unique());
         recent.shrink();
-        assert!((1..=RESTING_KEYS_MAX).contains(&recent.by_key.len()));
+        assert!((1..=RESTING_KEYS_MAX.get()).contains(&recent.by_key.len()));
         assert_eq!(recent.is_unwritten(&first, Timestamp::ZERO, &mut 1_000), None);
     }
 }

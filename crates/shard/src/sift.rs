@@ -6,16 +6,23 @@
 use bytes::Bytes;
 use meridian_mvcc::{Rows, Seen};
 use meridian_storage::Reader;
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::Key;
 
 use crate::{ReadOp, ReadResult, Response, Serve};
 
-/// Fewer keys share no cursor, so a second look at them saves little.
-const KEYS_MIN: usize = 16;
+tunable! {
+    /// Fewer keys share no cursor, so a second look at them saves little.
+    const KEYS_MIN: usize = 16, small = 2;
 
-/// Sifting ends once more keys have missed than a few, and one in so many.
-const MISSES_FREE: usize = 4;
+    /// Sifting ends once more keys have missed than a few, and one in so many.
+    const MISSES_FREE: usize = 4, small = 0;
+}
 const KEYS_PER_MISS: usize = 8;
+
+shortcut! {
+    const SIFT;
+}
 
 /// The part of a read's answer that memory has given.
 #[derive(Debug)]
@@ -30,7 +37,12 @@ impl Serve {
     /// locking read of many single keys.
     pub fn sift(&self, memory: &dyn Reader) -> Option<(Sifted, Serve)> {
         let is_of_keys = self.ops.iter().all(|op| matches!(op, ReadOp::Get(_)));
-        if self.registration.is_none() || self.ops.len() < KEYS_MIN || self.picked.is_some() || !is_of_keys {
+        if self.registration.is_none()
+            || self.picked.is_some()
+            || !is_of_keys
+            || !KEYS_MIN.is_reached_by(self.ops.len())
+            || !SIFT.is_allowed()
+        {
             return None;
         }
         let mut rows = None;
@@ -49,7 +61,7 @@ impl Serve {
         (rest.registration, rest.newest) = (self.registration, self.newest);
         let (mut results, mut is_cold) = (Vec::with_capacity(self.ops.len()), false);
         for (at, op) in self.ops.iter().enumerate() {
-            is_cold |= rest.ops.len() > MISSES_FREE + at / KEYS_PER_MISS;
+            is_cold |= MISSES_FREE.is_exceeded_by(rest.ops.len().saturating_sub(at / KEYS_PER_MISS));
             let found = match op {
                 ReadOp::Get(key) if !is_cold => look(key),
                 _ => None,

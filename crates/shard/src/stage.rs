@@ -8,6 +8,7 @@
 //! (`hidden_locks.rs`). Older releases have no fences, so the gateway allows locks by key only once they are gone.
 
 use meridian_locks::{Acquired, Discipline, LockTable, Mode, Need, Target, Ticket};
+use meridian_tuning::shortcut;
 use meridian_types::{Span, TxnId};
 
 use crate::Write;
@@ -15,6 +16,10 @@ use crate::indexes::Index;
 use crate::leader::Leader;
 use crate::marks::span_of;
 use crate::state::State;
+
+shortcut! {
+    const SPAN_FOR_EACH_INDEX;
+}
 
 fn certify(target: Target) -> Need {
     Need { target, mode: Mode::Certify }
@@ -33,7 +38,8 @@ pub(crate) fn spans_to_lock(
     }
     let indexes = writes.chunk_by(|a, b| Index::of(&a.key) == Index::of(&b.key));
     let needs: Vec<Need> = indexes.map(|writes| certify(Target::Span(span_of(writes)))).collect();
-    needs.iter().all(|need| !locks.is_blocked(txn, need)).then_some(needs)
+    let are_free = needs.iter().all(|need| !locks.is_blocked(txn, need));
+    (are_free && SPAN_FOR_EACH_INDEX.is_allowed()).then_some(needs)
 }
 
 impl Leader {

@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 
+use meridian_tuning::tunable;
 use meridian_types::{Duration, Key, Span, Timestamp};
 
 use crate::apply::Content;
@@ -21,11 +22,13 @@ use crate::{Now, ReadOp, ReadResult, Response};
 /// Keys are listed for this long after the last question.
 const WATCH_FOR: Duration = Duration::from_secs(60);
 
-/// The newest writes are also kept in log order. A frequent question then need not pass all old keys of its span.
-const TAIL_MAX: usize = 1_024;
+tunable! {
+    /// The newest writes are also kept in log order. A frequent question then need not pass all old keys of its span.
+    const TAIL_MAX: usize = 1_024, small = 4;
 
-/// Up to so many new writes, going through them is cheaper than a search by key.
-const TAIL_SHORT: usize = 32;
+    /// Up to so many new writes, going through them is cheaper than a search by key.
+    const TAIL_SHORT: usize = 32, small = 1;
+}
 
 /// The keys that one request may examine under the replica's lock: some tenths of a millisecond.
 const STEPS_MAX: usize = 32_768;
@@ -81,7 +84,7 @@ impl Watch {
             listed.recent.record(std::iter::once((key, at)));
             let key = Key::copy_from(key.as_bytes());
             let greatest = listed.tail.back().map_or(at, |last| last.greatest.max(at));
-            if listed.tail.len() == TAIL_MAX
+            if TAIL_MAX.is_reached_by(listed.tail.len())
                 && let Some(oldest) = listed.tail.pop_front()
             {
                 listed.tail_since = listed.tail_since.max(oldest.at);
@@ -113,7 +116,7 @@ impl Listed {
     fn is_unwritten(&self, span: &Span, since: Timestamp, at: Timestamp, steps: &mut usize) -> Option<bool> {
         let mut newer = self.tail.range(self.tail.partition_point(|written| written.greatest <= since)..);
         let has_all = since >= self.tail_since;
-        if !has_all || newer.len() > TAIL_SHORT {
+        if !has_all || TAIL_SHORT.is_exceeded_by(newer.len()) {
             let known = self.recent.is_unwritten(span, since, steps);
             if known.is_some() || !has_all {
                 return known;

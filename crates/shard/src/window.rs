@@ -12,6 +12,7 @@
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Ballot, Key, ReadMostly, Slot, Span, Striped, Timestamp};
 
 use crate::planted::Planted;
@@ -21,7 +22,14 @@ use crate::{Now, ReadMode, ReadOp};
 
 /// The filter has one bit for each key that is being written. At most an eighth of them is set.
 const FILTER_WORDS: usize = 32;
-const KEYS_MAX: usize = FILTER_WORDS * 8;
+
+tunable! {
+    const KEYS_MAX: usize = FILTER_WORDS * 8, small = 2;
+}
+
+shortcut! {
+    const READ_WITHOUT_LOCK;
+}
 
 /// The promises of one core's readers, in nanoseconds.
 #[derive(Debug, Default)]
@@ -99,7 +107,11 @@ impl Window {
             ReadOp::Scan { .. } => !self.has_writes.load(Acquire),
             _ => false,
         };
-        if at < time(&self.oldest) || !ops.iter().all(is_free) || !ops_inside(ops, &self.span.read()) {
+        if at < time(&self.oldest)
+            || !ops.iter().all(is_free)
+            || !ops_inside(ops, &self.span.read())
+            || !READ_WITHOUT_LOCK.is_allowed()
+        {
             return None;
         }
         promise.fetch_max(promised.as_nanos(), SeqCst);
@@ -161,7 +173,7 @@ impl Window {
             (&replica.state, replica.leader.iter().flat_map(|leader| leader.in_flight.values()));
         let count =
             state.prepared_keys.len() + flights.clone().map(|flight| flight.writes.len()).sum::<usize>();
-        if count > KEYS_MAX
+        if KEYS_MAX.is_exceeded_by(count)
             || !state.prepared_spans.is_empty()
             || flights.clone().any(|flight| !flight.spans.is_empty())
         {

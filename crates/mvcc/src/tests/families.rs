@@ -269,7 +269,7 @@ fn a_scan_pays_for_directories_and_not_for_the_rows_of_neighbours() {
         let options = ScanOptions { span: &span, reverse, ..all(store.now) };
         (store.rows(&options, is_cached).len(), store.take_moves())
     };
-    let cold = (2_000, 2_001 + 10 * 2 * (STEPS_BEFORE_SEEK as usize + 1));
+    let cold = (2_000, 2_001 + 10 * 2 * (STEPS_BEFORE_SEEK.get() as usize + 1));
     assert_eq!([true, false, false].map(|reverse| cost(&store, reverse, true)), [cold; 3]);
     store.commit(rows(MEMBERS[2]), true);
     assert_eq!([true, false].map(|reverse| cost(&store, reverse, true)), [(2_000, 0); 2], "the page stays");
@@ -282,14 +282,14 @@ fn a_scan_pays_for_directories_and_not_for_the_rows_of_neighbours() {
 
 #[test]
 fn a_page_ends_among_directories_that_lack_its_member() {
-    let (mut store, span, middle) = (Store::new(1 << 20), span_of(MEMBERS[1]), SKIPS_MAX as u64 + 1);
+    let (mut store, span, middle) = (Store::new(1 << 20), span_of(MEMBERS[1]), SKIPS_MAX.get() as u64 + 1);
     store.commit((0..=2 * middle).map(|tenant| key(tenant, MEMBERS[0], 0)), true);
     store.commit(std::iter::once(key(middle, MEMBERS[1], 1)), true);
     for reverse in [true, false] {
         let options = ScanOptions { span: &span, reverse, ..all(store.now) };
         store.take_moves();
         assert!(scan(&store, &options).unwrap().rows.is_empty());
-        assert_eq!(store.take_moves(), 1 + SKIPS_MAX);
+        assert_eq!(store.take_moves(), 1 + SKIPS_MAX.get());
         assert_eq!([0; 3].map(|_| store.rows(&options, true).len()), [1; 3]);
     }
     assert_eq!(store.count_versions(&span, 0), [1; 2]);

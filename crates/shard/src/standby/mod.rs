@@ -13,6 +13,7 @@ pub(crate) use entry::Entry;
 use meridian_keys::{Scope, scope_of, shared_parts, system_span};
 use meridian_mvcc::{Interval, Stored};
 use meridian_storage::{Reader, StorageError};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Slot, Span, Timestamp};
 
 use crate::command::Command;
@@ -23,8 +24,10 @@ use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
 use crate::{AbortReason, Now, ReadOp, Request, RequestId, Response, Rewrite, ScanParts, ShardError};
 
-/// The limits of one page of a rewind, which is read under the replica's lock.
-const REWIND_ROWS: usize = 4_096;
+tunable! {
+    /// The limits of one page of a rewind, which is read under the replica's lock.
+    const REWIND_ROWS: usize = 4_096, small = 8;
+}
 const REWIND_BYTES: usize = 128 << 10;
 
 /// The read of the versions that one entry of a rewind erases.
@@ -143,10 +146,12 @@ impl Replica {
                 let parts = if is_full { None } else { self.leader_mut().recent.changed_parts(keys, cut) };
                 let marks = (!self.config.has(Planted::RewindIgnoresShown)).then(|| self.state.marks.all());
                 // A page that misses again after its fetch may be too large for the cache.
-                let max_rows = REWIND_ROWS >> (2 * cx.fetches_of(id).saturating_sub(1));
+                let max_rows = (REWIND_ROWS.get() >> (2 * cx.fetches_of(id).saturating_sub(1))).max(1);
                 let page = RewindPage { span: keys.clone(), cut, upto, keys: known, parts, marks, max_rows };
                 match page.read(cx.reader) {
-                    Ok(Stored { versions, rest }) => Ok(Entry::Erase { versions, rest }),
+                    Ok(Stored { versions, rest }) => {
+                        Ok(Entry::Erase { versions, rest: rest.inspect(|_| REWIND_ROWS.note_crossing()) })
+                    }
                     Err(_) => Err(NoEntry::Missed(Rewrite::Rewind { cut, upto, is_full }, Box::new(page))),
                 }
             }
