@@ -205,7 +205,13 @@ impl<'h, 'b> Run<'h, 'b> {
             is_bare: false,
             collation: None,
         });
-        seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false, record: None });
+        seen.0.push(VariableRow {
+            hidden: Vec::new(),
+            name: "".into(),
+            values: using.collect(),
+            is_absent: false,
+            record: None,
+        });
         let mut held = self.frame.values(&all).into_iter();
         for row in &all.variables.0 {
             let own: Vec<Datum> = held.by_ref().take(row.values.len()).collect();

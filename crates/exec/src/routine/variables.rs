@@ -526,6 +526,7 @@ impl<'b> Frame<'b> {
                         records.push((
                             self.behind_alias(at),
                             VariableRow {
+                                hidden: Vec::new(),
                                 name: if is_bare {
                                     Arc::from(&*slot.name)
                                 } else {
@@ -540,7 +541,13 @@ impl<'b> Frame<'b> {
                     Held::Row(_) | Held::Alias(_) => {}
                 }
             }
-            rows.push(VariableRow { name: level.label.into(), values, is_absent: false, record: None });
+            rows.push(VariableRow {
+                hidden: Vec::new(),
+                name: level.label.into(),
+                values,
+                is_absent: false,
+                record: None,
+            });
         }
         // Nearer ones come first.
         for (slot, record) in records.into_iter().rev() {

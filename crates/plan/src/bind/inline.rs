@@ -45,6 +45,7 @@ pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variab
     });
     Variables(
         vec![VariableRow {
+            hidden: Vec::new(),
             name: desc.head.name.as_str().into(),
             values: values.collect(),
             is_absent: false,

@@ -27,10 +27,11 @@ pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
     let mut index = 0;
     for row in &variables.0 {
         let mut columns = Vec::with_capacity(row.values.len());
-        for v in &row.values {
+        for (at, v) in row.values.iter().enumerate() {
             let expr = Expr::Param { index, ty: v.ty.of_values() };
             index += 1;
-            let column = ScopeColumn { name: v.name.clone(), expr, hidden: false, origin: (0, 0) };
+            let column =
+                ScopeColumn { name: v.name.clone(), expr, hidden: row.hidden.contains(&at), origin: (0, 0) };
             if v.is_bare {
                 scope.columns.push((column.clone(), scope.tables.len()));
             }
@@ -588,6 +589,7 @@ pub fn trigger_rows(table: &TableRef) -> Variables {
         values: table.columns.iter().map(column).collect(),
         is_absent: false,
         record: None,
+        hidden: (0..table.columns.len()).filter(|at| table.columns[*at].hidden).collect(),
     };
     Variables(vec![row("new"), row("old")], crate::routine::Conflict::Column)
 }

@@ -104,6 +104,8 @@ pub struct VariableRow {
     pub is_absent: bool,
     /// `Some` if the variables are the fields of a record.
     pub record: Option<RecordVariable>,
+    /// The positions of the values that can be named, but are no part of the whole row.
+    pub hidden: Vec<usize>,
 }
 
 /// A variable that holds a row.

@@ -277,18 +277,18 @@ impl DdlBinder<'_> {
                 }
                 let (mut from, mut names) = (FromScope::default(), Vec::new());
                 for row in &rows.0 {
-                    let column = |v: &Variable| {
+                    let column = |(at, v): (usize, &Variable)| {
                         let (col, ty) = (self.draft.new_col(), v.ty.of_values());
                         let name = format!("\0{}.{}", row.name, quote_ident(&v.name));
                         names.push(Named { col, name, ty: v.ty.clone() });
                         ScopeColumn {
                             name: v.name.clone(),
                             expr: Expr::column(col, ty),
-                            hidden: false,
+                            hidden: row.hidden.contains(&at),
                             origin: (0, 0),
                         }
                     };
-                    let columns = row.values.iter().map(column).collect();
+                    let columns = row.values.iter().enumerate().map(column).collect();
                     from.tables.push(ScopeTable {
                         alias: row.name.clone(),
                         schema: None,
