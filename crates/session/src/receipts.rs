@@ -122,21 +122,36 @@ impl Client {
         }
     }
 
-    /// Under `monotonic_reads`, merges the open transaction's snapshot into the receipt.
+    /// Notes what the open transaction has read. Under `monotonic_reads`, its snapshot becomes part of the receipt.
     pub(crate) fn note_reads(&self, txn: &Txn) {
-        if self.note_tentative_reads(txn) || !self.settings.effective().receipts.is_monotonic {
-            return;
-        }
-        let Some(t) = txn.open() else { return };
-        // Locking reads see the newest rows.
-        let present = || self.shared.kv.now().ok().map(|now| now.latest());
-        let at = t
-            .attempt
-            .kv
-            .as_ref()
-            .and_then(|kv| if t.attempt.kv_read_only { kv.read_timestamp() } else { present() });
-        if let Some(at) = at {
+        if !self.note_tentative_reads(txn)
+            && self.settings.effective().receipts.is_monotonic
+            && let Some(at) = self.newest_read(txn)
+        {
             self.info.lock().causes.note(self.shared.kv.site().view, at);
+        }
+    }
+
+    /// Makes later available statements wait for all that a strict transaction has read. Call it only if its last
+    /// statement has succeeded: a read that fails in a partition must not close the copy to the session.
+    pub(crate) fn note_strict_reads(&self, txn: &Txn) {
+        if txn.attempt.has_read_tables
+            && self.shared.copies.is_used()
+            && !txn.available.is_at_base()
+            && let Some(at) = self.newest_read(txn)
+        {
+            self.info.lock().causes.note_read(at);
+        }
+    }
+
+    fn newest_read(&self, txn: &Txn) -> Option<Timestamp> {
+        let attempt = &txn.open()?.attempt;
+        let kv = attempt.kv.as_ref()?;
+        // Locking reads see the newest rows.
+        if attempt.kv_read_only {
+            kv.read_timestamp()
+        } else {
+            self.shared.kv.now().ok().map(|now| now.latest())
         }
     }
 

@@ -120,6 +120,7 @@ impl Session {
                     None => self.client.note_reads(&self.txn),
                 }
             }
+            self.client.note_strict_reads(&self.txn);
         }
         // The transaction has committed, so no trip may fail it any more.
         meridian_kv_api::trips::allow();
@@ -155,6 +156,9 @@ impl Session {
         self.client.note_reads(&self.txn);
         if self.txn.is_idle() {
             return;
+        }
+        if self.txn.is_explicit() && !self.txn.is_failed() {
+            self.client.note_strict_reads(&self.txn);
         }
         self.client.view.trail.end_transaction(Ending::Rollback);
         self.client.info.lock().tally.rollbacks += 1;

@@ -28,6 +28,8 @@ pub struct Causes {
     /// The view and timestamp of the newest one in this cluster. It covers the earlier ones, since none was lost.
     view: u64,
     pub at: Timestamp,
+    /// The newest state that a strict transaction has read. It binds available ones, and is no part of the receipt.
+    read: Timestamp,
     /// The stamps of other clusters, and the traces of other databases.
     pub foreign: Receipt,
     /// The trace of the session's database.
@@ -56,6 +58,10 @@ impl Causes {
         (self.view, self.at) = (self.view.max(view), self.at.max(at));
     }
 
+    pub fn note_read(&mut self, at: Timestamp) {
+        self.read = self.read.max(at);
+    }
+
     /// The trace, to add to it.
     pub fn trace_of(&mut self, database: DatabaseId) -> &mut Trace {
         self.trace_committed = None;
@@ -63,15 +69,15 @@ impl Causes {
         &mut self.trace.get_or_insert_with(|| (database, Trace::default())).1
     }
 
-    /// The context that an available transaction must see. It includes the session's strict commits.
+    /// The context that an available transaction must see. It includes the session's strict commits and reads.
     pub fn context(&self) -> Context {
         let context = self.trace.as_ref().map(|(_, trace)| trace.context.clone()).unwrap_or_default();
-        Context { base: context.base.max(self.at), ..context }
+        Context { base: context.base.max(self.at).max(self.read), ..context }
     }
 
     /// True if `covers` holds for [`Causes::context`], which this does not build.
     pub fn is_covered(&self, covers: impl Fn(&Context) -> bool) -> bool {
-        covers(&Context { base: self.at, ..Context::default() })
+        covers(&Context { base: self.at.max(self.read), ..Context::default() })
             && self.trace.as_ref().is_none_or(|(_, trace)| covers(&trace.context))
     }
 

@@ -165,6 +165,8 @@ impl Session {
             // Each statement of a pipeline may have its own snapshot.
             self.client.note_reads(&self.txn);
         }
+        self.client.note_strict_reads(&self.txn);
+        self.txn.attempt.has_read_tables |= !planned.uses.is_empty() || planned.runs_routines;
         if effective.enforces_home_region {
             meridian_kv_api::trips::forbid();
         }

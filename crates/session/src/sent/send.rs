@@ -300,7 +300,7 @@ impl Request {
                 client.info.lock().causes.note(client.shared.kv.site().view, Timestamp::from_nanos(at))
             }
             None if is_monotonic => note_present(client),
-            None => {}
+            None => client.info.lock().causes.note_read(Timestamp::from_nanos(ending.read_ts.unwrap_or(0))),
         }
         for region in &ending.trips {
             trips::note(Trip::new(Cause::Call, (!region.is_empty()).then(|| region.as_str().into())));

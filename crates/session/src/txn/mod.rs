@@ -98,6 +98,8 @@ pub(crate) struct Attempt {
     pub(crate) kv_is_spent: bool,
     /// The store's transaction may take an old snapshot.
     pub(crate) began_stale: bool,
+    /// A statement may have read a table.
+    pub(crate) has_read_tables: bool,
     /// The catalog that its statements are planned on.
     pub(crate) lease: Option<Lease>,
     pub(crate) carry: CarryState,
