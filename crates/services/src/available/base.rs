@@ -55,12 +55,20 @@ impl Schema {
         self.successors.iter().any(|span| span.contains(key.as_bytes()))
     }
 
+    /// True if available transactions may use the key.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.find(key).is_some()
+    }
+
+    fn find(&self, key: &Key) -> Option<Quorums> {
+        let (_, (span, quorums)) = self.spans.range::<Key, _>(..=key).next_back()?;
+        span.contains(key.as_bytes()).then_some(*quorums)
+    }
+
     /// The quorums of the key's table. Every read and write asks, so no trigger or policy reaches another table.
     pub fn quorums_of(&self, key: &Key) -> std::result::Result<Quorums, KvError> {
-        if let Some((_, (span, quorums))) = self.spans.range::<Key, _>(..=key).next_back()
-            && span.contains(key.as_bytes())
-        {
-            return Ok(*quorums);
+        if let Some(quorums) = self.find(key) {
+            return Ok(quorums);
         }
         let table = self.guard.snapshot().tables().find(|table| span_of(table).contains(key.as_bytes()));
         let what = match table {

@@ -121,7 +121,9 @@ impl Writer {
     /// Changes the state and uses a dot only if the transaction becomes a write.
     async fn apply(&mut self, state: &mut State, proposal: &Proposal) -> Result<Verdict> {
         for key in &proposal.keys {
-            if state.differs(&proposal.snapshot, key).await.map_err(sql_error)? {
+            // A rewrite or a TRUNCATE gives a table other keys, under which a rival would go unnoticed.
+            let is_outdated = !state.base.schema.has(key);
+            if is_outdated || state.differs(&proposal.snapshot, key).await.map_err(sql_error)? {
                 return Ok(Verdict::Conflict(key.clone()));
             }
         }
