@@ -53,21 +53,25 @@ impl Services {
             .await
             .unwrap_or(Ok(Outcome::Tentative))?;
         let writes = trace.context.seen.dots().chain(trace.own.iter().copied()).collect();
-        Ok(if outcome == Outcome::Tentative && self.has_lost(database, writes).await {
+        Ok(if outcome == Outcome::Tentative && self.has_lost(database, writes, trace.context.base).await {
             Outcome::Lost
         } else {
             outcome
         })
     }
 
-    /// `true` if the node of one of the writes has left the cluster, and that write is neither decided nor in any log.
-    pub async fn has_lost(&self, database: DatabaseId, mut writes: Vec<Dot>) -> bool {
+    /// `true` if one of the writes is neither decided nor in any log, and its node has left the cluster or belongs to a
+    /// former primary. `base` is that of the writes' context.
+    pub async fn has_lost(&self, database: DatabaseId, mut writes: Vec<Dot>, base: Timestamp) -> bool {
         let Some(copy) = self.copies.get(database) else { return false };
         let (own, peers, copies) = (copy.host.node(), copy.host.peers(), copy.core.lock().copies.clone());
         let node_of = |dot: &Dot| NodeId::new(dot.origin.node());
         let is_member =
             |node| node == own || copies.contains(&node) || peers.iter().any(|peer| peer.node == node);
-        writes.retain(|dot| !is_member(node_of(dot)));
+        // Both sites number their nodes from 1, so an origin does not tell its site.
+        let site = self.kv.site();
+        let is_of_former_view = site.role.writes() && site.history.iter().any(|view| base < view.beginning);
+        writes.retain(|dot| is_of_former_view || !is_member(node_of(dot)));
         // A node that is away may have the write as a hint.
         if writes.is_empty() || !peers.iter().all(|peer| peer.is_live) || !copy.host.reaches_leaders() {
             return false;
@@ -77,7 +81,8 @@ impl Services {
             let applied = merging::applied(&*rows, database).await.ok()?;
             for dot in writes.iter().filter(|dot| !applied.contains(**dot)) {
                 // The record stays when a node leaves. Without one, the origin is from release 0.3 and names no node.
-                if rows.get(SystemKey::Node(node_of(dot)).encode(), Locking::PLAIN).await.ok()?.is_some() {
+                let record = SystemKey::Node(node_of(dot)).encode();
+                if is_of_former_view || rows.get(record, Locking::PLAIN).await.ok()?.is_some() {
                     let logged = copy.ask_copies(copies.len() + usize::from(!copies.contains(&own))).await;
                     // A copy drops a write only after its commit, so this order of the two questions misses none.
                     let applied = merging::applied(&*self.committed_rows(), database).await.ok()?;

@@ -305,8 +305,10 @@ impl Client {
         database: DatabaseId,
         context: &Context,
     ) -> Result<Option<Timestamp>> {
-        if self.cancel.guard(self.shared.has_lost(database, context.seen.dots().collect())).await? {
-            let message = "a tentative write of the receipt was lost with a node that was decommissioned";
+        let writes = context.seen.dots().collect();
+        if self.cancel.guard(self.shared.has_lost(database, writes, context.base)).await? {
+            let message =
+                "a tentative write of the receipt was lost in a failover, or with a decommissioned node";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_hint("RESET after_receipt, and repeat the work that is missing."));
         }
