@@ -45,7 +45,7 @@ pub enum Step {
 impl Action {
     /// Only an insertion makes a row, and other actions touch only the row that they saw.
     pub fn step(self, seen: &RowStamps, current: Option<&RowStamps>) -> Step {
-        let is_same = current.is_some_and(|current| !current.born.is_disjoint(&seen.born));
+        let is_same = current.is_some_and(|current| current.is_same_row(seen));
         match (self, current) {
             (Action::Insert | Action::Replace, None) => Step::Create,
             (Action::Replace, _) if is_same => Step::Create,
@@ -89,8 +89,11 @@ pub struct ColumnChange<'a> {
 /// The history that merging needs of one row. The default is that of no row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RowStamps {
-    /// The insertions that have merged into this row. Each of them names it.
+    /// The insertions that have merged into this row. Each of them names it, together with the key that it had then:
+    /// the rows of one write share their stamp.
     pub born: BTreeSet<Stamp>,
+    /// Those keys, where they differ from the row's present one.
+    pub first_keys: BTreeMap<Stamp, Vec<u8>>,
     /// The greatest stamp of the changes of each column.
     pub columns: BTreeMap<u32, Stamp>,
     /// The encoded concurrent values that columns do not show.
@@ -101,7 +104,22 @@ impl RowStamps {
     /// The stamps of a new row that has values in these columns.
     pub fn inserted(stamp: Stamp, columns: impl IntoIterator<Item = u32>) -> RowStamps {
         let columns = columns.into_iter().map(|column| (column, stamp)).collect();
-        RowStamps { born: [stamp].into(), columns, siblings: BTreeMap::new() }
+        RowStamps { born: [stamp].into(), columns, ..RowStamps::default() }
+    }
+
+    /// `true` if two rows at the same key have an insertion in common.
+    fn is_same_row(&self, other: &RowStamps) -> bool {
+        self.born.intersection(&other.born).any(|stamp| {
+            self.first_keys.get(stamp) == other.first_keys.get(stamp) || is_planted(Bug::KnownByStampAlone)
+        })
+    }
+
+    /// Notes that the row gets another key.
+    pub fn move_key(&mut self, from: &[u8], to: &[u8]) {
+        for stamp in &self.born {
+            self.first_keys.entry(*stamp).or_insert_with(|| from.to_vec());
+        }
+        self.first_keys.retain(|_, first| first != to);
     }
 
     /// The greatest stamp in the row.

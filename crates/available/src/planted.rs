@@ -27,6 +27,8 @@ pub enum Bug {
     UpdateInserts,
     /// A deletion takes a row that it never saw.
     DeletesUnseenRow,
+    /// A row is taken for another one of the same insertion, whose key it has got.
+    KnownByStampAlone,
     /// A counter is merged as a value.
     CounterAsValue,
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use meridian_kv_api::MemoryCopies;
+use meridian_available::{Context, Dot, Origin};
+use meridian_kv_api::{Kv, MemoryCopies, ViewChange};
+use meridian_services::receipts::token::{Place, Receipt, Trace};
 use meridian_types::NodeId;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -39,8 +41,10 @@ async fn settle() {
 }
 
 async fn start(links: &MemoryCopies, node: u32) -> (World, oneshot::Sender<()>) {
-    let (world, (stop, stopped)) =
-        (super::merging::node(links.kv(NodeId::new(node)), false).await, oneshot::channel());
+    let (world, (stop, stopped)) = (
+        super::merging::node(links.kv(NodeId::new(node)), super::merging::GUARDED).await,
+        oneshot::channel(),
+    );
     world.factory.services().start_copies(async move { stopped.await.unwrap_or_default() });
     (world, stop)
 }
@@ -137,6 +141,61 @@ async fn receipts_carry_contexts_and_tell_outcomes() {
     nodes.split([0; 4]);
     assert_eq!(nodes.answers(&after).await, ["0"; 4]);
     assert_eq!(ask(&mut far, outcome).await, "rejected");
+}
+
+#[tokio::test]
+async fn an_available_statement_sees_what_a_strict_one_has_read() {
+    let nodes = Nodes::new().await;
+    let (mut writer, mut reader) = (nodes.node(4).session().await, nodes.node(1).session().await);
+    let blocks = ["", "BEGIN; ", "BEGIN READ ONLY; "].into_iter().zip(["", "; ROLLBACK", "; COMMIT"]);
+    for (likes, (begin, end)) in (1..).zip(blocks) {
+        run(&mut writer, LIKE).await;
+        assert_eq!(ask(&mut reader, &format!("{begin}{LIKES}{end}")).await, format!("{likes}"));
+        let available = format!("SET LOCAL consistency = available; {LIKES}");
+        assert_eq!(ask(&mut reader, &available).await, format!("{likes}"));
+    }
+}
+
+#[tokio::test]
+async fn rivals_on_one_copy_conflict_across_a_rewrite() {
+    let nodes = Nodes::new().await;
+    let (mut first, mut second) = (nodes.session(1).await, nodes.session(1).await);
+    run(&mut first, "BEGIN; UPDATE likes SET n = n + 1 WHERE id = 1 RETURNING n").await;
+    run(&mut nodes.node(1).session().await, "ALTER TABLE likes ADD token uuid DEFAULT gen_random_uuid()")
+        .await;
+    settle().await;
+    run(&mut second, LIKE).await;
+    assert_eq!(ask(&mut first, "COMMIT").await, "40001");
+}
+
+#[tokio::test]
+async fn a_write_that_a_failover_has_left_behind_is_lost() {
+    let nodes = Nodes::new().await;
+    nodes.split([0, 1, 0, 0]);
+    let mut far = nodes.session(2).await;
+    run(&mut far, LIKE).await;
+    let receipt: Receipt = ask(&mut far, "SHOW receipt").await.parse().unwrap();
+    // The same write of another start of that node, which no log of this site has.
+    let elsewhere = |(place, trace): (&Place, &Trace)| {
+        let own =
+            trace.own.iter().map(|dot| Dot { origin: Origin(dot.origin.0 ^ (1 << 40)), ..*dot }).collect();
+        let context = Context { base: trace.context.base, ..Context::default() };
+        (*place, Trace { context, own })
+    };
+    let lost = Receipt::default().with(receipt.stamps()).with_traces(receipt.traces.iter().map(elsewhere));
+    nodes.split([0; 4]);
+    settle().await;
+    let mut session = nodes.node(1).session().await;
+    let outcome = |receipt: &Receipt| format!("SELECT meridian.outcome('{receipt}')");
+    assert_eq!(ask(&mut session, &outcome(&lost)).await, "tentative");
+
+    let now = nodes.node(1).kv.now().unwrap().latest();
+    nodes.node(1).kv.change_site(|site| {
+        site.view += 1;
+        site.history = [ViewChange { number: site.view, cut: now, lease_end: now, beginning: now }].into();
+    });
+    assert_eq!(ask(&mut session, &outcome(&lost)).await, "lost");
+    assert_eq!(ask(&mut session, &outcome(&receipt)).await, "committed");
 }
 
 /// Makes `write` on a copy that is cut off, while its row 2 gets another key.

@@ -127,7 +127,7 @@ async fn a_guarded_block_writes_a_small_neighbour_without_locking_its_table() {
 
 #[tokio::test(start_paused = true)]
 async fn a_prepared_transaction_holds_its_own_member() {
-    let world = super::merging::node(shop(true).await.kv, false).await;
+    let world = super::merging::node(shop(true).await.kv, super::merging::AUTHORED).await;
     let mut session = world.session().await;
     run(&mut session, "begin; lock table a; insert into tenants values (4); prepare transaction 'p'").await;
     run(&mut session, "set lock_timeout = '1ms'; update b set v = -v").await;

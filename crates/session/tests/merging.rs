@@ -1,5 +1,5 @@
-//! The conflicts of `merging.cases`, `intents.cases` and `plain_writes.cases`, between two copies that are cut off and a
-//! strict session.
+//! The conflicts of `merging.cases` and the other files of cases, between two copies that are cut off and a strict
+//! session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,15 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 const MERGING: &str = include_str!("merging.cases");
 
-/// A node at which `Gate::Available4` is open, unless it is to make plain writes.
-pub(super) async fn node(kv: MemoryKv, is_plain: bool) -> World {
+/// The gates of the three forms of writes.
+const PLAIN: Gate = Gate::Catalog3;
+pub(super) const AUTHORED: Gate = Gate::Available4;
+pub(super) const GUARDED: Gate = Gate::Replication6;
+
+/// A node at the version of this gate.
+pub(super) async fn node(kv: MemoryKv, gate: Gate) -> World {
     let version = ClusterVersion::default();
-    version.learn(if is_plain { Gate::Catalog3 } else { Gate::Available4 }.version()).unwrap();
+    version.learn(gate.version()).unwrap();
     let cluster = Arc::new(ClusterSettings::new(None, Arc::new(version)));
     World::with_settings(kv, ServerSettings { cluster, ..ServerSettings::default() }).await
 }
@@ -42,7 +47,7 @@ async fn fault(session: &mut Session, line: &str) -> Option<String> {
     (!fits).then(|| format!("{line}\n{out}"))
 }
 
-async fn faults(cases: &str, order: [NodeId; 2], is_plain: bool) -> Vec<String> {
+async fn faults(cases: &str, order: [NodeId; 2], gate: Gate) -> Vec<String> {
     let lines =
         || cases.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(": "));
     let world = World::new().await;
@@ -56,7 +61,7 @@ async fn faults(cases: &str, order: [NodeId; 2], is_plain: bool) -> Vec<String> 
         .place(world.factory.services().catalog.latest().database("defaultdb").unwrap().id.0.into(), &COPIES);
     let (mut copies, mut catalogs) = (Vec::new(), Vec::new());
     for node in COPIES {
-        let copy = self::node(network.kv(node), is_plain).await;
+        let copy = self::node(network.kv(node), gate).await;
         meridian_background::start(&copy.factory, Box::pin(std::future::pending()));
         tokio::time::sleep(SETTLE).await;
         network.set_side(node, node.get());
@@ -100,32 +105,46 @@ async fn faults(cases: &str, order: [NodeId; 2], is_plain: bool) -> Vec<String> 
 
 #[tokio::test(start_paused = true)]
 async fn conflicts_are_merged_or_rejected() {
-    assert_eq!(faults(MERGING, COPIES, false).await.join("\n"), "");
+    assert_eq!(faults(MERGING, COPIES, GUARDED).await.join("\n"), "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_result_is_the_same_if_the_later_writes_commit_first() {
-    assert_eq!(faults(MERGING, [COPIES[1], COPIES[0]], false).await.join("\n"), "");
+    assert_eq!(faults(MERGING, [COPIES[1], COPIES[0]], GUARDED).await.join("\n"), "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn writes_keep_their_meaning_in_either_order() {
     for order in [COPIES, [COPIES[1], COPIES[0]]] {
-        assert_eq!(faults(include_str!("intents.cases"), order, false).await.join("\n"), "");
+        assert_eq!(faults(include_str!("intents.cases"), order, GUARDED).await.join("\n"), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_pass_the_guards_of_strict_ones_in_either_order() {
+    for order in [COPIES, [COPIES[1], COPIES[0]]] {
+        assert_eq!(faults(include_str!("turn_guards.cases"), order, GUARDED).await.join("\n"), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_of_earlier_versions_merge_and_pass_the_guards_that_they_can() {
+    for cases in [include_str!("intents.cases"), include_str!("authored_writes.cases")] {
+        assert_eq!(faults(cases, COPIES, AUTHORED).await.join("\n"), "");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn plain_writes_commit_under_the_same_rights() {
     for cases in [MERGING, include_str!("plain_writes.cases")] {
-        assert_eq!(faults(cases, COPIES, true).await.join("\n"), "");
+        assert_eq!(faults(cases, COPIES, PLAIN).await.join("\n"), "");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_committer_that_skips_constraints_is_found() {
     PLANTED.set(Some(Bug::SkipsConstraints));
-    let faults = faults(MERGING, COPIES, false).await;
+    let faults = faults(MERGING, COPIES, GUARDED).await;
     PLANTED.set(None);
     assert!(faults.iter().any(|fault| fault.contains("FROM seat")), "{faults:?}");
 }
@@ -133,7 +152,7 @@ async fn a_committer_that_skips_constraints_is_found() {
 #[tokio::test(start_paused = true)]
 async fn a_revoked_role_that_commits_is_found() {
     PLANTED.set(Some(Bug::RevokedRoleCommits));
-    let faults = faults(MERGING, COPIES, false).await;
+    let faults = faults(MERGING, COPIES, GUARDED).await;
     PLANTED.set(None);
     assert!(faults.iter().any(|fault| fault.contains("FROM till")), "{faults:?}");
 }

@@ -11,7 +11,7 @@ async fn run(session: &mut Session, sql: &str) -> String {
 
 /// A node that knows version 4 of the cluster.
 async fn upgraded() -> World {
-    super::merging::node(World::new().await.kv, false).await
+    super::merging::node(World::new().await.kv, super::merging::AUTHORED).await
 }
 
 #[tokio::test]

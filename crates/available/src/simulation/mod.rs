@@ -151,6 +151,8 @@ impl World {
             (_, 1 | 2) => (Action::Delete, 0),
             (Some(old), _) => (Action::Update, added.max(-old.values[0])),
         };
+        let free = (0..3).find(|key| !node.shown.rows.contains_key(key));
+        let moves_to = free.filter(|_| action == Action::Update && choice < 6);
         let context =
             Context { base: self.commits[node.base].0, seen: node.tentative.iter().map(|w| w.dot).collect() };
         let newest = node.tentative.iter().map(|write| write.stamp.at).max().unwrap_or_default();
@@ -162,6 +164,7 @@ impl World {
             key,
             action,
             old: old.unwrap_or_default(),
+            moves_to,
             added,
             stamp: write.stamp,
             saw,
@@ -290,7 +293,7 @@ impl World {
 }
 
 fn run(seed: u64) -> Result<World, String> {
-    let commits = vec![(Timestamp::from_nanos(1), Table::default())];
+    let commits = vec![(Timestamp::from_nanos(1), Table::converted())];
     let mut world = World { random: seed, commits, ..World::default() };
     world.nodes = (0..NODES).map(|n| world.start(n, BTreeMap::new(), 0, Table::default())).collect();
     (0..STEPS).try_for_each(|_| world.step())?;
@@ -321,6 +324,7 @@ fn planted_bugs_are_found() {
         (Bug::RawClock, "A-5"),
         (Bug::UpdateInserts, "A-3"),
         (Bug::DeletesUnseenRow, "A-3"),
+        (Bug::KnownByStampAlone, "A-3"),
         (Bug::CounterAsValue, "COUNTER"),
         (Bug::ReadAsksTooFew, "A-6"),
         (Bug::ReadSkipsHeldBack, "A-6"),

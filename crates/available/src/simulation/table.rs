@@ -23,6 +23,8 @@ pub(super) struct Change {
     pub(super) key: usize,
     pub(super) action: Action,
     pub(super) old: Row,
+    /// The new key of an update. The write is rejected if that is taken.
+    pub(super) moves_to: Option<usize>,
     pub(super) added: i64,
     pub(super) stamp: Stamp,
     /// All that its copy showed.
@@ -38,6 +40,13 @@ pub(super) struct Table {
 }
 
 impl Table {
+    /// A table that has become available with two rows. They have the same stamp, and bits that no write has.
+    pub(super) fn converted() -> Table {
+        let stamps = RowStamps::inserted(Stamp::default(), []);
+        let row = |key: usize| Row { stamps: stamps.clone(), insertions: 1 << (127 - key), ..Row::default() };
+        Table { rows: (0..2).map(|key| (key, row(key))).collect(), ..Table::default() }
+    }
+
     /// Applies a write or rejects it. `invariant` names the rule that a wrong order breaks.
     pub(super) fn apply(&mut self, all: &[Change], index: usize, invariant: &str) -> Checked {
         let (change, own) = (&all[index], 1 << index);
@@ -66,8 +75,11 @@ impl Table {
             row.merge(change, index, &change.old);
         }
         row.check(all)?;
-        if row.values[0] >= 0 {
-            self.rows.insert(change.key, row);
+        if row.values[0] >= 0 && change.moves_to.is_none_or(|key| !self.rows.contains_key(&key)) {
+            let key = change.moves_to.unwrap_or(change.key);
+            row.stamps.move_key(&[change.key as u8], &[key as u8]);
+            self.rows.remove(&change.key);
+            self.rows.insert(key, row);
         }
         Ok(())
     }

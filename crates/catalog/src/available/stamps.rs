@@ -43,6 +43,9 @@ pub struct ChangeRecord {
     /// Ids of the columns that have its values.
     #[prost(uint32, repeated, tag = "3")]
     pub columns: Vec<u32>,
+    /// The key with which it has inserted the row; empty while the row has that key. Needs `Gate::Replication6`.
+    #[prost(bytes = "vec", tag = "4")]
+    pub first_key: Vec<u8>,
 }
 
 /// A concurrent value of a column.

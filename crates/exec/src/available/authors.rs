@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, permission_denied,
+    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, ViewDesc,
+    permission_denied,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_plan::needs::{Access, Need};
 use prost::Message;
 
+use super::guards::guards_sum;
 use super::intent::Intent;
 use super::record::{RowRecord, Values, WriteRecord};
 use super::rights::Right;
@@ -16,7 +18,7 @@ use super::stamping::Stamping;
 use crate::changes::Written;
 use crate::context::Statement;
 
-/// Policies depend on these settings without reading them by name.
+/// Guards depend on these settings without reading them by name.
 const IMPLICIT_SETTINGS: [&str; 2] = ["search_path", "timezone"];
 
 /// A role by its id, which a rename keeps. A name that has no role stands for itself.
@@ -70,17 +72,45 @@ pub(super) struct Author {
     /// The policies for SELECT apply too.
     #[prost(bool, tag = "5")]
     pub(super) reads: bool,
-    /// The settings that the transaction had read by then. Only for a table with row security.
+    /// The settings that the transaction had read by then. Only if it has policies, views or triggers to pass.
     #[prost(btree_map = "string, string", tag = "6")]
     pub(super) settings: BTreeMap<String, String>,
     /// The names that it had read, and that had no setting.
     #[prost(string, repeated, tag = "7")]
     pub(super) unset: Vec<String>,
+    /// `session_replication_role` was `replica`. Only a guarded write has the fields from here on.
+    #[prost(bool, tag = "8")]
+    pub(super) is_replica: bool,
+    /// The views through which the statement has written.
+    #[prost(uint32, repeated, tag = "9")]
+    pub(super) views: Vec<u32>,
+    /// The [`guards_sum`] that the statement has passed.
+    #[prost(fixed32, tag = "10")]
+    pub(super) guards: u32,
 }
 
 impl Author {
     pub(super) fn has_used(&self, privilege: Privileges) -> bool {
         self.privilege == privilege.0
+    }
+
+    /// The author of a foreign key's action that this one's statement has caused.
+    pub(super) fn acting_on(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Author {
+        let user = Role::named(catalog, &table.owner, true);
+        Author { user, view_owner: None, views: Vec::new(), is_replica: false, ..self.clone() }
+    }
+
+    /// Records the present values of the settings that it lacks.
+    fn add_settings<'a>(&mut self, stmt: &Statement, names: impl Iterator<Item = &'a str>) {
+        for name in names {
+            if self.settings.contains_key(name) || self.unset.iter().any(|unset| unset == name) {
+                continue;
+            }
+            match stmt.session.setting(name) {
+                Some(value) => drop(self.settings.insert(name.to_owned(), value)),
+                None => self.unset.push(name.to_owned()),
+            }
+        }
     }
 
     /// The role whose privileges and policies count for the table.
@@ -117,10 +147,54 @@ fn on_views<'a>(
     write.rights.iter().filter(move |right| right.object_of(privilege).is_some_and(is_view))
 }
 
+/// `false` if writes through the view are known to go to another table.
+fn may_write_to<'a>(catalog: &'a CatalogSnapshot, mut view: &'a ViewDesc, table: &TableDesc) -> bool {
+    // The binder has refused views that select from each other, unless a trigger ends the way.
+    let mut passed = BTreeSet::new();
+    while let Some(base) = view.base.filter(|base| passed.insert(*base)) {
+        match catalog.object(base) {
+            Some(Object::View(below)) => view = below,
+            _ => return base == table.id.into(),
+        }
+    }
+    true
+}
+
 impl WriteRecord {
     /// `true` for a write from before version 4, which records neither authors nor intents.
     pub(super) fn is_plain(&self) -> bool {
         self.authors.is_empty()
+    }
+
+    fn recorded_authors<'a>(
+        &'a self,
+        row: &'a RowRecord,
+        privilege: Privileges,
+    ) -> impl Iterator<Item = &'a Author> {
+        let all = row.authors.iter().filter_map(|at| self.authors.get(*at as usize));
+        all.filter(move |author| author.has_used(privilege))
+    }
+
+    /// `true` if only statements under `session_replication_role = replica` have used the privilege on the row.
+    pub(super) fn is_replicated(&self, row: &RowRecord, privilege: Privileges) -> bool {
+        let mut authors = self.recorded_authors(row, privilege).peekable();
+        authors.peek().is_some() && authors.all(|author| author.is_replica)
+    }
+
+    /// `true` if other policies or triggers apply to an author of the row than at the write's origin.
+    pub(super) fn has_new_guards(
+        &self,
+        stmt: &Statement,
+        table: &TableDesc,
+        row: &RowRecord,
+        privilege: Privileges,
+    ) -> Result<bool> {
+        for author in self.recorded_authors(row, privilege).filter(|_| self.is_guarded) {
+            if guards_sum(stmt, table, author)? != author.guards {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The authors that have used a privilege on a row. There are none for the change of a foreign key's action.
@@ -131,10 +205,24 @@ impl WriteRecord {
         row: &RowRecord,
         privilege: Privileges,
     ) -> Vec<Author> {
-        if !self.is_plain() {
-            let all = row.authors.iter().filter_map(|at| self.authors.get(*at as usize));
-            return all.filter(|author| author.has_used(privilege)).cloned().collect();
+        let mut authors: Vec<Author> = match self.is_plain() {
+            true => self.plain_authors(catalog, table, privilege),
+            false => self.recorded_authors(row, privilege).cloned().collect(),
+        };
+        // An older write tells only which views it has used, so all of them count for each row that came through one.
+        for author in authors.iter_mut().filter(|author| !self.is_guarded && author.view_owner.is_some()) {
+            let views = on_views(catalog, self, privilege).filter_map(|right| right.object_of(privilege));
+            author.views = views.map(|view| view.0).collect();
         }
+        authors
+    }
+
+    fn plain_authors(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        privilege: Privileges,
+    ) -> Vec<Author> {
         // A plain write tells only which roles have used the privilege on the table, so all of them count for each row.
         let login = self.rights.iter().find(|right| right.is_login()).map(|right| Role::with_id(right.role));
         let own = Role::named(catalog, &self.role, login.is_none());
@@ -162,7 +250,7 @@ impl WriteRecord {
 /// The authors of an open available transaction. A rollback to a savepoint leaves them, which can only add checks.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
-    pub(super) all: Vec<Author>,
+    all: Vec<Author>,
     /// Positions in `all`, by table and by the [`identity`] of the row.
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
@@ -191,7 +279,7 @@ impl Authors {
             Written::Deleted(rows) => (Privileges::DELETE, rows, rows),
         };
         let authors: Vec<u32> =
-            self.of_statement(stmt, table, privilege).into_iter().map(|a| self.position(a)).collect();
+            self.of_statement(stmt, table, privilege)?.into_iter().map(|a| self.position(a)).collect();
         for (old, new) in old.iter().zip(new) {
             let earlier = self.of_row(table, &identity(layout, old)?);
             self.by_row
@@ -206,6 +294,20 @@ impl Authors {
         self.by_row.get(&(table.id.0, identity.clone())).into_iter().flatten().copied().collect()
     }
 
+    /// The authors for the write's record.
+    pub(super) fn recorded(&self, stmt: &Statement, is_guarded: bool) -> Vec<Author> {
+        let mut all = self.all.clone();
+        for author in &mut all {
+            if !is_guarded {
+                (author.is_replica, author.views, author.guards) = Default::default();
+            } else if !author.settings.is_empty() {
+                // AFTER triggers read their settings when the author is noted already.
+                author.add_settings(stmt, self.settings_read.iter().map(String::as_str));
+            }
+        }
+        all
+    }
+
     fn position(&mut self, author: Author) -> u32 {
         let known = self.all.iter().rposition(|known| *known == author);
         known.unwrap_or_else(|| {
@@ -215,36 +317,42 @@ impl Authors {
     }
 
     /// A statement has several authors if it reaches the table in several ways.
-    fn of_statement(&self, stmt: &Statement, table: &TableDesc, privilege: Privileges) -> Vec<Author> {
+    fn of_statement(
+        &self,
+        stmt: &Statement,
+        table: &TableDesc,
+        privilege: Privileges,
+    ) -> Result<Vec<Author>> {
         let (catalog, session) = (&*stmt.catalog, &stmt.session);
-        let mut author = Author {
-            privilege: privilege.0,
-            user: Role::named(catalog, &session.user(), session.is_unlisted()),
-            login: Role::named(catalog, &session.session_user(), false),
-            ..Author::default()
-        };
-        if table.notes.security.enabled {
-            for name in self.settings_read.iter().map(String::as_str).chain(IMPLICIT_SETTINGS) {
-                match session.setting(name) {
-                    Some(value) => drop(author.settings.insert(name.to_owned(), value)),
-                    None => author.unset.push(name.to_owned()),
-                }
-            }
-        }
-        let uses = |access: &Access| {
+        let uses = |access: &&Access| {
             privilege == Privileges::INSERT && access.insert.is_some()
                 || privilege == Privileges::UPDATE && access.update.is_some()
                 || access.whole.has(privilege)
         };
-        let of_need = |need: &Need| match need {
-            Need::Rows(access) if access.object == table.id.into() && uses(access) => Some(Author {
-                view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
-                reads: access.select.is_some(),
-                ..author.clone()
-            }),
+        let accesses = stmt.planned.needs.all().iter().filter_map(|need| match need {
+            Need::Rows(access) => Some(access),
             _ => None,
+        });
+        let written: Vec<&Access> = accesses.filter(uses).collect();
+        let is_above = |id: &ObjectId| matches!(catalog.object(*id), Some(Object::View(view)) if may_write_to(catalog, view, table));
+        let mut author = Author {
+            privilege: privilege.0,
+            user: Role::named(catalog, &session.user(), session.is_unlisted()),
+            login: Role::named(catalog, &session.session_user(), false),
+            is_replica: session.is_replica(),
+            views: written.iter().map(|access| access.object).filter(is_above).map(|view| view.0).collect(),
+            ..Author::default()
         };
-        let mut authors: Vec<Author> = stmt.planned.needs.all().iter().filter_map(of_need).collect();
+        if table.notes.security.enabled || !table.notes.triggers.is_empty() || !author.views.is_empty() {
+            author.add_settings(stmt, self.settings_read.iter().map(String::as_str).chain(IMPLICIT_SETTINGS));
+        }
+        let of_access = |access: &&Access| Author {
+            view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
+            reads: access.select.is_some(),
+            ..author.clone()
+        };
+        let mut authors: Vec<Author> =
+            written.iter().filter(|access| access.object == table.id.into()).map(of_access).collect();
         // The action of a foreign key runs as the table's owner, and no policy applies to it.
         let is_action = privilege != Privileges::INSERT
             && !table.foreign_keys.is_empty()
@@ -252,6 +360,9 @@ impl Authors {
         if authors.is_empty() && !is_action {
             authors.push(author);
         }
-        authors
+        for author in &mut authors {
+            author.guards = guards_sum(stmt, table, author)?;
+        }
+        Ok(authors)
     }
 }

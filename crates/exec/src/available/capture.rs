@@ -31,8 +31,20 @@ pub struct WrittenRows {
     pub seen: Stamp,
 }
 
+/// The contents of a write. All nodes must understand them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteForm {
+    /// Only differences of rows.
+    Plain,
+    /// Also authors, intents and types. Needs `Gate::Available4`.
+    Authored,
+    /// Also what a turn needs for views, triggers and foreign keys, and its moves keep the rows' first keys. Needs
+    /// `Gate::Replication6`.
+    Guarded,
+}
+
 /// Compares the statement's transaction with the state `before` it, at the `keys` that it has written. Returns `None`
-/// if no row has changed. The write `is_plain` until `Gate::Available4` opens: it has no authors, intents or types.
+/// if no row has changed.
 ///
 /// # Errors
 /// 54000 for a write that is too large.
@@ -40,23 +52,25 @@ pub fn written_rows(
     stmt: &Statement,
     before: Arc<dyn KvTxn>,
     keys: Vec<Key>,
-    is_plain: bool,
+    form: WriteForm,
 ) -> BoxFuture<'_, Result<Option<WrittenRows>>> {
-    Box::pin(compare(stmt, before, keys, is_plain))
+    Box::pin(compare(stmt, before, keys, form))
 }
 
 async fn compare(
     stmt: &Statement,
     txn: Arc<dyn KvTxn>,
     keys: Vec<Key>,
-    is_plain: bool,
+    form: WriteForm,
 ) -> Result<Option<WrittenRows>> {
+    let is_plain = form == WriteForm::Plain;
     let used =
         stmt.deferred.used_rights().ok_or_else(|| SqlError::internal("a strict transaction has no write"))?;
     let before = Statement::new(stmt.planned.clone(), Environment { txn, ..stmt.within(Vec::new()) });
     let mut write = WriteRecord {
         role: stmt.session.user().into_owned(),
         rights: used.held(stmt),
+        is_guarded: form == WriteForm::Guarded,
         ..WriteRecord::default()
     };
     let (mut seen, mut bytes, mut room, mut legends) = (Stamp::default(), 0, SHOWN_BYTES, Vec::new());
@@ -80,7 +94,7 @@ async fn compare(
                 }
             }
         }
-        let rows = differences.finish(stmt, &used.authors.lock())?;
+        let rows = differences.finish(stmt, &used.authors.lock(), form)?;
         if !rows.is_empty() {
             // A column that is being added may get its rule or its default later.
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
@@ -98,7 +112,10 @@ async fn compare(
         }
     }
     if !is_plain {
-        write.authors.clone_from(&used.authors.lock().all);
+        write.authors = used.authors.lock().recorded(stmt, write.is_guarded);
+    }
+    if write.is_guarded {
+        write.handed_over = used.handed_over.lock().iter().copied().collect();
     }
     // The description has its own limit.
     check_size(write.encoded_len())?;
@@ -181,7 +198,7 @@ impl Differences<'_> {
     }
 
     /// Turns the deletions of the rows that have moved into updates, and names the authors.
-    fn finish(mut self, stmt: &Statement, authors: &Authors) -> Result<Vec<RowRecord>> {
+    fn finish(mut self, stmt: &Statement, authors: &Authors, form: WriteForm) -> Result<Vec<RowRecord>> {
         if self.is_plain {
             return Ok(self.rows.into_iter().map(|(_, row)| row).collect());
         }
@@ -193,7 +210,8 @@ impl Differences<'_> {
                 if let Some((mut moves_to, new)) = self.moves.remove(&key) {
                     let (seen, mut old) = (row.seen.take(), std::mem::take(&mut row.old));
                     old.retain(|id, _| new.contains_key(id));
-                    if moves_to == key {
+                    // A row that has come back must not follow a former parent of that key once more.
+                    if moves_to == key && form != WriteForm::Guarded {
                         moves_to.clear();
                     }
                     rows.push(RowRecord {

@@ -56,6 +56,11 @@ impl Upsert {
         !self.refuses && (self.arbiters.is_empty() || self.arbiters.contains(&index.oid))
     }
 
+    /// `true` if SET has a value that the proposed row lacks, and that no trigger has therefore seen.
+    pub(super) fn has_own_values(&self) -> bool {
+        self.sets.values().any(|value| !value.is_empty())
+    }
+
     /// The changes of the row that is met: that of SET, and then that of the later statements. `last` has the values
     /// with which the transaction has left its own row.
     pub(super) fn changes(&self, last: &Values) -> [Assignments; 2] {

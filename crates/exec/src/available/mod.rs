@@ -9,25 +9,29 @@
 
 mod authors;
 mod capture;
+mod children;
 mod conflicts;
+mod guards;
 mod intent;
 mod legend;
 mod listing;
 mod locked;
-mod policies;
 mod reconcile;
 mod record;
 mod rights;
 mod rows;
 mod stamping;
 mod table;
+mod transfer;
+mod triggers;
 mod turn;
 
-pub use capture::{WrittenRows, written_rows};
+pub use capture::{WriteForm, WrittenRows, written_rows};
+pub(crate) use children::OwnRows;
 pub use conflicts::{CONFLICTS_KEPT, Conflict, describe};
+pub use guards::NewSession;
 pub(crate) use intent::mark_upserts;
 pub(crate) use listing::{conflict_rows, table_rows};
-pub use policies::NewSession;
 pub use reconcile::{Merged, Reconciler};
 pub(crate) use rights::UsedRights;
 pub(crate) use stamping::Stamping;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join, try_join_all};
 use meridian_available::Stamp;
-use meridian_catalog::TableId;
+use meridian_catalog::{TableId, settings_in};
 use meridian_datum::{Datum, EvalContext, Result, SqlError, SqlState, TimeZone};
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Key;
 
 use super::conflicts::{Conflict, of_rejected};
+use super::guards::{Guards, NewSession};
 use super::locked::{LockedKeys, TurnTxn};
-use super::policies::{NewSession, Policies};
 use super::record::{TableRecord, WriteRecord};
 use super::rights::Right;
 use super::rows::{Findings, TableTurn};
@@ -42,14 +42,14 @@ pub struct Reconciler {
     tables: BTreeMap<(u32, bool), Arc<TableMerger>>,
     locked: LockedKeys,
     granted: BTreeSet<Right>,
-    policies: Policies,
+    guards: Guards,
 }
 
 impl Reconciler {
     /// The statement gives the catalog and the services. Its transaction is not used.
     pub fn new(stmt: Statement, new_session: NewSession) -> Reconciler {
         let (tables, locked, granted) = Default::default();
-        Reconciler { stmt, tables, locked, granted, policies: Policies::new(new_session) }
+        Reconciler { stmt, tables, locked, granted, guards: Guards::new(new_session) }
     }
 
     /// The change log of the writes so far, and the objects that they have used.
@@ -203,16 +203,19 @@ impl Reconciler {
         for written in &write.tables {
             let merger = &*self.table(written, turn.is_tentative)?;
             // The owner has chosen the checks, defaults and merge functions, so they get no rights but the owner's.
-            let (owner, policies) = (stmt.as_role(&merger.table().owner), &self.policies);
-            TableTurn { stmt: &owner, merger, write, written, turn, policies, findings: &mut findings }
+            let (owner, guards) = (stmt.as_role(&merger.table().owner), &self.guards);
+            adopt_stored_settings(stmt, Some(&merger.table().owner));
+            TableTurn { stmt: &owner, merger, write, written, turn, guards, findings: &mut findings }
                 .apply()
                 .await?;
             stmt.session.restore_settings(settings);
         }
-        findings.check_transfer()?;
-        turn.begin_cascades();
+        let Findings { mut conflicts, transfer, mut own_rows } = findings;
+        transfer.check()?;
+        own_rows.handed_over.clone_from(&write.handed_over);
+        turn.begin_cascades(write.is_guarded.then_some(own_rows));
+        adopt_stored_settings(stmt, None);
         stmt.settle().await?;
-        let mut conflicts = findings.conflicts;
         conflicts.extend(turn.end_cascades());
         stmt.look_at_deferred(true).await?;
         conflicts.iter_mut().for_each(|conflict| conflict.role.clone_from(&write.role));
@@ -233,9 +236,33 @@ impl Reconciler {
         if let Some(known) = self.tables.get(&(written.id, is_tentative)) {
             return Ok(known.clone());
         }
-        let merger = Arc::new(TableMerger::new(&self.stmt.as_role(&table.owner), table, is_tentative)?);
+        // The planner inlines functions, and so resolves the names in their bodies.
+        let settings = self.stmt.session.mark_settings();
+        adopt_stored_settings(&self.stmt, Some(&table.owner));
+        let merger = TableMerger::new(&self.stmt.as_role(&table.owner), table, is_tentative);
+        self.stmt.session.restore_settings(&settings);
+        let merger = Arc::new(merger?);
         self.tables.insert((written.id, is_tentative), merger.clone());
         Ok(merger)
+    }
+}
+
+/// Gives an owner's functions the search path and the custom settings with which that owner's sessions begin. Those of
+/// the writer would let it choose the code that runs as the owner.
+fn adopt_stored_settings(stmt: &Statement, owner: Option<&str>) {
+    let Some(database) = stmt.catalog.database(stmt.session.database()) else { return };
+    let mut settings = settings_in(&database.notes.hints);
+    if let Some(role) = owner.and_then(|owner| stmt.catalog.roles().named(owner)) {
+        for scope in [None, Some(database.id)] {
+            let of_scope = role.settings.iter().filter(|setting| setting.database == scope);
+            settings.extend(of_scope.map(|setting| (setting.name.clone(), setting.value.clone())));
+        }
+    }
+    for (name, value) in settings {
+        if name.eq_ignore_ascii_case("search_path") || name.contains('.') {
+            // A login passes over an invalid value too.
+            let _unless_invalid = stmt.session.restore_setting(&name, Some(&value));
+        }
     }
 }
 

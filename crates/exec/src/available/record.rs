@@ -25,6 +25,12 @@ pub(super) struct WriteRecord {
     /// Needs `Gate::Available4`, like the fields from tag 7 on in the records below.
     #[prost(message, repeated, tag = "4")]
     pub(super) authors: Vec<Author>,
+    /// The write has the form [`Guarded`](super::WriteForm::Guarded). Only then has it the next field.
+    #[prost(bool, tag = "5")]
+    pub(super) is_guarded: bool,
+    /// The oids of the foreign keys under whose NO ACTION the transaction has left children to another parent.
+    #[prost(uint32, repeated, tag = "6")]
+    pub(super) handed_over: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -90,6 +96,11 @@ impl WriteRecord {
 }
 
 impl RowRecord {
+    /// The new values; `None` if the write leaves no row at the key.
+    pub(super) fn values_left(&self) -> Option<&Values> {
+        (self.inserts || !self.deletes).then_some(&self.new)
+    }
+
     pub(super) fn action(&self) -> Action {
         match (self.deletes, self.inserts) {
             (false, false) => Action::Update,
@@ -133,6 +144,9 @@ pub(super) fn stamps_of(record: StampsRecord) -> RowStamps {
     let mut stamps = RowStamps::default();
     for change in &record.changes {
         stamps.born.extend(change.inserted.then_some(stamp(change.stamp)));
+        if !change.first_key.is_empty() {
+            stamps.first_keys.insert(stamp(change.stamp), change.first_key.clone());
+        }
         stamps.columns.extend(change.columns.iter().map(|column| (*column, stamp(change.stamp))));
     }
     // The row is older than its table's availability.
@@ -151,8 +165,12 @@ pub(super) fn stamps_value(stamps: RowStamps, is_tentative: bool) -> Datum {
     for (column, stamp) in stamps.columns {
         writes.entry(stamp).or_default().push(column);
     }
-    let change =
-        |(s, columns)| ChangeRecord { stamp: stored(s), inserted: stamps.born.contains(&s), columns };
+    let change = |(s, columns)| ChangeRecord {
+        stamp: stored(s),
+        inserted: stamps.born.contains(&s),
+        columns,
+        first_key: stamps.first_keys.get(&s).cloned().unwrap_or_default(),
+    };
     let sibling = |((column, s), value)| SiblingRecord { stamp: stored(s), column, value };
     let record = StampsRecord {
         is_tentative,

@@ -7,15 +7,14 @@ use meridian_catalog::{
     permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_plan::PlannedStatement;
-use meridian_plan::needs::Need;
+use meridian_plan::needs::{Need, Needs};
 use parking_lot::Mutex;
 use prost::Message;
 
 use super::authors::Authors;
 use super::stamping::Stamping;
 use crate::changes::Written;
-use crate::context::Statement;
+use crate::context::{Environment, Statement};
 
 /// A privilege of a role on an object, its membership in another role, or else its LOGIN.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
@@ -86,14 +85,45 @@ impl Right {
 /// The rights behind the writes of an open available transaction.
 #[derive(Debug, Default)]
 pub(crate) struct UsedRights {
-    /// By role. `None` is the session's role.
-    rights: Mutex<BTreeSet<(Option<String>, Right)>>,
+    rights: Mutex<BTreeSet<Right>>,
     pub(super) authors: Mutex<Authors>,
+    /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
+    pub(super) handed_over: Mutex<BTreeSet<u32>>,
+}
+
+impl Environment {
+    /// In an available transaction, notes the needs of a statement that the current role runs, and how the session has
+    /// come by its roles.
+    pub fn note_needs(&self, needs: &Needs) {
+        let Some(used) = self.deferred.used_rights() else { return };
+        let (catalog, login) = (&*self.catalog, self.session.session_user());
+        let database = catalog.database(self.session.database());
+        let connect = database.map(|database| Right::on(database.id.into(), Privileges::CONNECT, &[]));
+        let set = self.session.setting("role").filter(|role| *role != *login);
+        let set = set.and_then(|role| catalog.roles().named(&role).map(|role| role.id.0));
+        let membership = set.map(|role| Right { member_of: Some(role), ..Right::default() });
+        used.add(catalog, &login, [Right::default()].into_iter().chain(connect).chain(membership));
+        let role = self.session.user();
+        needs.all().iter().for_each(|need| used.note_need(catalog, &role, need));
+    }
+
+    /// In an available transaction, notes that `role` has called a routine. Not every call has a statement with needs.
+    pub fn note_call(&self, role: &str, routine: ObjectId) {
+        if let Some(used) = self.deferred.used_rights() {
+            used.note_need(&self.catalog, role, &Need::On(routine, Privileges::EXECUTE));
+        }
+    }
+}
+
+/// USAGE of an object's schema.
+fn usage_for(catalog: &CatalogSnapshot, object: ObjectId) -> Option<Right> {
+    let of_table = catalog.table(TableId(object.0)).map(|table| table.schema);
+    let schema = of_table.or_else(|| Some(catalog.object(object)?.head().schema))?;
+    Some(Right::on(schema.into(), Privileges::USAGE, &[]))
 }
 
 impl UsedRights {
-    /// Notes the needs of a statement that writes, those of the client's statement that has led to it, and the authors
-    /// of its rows.
+    /// Notes the needs of a statement that writes, and the authors of its rows.
     pub(crate) fn note(
         &self,
         stmt: &Statement,
@@ -101,59 +131,58 @@ impl UsedRights {
         layout: &Stamping,
         rows: Written<'_>,
     ) -> Result<()> {
-        let role = stmt.session.user();
-        self.note_needs(&stmt.planned, Some(&role));
-        if let Some(client) = std::iter::successors(stmt.enclosing.as_ref(), |e| e.outer.as_ref()).last() {
-            self.note_needs(&client.planned, None);
+        // The action of a foreign key has another's plan, and needs no privileges.
+        if stmt.action_depth == 0 {
+            stmt.note_needs(&stmt.planned.needs);
         }
         self.authors.lock().note(stmt, table, layout, rows)
     }
 
-    /// Notes a setting that a policy may depend on.
+    /// Notes a setting that a policy, a view or a trigger may depend on.
     pub(crate) fn note_setting(&self, name: &str) {
         self.authors.lock().settings_read.insert(name.to_ascii_lowercase());
     }
 
-    fn note_needs(&self, planned: &PlannedStatement, role: Option<&str>) {
-        let mut used = self.rights.lock();
-        for need in planned.needs.all() {
-            let (role, rights) = match need {
-                Need::On(object, privilege) => (role, vec![Right::on(*object, *privilege, &[])]),
-                Need::Rows(access) => {
-                    let whole = (!access.whole.is_empty()).then(Vec::new);
-                    let all = [
-                        (Privileges::INSERT, &access.insert),
-                        (Privileges::UPDATE, &access.update),
-                        (access.whole, &whole),
-                    ];
-                    let rights = all
-                        .into_iter()
-                        .filter_map(|(p, columns)| Some(Right::on(access.object, p, columns.as_ref()?)));
-                    (access.owner.as_deref().or(role), rights.collect())
-                }
-                _ => continue,
-            };
-            used.extend(rights.into_iter().map(|right| (role.map(str::to_owned), right)));
+    /// Notes that rows still refer to a key of this constraint that a parent has given up.
+    pub(crate) fn note_handed_over(&self, oid: u32) {
+        self.handed_over.lock().insert(oid);
+    }
+
+    fn add(&self, catalog: &CatalogSnapshot, role: &str, rights: impl Iterator<Item = Right>) {
+        if let Some(role) = catalog.roles().named(role) {
+            self.rights.lock().extend(rights.map(|right| Right { role: role.id.0, ..right }));
+        }
+    }
+
+    fn note_need(&self, catalog: &CatalogSnapshot, role: &str, need: &Need) {
+        match need {
+            Need::On(object, privilege) => {
+                let own = Right::on(*object, *privilege, &[]);
+                self.add(catalog, role, usage_for(catalog, *object).into_iter().chain([own]));
+            }
+            Need::Rows(access) => {
+                let whole = (!access.whole.is_empty()).then(Vec::new);
+                let all = [
+                    (Privileges::SELECT, &access.select),
+                    (Privileges::INSERT, &access.insert),
+                    (Privileges::UPDATE, &access.update),
+                    (access.whole, &whole),
+                ];
+                let rights = all
+                    .into_iter()
+                    .filter_map(|(p, columns)| Some(Right::on(access.object, p, columns.as_ref()?)));
+                // The names in a view were looked up when it was defined.
+                let usage = usage_for(catalog, access.object).filter(|_| access.owner.is_none());
+                self.add(catalog, access.owner.as_deref().unwrap_or(role), rights.chain(usage));
+            }
+            Need::Of(other, need) => self.note_need(catalog, other, need),
+            Need::Superuser(_) | Need::Member(..) | Need::Virtual(_) | Need::At(..) | Need::Lookup => {}
         }
     }
 
     /// The rights for the write's record. Only those that hold now can be revoked.
     pub(super) fn held(&self, stmt: &Statement) -> Vec<Right> {
         let (catalog, database) = (&*stmt.catalog, stmt.session.database());
-        let id = |name: &str| catalog.roles().named(name).map(|role| role.id.0);
-        let (login, current) = (id(&stmt.session.session_user()), id(&stmt.session.user()));
-        let mut all = BTreeSet::new();
-        let mut add = |role: Option<u32>, right: Right| all.extend(role.map(|role| Right { role, ..right }));
-        add(login, Right::default());
-        if let Some(database) = catalog.database(database) {
-            add(login, Right::on(database.id.into(), Privileges::CONNECT, &[]));
-        }
-        if current != login {
-            add(login, Right { member_of: current, ..Right::default() });
-        }
-        for (role, right) in self.rights.lock().iter() {
-            add(role.as_deref().map_or(current, id), right.clone());
-        }
-        all.into_iter().filter(|right| right.check(catalog, database).is_ok()).collect()
+        self.rights.lock().iter().filter(|right| right.check(catalog, database).is_ok()).cloned().collect()
     }
 }

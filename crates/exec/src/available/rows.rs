@@ -1,48 +1,35 @@
 //! Decides what each row of a write does at its turn, by its intent and by the rights of its authors.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use meridian_available::merge::{RowStamps, Step};
-use meridian_catalog::{ColumnId, MergeRule, Privileges};
+use meridian_catalog::{MergeRule, Privileges};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::same_value;
 
+use super::children::OwnRows;
 use super::conflicts::{Conflict, DELETED, MERGED, SKIPPED};
+use super::guards::{Deed, Guard, Guards};
 use super::intent::Upsert;
 use super::legend::{Legend, row_json};
-use super::policies::{Guard, Policies};
-use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, stamps_of, value_of};
-use super::table::{Change, Current, Outcome, TableMerger, zero};
+use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, stamps_of};
+use super::table::{Change, Current, Outcomes, TableMerger};
+use super::transfer::{Transfer, directions};
+use super::triggers::RowChange;
 use super::turn::Turn;
 use crate::context::Statement;
 use crate::dml::{TableRow, duplicate_key};
 use crate::table::IndexWriter;
 
+mod meeting;
+
 /// The findings of a write's turn, over all its tables.
 #[derive(Default)]
 pub(super) struct Findings {
     pub(super) conflicts: Vec<Conflict>,
-    /// The directions in which counters have changed.
-    applied: Vec<Ordering>,
-    /// The directions of the changes of counters whose rows are gone, with the names of their tables.
-    lost: Vec<(Ordering, String)>,
-}
-
-impl Findings {
-    /// A write that lowers one counter and raises another is a transfer. It must not lose one of its sides.
-    pub(super) fn check_transfer(&self) -> Result<()> {
-        match self.lost.iter().find(|(way, _)| self.applied.contains(&way.reverse())) {
-            Some((_, table)) => Err(gone(table, "the write moves an amount from or to it")),
-            None => Ok(()),
-        }
-    }
-}
-
-fn gone(table: &str, but: &str) -> SqlError {
-    let message = format!("a row of table \"{table}\" was deleted, but {but}");
-    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+    pub(super) transfer: Transfer,
+    pub(super) own_rows: OwnRows,
 }
 
 /// One write's rows of one table, at its turn.
@@ -53,7 +40,7 @@ pub(super) struct TableTurn<'a> {
     pub(super) write: &'a WriteRecord,
     pub(super) written: &'a TableRecord,
     pub(super) turn: &'a Turn,
-    pub(super) policies: &'a Policies,
+    pub(super) guards: &'a Guards,
     pub(super) findings: &'a mut Findings,
 }
 
@@ -63,7 +50,7 @@ impl<'a> TableTurn<'a> {
     pub(super) async fn apply(&mut self) -> Result<()> {
         let (mut insertions, changes): (Vec<&'a RowRecord>, Vec<&'a RowRecord>) =
             self.written.rows.iter().partition(|row| row.inserts && !row.deletes);
-        let mut out = Outcome::default();
+        let mut out = Outcomes::default();
         for (row, current) in changes.iter().zip(self.merger.read(self.stmt, &changes).await?) {
             self.stmt.checkpoint().await?;
             if !self.change(row, current, &mut out).await? {
@@ -84,7 +71,7 @@ impl<'a> TableTurn<'a> {
         &mut self,
         row: &RowRecord,
         current: Option<TableRow>,
-        out: &mut Outcome,
+        out: &mut Outcomes,
     ) -> Result<bool> {
         let (stmt, merger, Some(current)) = (self.stmt, self.merger, current) else { return Ok(false) };
         let seen = row.seen.clone().map(stamps_of).unwrap_or_default();
@@ -94,48 +81,68 @@ impl<'a> TableTurn<'a> {
             return Ok(false);
         }
         let as_seen = merger.fill(current.clone(), &row.old)?;
-        let has_news =
-            stamps.has_news_for(&seen) || !as_seen.iter().zip(&current).all(|(a, b)| same_value(a, b));
+        let differs = |at: usize| !same_value(&as_seen[at], &current[at]);
+        let has_news = stamps.has_news_for(&seen) || (0..current.len()).any(differs);
+        let (table, privilege) =
+            (merger.table(), if row.deletes { Privileges::DELETE } else { Privileges::UPDATE });
         let mut guards = Vec::new();
         // The row may also lack a change that the write saw, and that was rejected.
-        if has_news || seen.has_news_for(&stamps) {
-            guards = self.guards(row, if row.deletes { Privileges::DELETE } else { Privileges::UPDATE })?;
+        if has_news || seen.has_news_for(&stamps) || self.write.has_new_guards(stmt, table, row, privilege)? {
+            guards = self.guards(row, privilege, Deed::Change)?;
             // A plain write has no settings. Its origin has checked the policies that read no unseen change.
             if self.write.is_plain() && stamps.born == seen.born {
                 guards.retain(|guard| guard.reads(|at| self.is_unseen(at, &seen, &stamps)));
             }
+            guards.extend(self.guard_of_action(row, privilege)?);
         }
         for guard in &guards {
             guard.check_current(stmt, &current).await?;
         }
+        let is_replicated = self.write.is_replicated(row, privilege);
         if step == Step::Change {
-            // The triggers have acted on an old value that another write has replaced, perhaps by the same new one.
-            let mut replaced =
-                merger.layout.columns.iter().filter(|c| !c.combines() && row.new.contains_key(&c.id));
-            if row.has_triggered && replaced.any(|column| self.is_unseen(column.ordinal, &seen, &stamps)) {
-                self.list(MERGED, row);
-            }
-            let mut merged = Current { row: current.clone(), stamps };
-            let change = Change { key: &row.key, old: &row.old, new: &row.new, seen: &seen };
-            self.merge(change, &mut merged).await?;
-            merged.row = merger.fill(merged.row, &row.moves_to)?;
-            if !row.moves_to.is_empty() {
-                merger.check_key(stmt, &merged.row).await?;
-            }
-            self.replace(current, merged, &guards, out).await?;
+            let new = self.update(row, &seen, Current { row: current.clone(), stamps }).await?;
+            let assigned = self.ordinals(&[&row.new, &row.moves_to]);
+            self.check(&guards, RowChange { old: Some(&current), new: Some(&new), assigned: &assigned })
+                .await?;
+            self.findings.own_rows.note(table, &new, &[&row.new, &row.moves_to], false);
+            out.of(is_replicated).old.push(current);
+            out.of(is_replicated).new.push(new);
             return Ok(true);
         }
+        self.check(&guards, RowChange { old: Some(&current), new: None, assigned: &[] }).await?;
         if has_news {
-            let table = merger.table();
             self.findings.conflicts.push(Conflict::new(DELETED, table, &row.key, row_json(table, &current)));
         }
-        if step == Step::Remove {
-            out.removed.push(current);
+        // The write may have passed on the amount that it saw, and no check meets the row any more.
+        let ways = directions(stmt, merger, &row.old, row.values_left())?;
+        if merger.layout.columns.iter().any(|c| c.rule == MergeRule::Counter && differs(c.ordinal)) {
+            self.findings.transfer.note_lost(ways, &table.name);
         } else {
-            out.new.push(merger.create(stmt, row, self.written.next_column, self.turn).await?);
-            out.old.push(current);
+            self.findings.transfer.note_applied(ways);
+        }
+        out.of(is_replicated).removed.push(current);
+        if step == Step::Create {
+            let new = merger.create(stmt, row, self.written.next_column, self.turn).await?;
+            self.add(row, new, out).await?;
         }
         Ok(true)
+    }
+
+    /// Merges an update into the row that it saw.
+    async fn update(&mut self, row: &RowRecord, seen: &RowStamps, mut merged: Current) -> Result<TableRow> {
+        let merger = self.merger;
+        // The triggers have acted on an old value that another write has replaced, perhaps by the same new one.
+        let mut replaced =
+            merger.layout.columns.iter().filter(|c| !c.combines() && row.new.contains_key(&c.id));
+        if row.has_triggered && replaced.any(|column| self.is_unseen(column.ordinal, seen, &merged.stamps)) {
+            self.list(MERGED, row);
+        }
+        self.merge(row, Change { key: &row.key, old: &row.old, new: &row.new, seen }, &mut merged).await?;
+        if !row.moves_to.is_empty() {
+            merger.move_row(&mut merged, &row.moves_to, self.write.is_guarded)?;
+            merger.check_key(self.stmt, &merged.row).await?;
+        }
+        merger.finish(merged, self.turn)
     }
 
     fn is_unseen(&self, ordinal: usize, seen: &RowStamps, stamps: &RowStamps) -> bool {
@@ -147,18 +154,20 @@ impl<'a> TableTurn<'a> {
     fn miss(&mut self, row: &RowRecord) -> Result<()> {
         let table = self.merger.table();
         if row.has_triggered {
-            return Err(gone(&table.name, "the write has the effects of its triggers"));
+            let message = format!(
+                "a row of table \"{}\" was deleted, but the write has the effects of its triggers",
+                table.name
+            );
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        if !row.deletes {
-            let ways = self.directions(&row.old, &row.new)?;
-            self.findings.lost.extend(ways.into_iter().map(|way| (way, table.name.clone())));
-        }
+        let ways = directions(self.stmt, self.merger, &row.old, row.values_left())?;
+        self.findings.transfer.note_lost(ways, &table.name);
         // A deletion is listed too: its row may live on under another key.
         self.list(DELETED, row);
         Ok(())
     }
 
-    async fn insert(&mut self, row: &RowRecord, current: Option<TableRow>, out: &mut Outcome) -> Result<()> {
+    async fn insert(&mut self, row: &RowRecord, current: Option<TableRow>, out: &mut Outcomes) -> Result<()> {
         let (stmt, merger, table) = (self.stmt, self.merger, self.merger.table());
         let current = match (current, &row.upsert) {
             (Some(current), None) if !table.quorums().rejects_duplicates => {
@@ -181,8 +190,19 @@ impl<'a> TableTurn<'a> {
         if current.is_some() {
             return Err(duplicate_key(stmt, table, &merger.writer.primary, &new));
         }
-        self.count(&Values::new(), &row.new)?;
-        out.added.push(new);
+        self.add(row, new, out).await
+    }
+
+    /// Adds the row of an insertion that meets none.
+    async fn add(&mut self, row: &RowRecord, new: TableRow, out: &mut Outcomes) -> Result<()> {
+        let (stmt, table) = (self.stmt, self.merger.table());
+        if self.write.has_new_guards(stmt, table, row, Privileges::INSERT)? {
+            let guards = self.guards(row, Privileges::INSERT, Deed::Insertion)?;
+            self.check(&guards, RowChange { old: None, new: Some(&new), assigned: &[] }).await?;
+        }
+        self.count(row, &Values::new(), &row.new)?;
+        self.findings.own_rows.note(table, &new, &[&row.key, &row.new], false);
+        out.of(self.write.is_replicated(row, Privileges::INSERT)).added.push(new);
         Ok(())
     }
 
@@ -208,101 +228,60 @@ impl<'a> TableTurn<'a> {
         Ok(false)
     }
 
-    /// Merges a plain insertion into another one. That is an update, and needs the rights of one.
-    async fn join(&mut self, row: &RowRecord, current: TableRow, out: &mut Outcome) -> Result<()> {
-        let table = self.merger.table();
-        let columns: Vec<ColumnId> =
-            table.columns.iter().map(|c| c.id).filter(|id| row.new.contains_key(&id.0)).collect();
-        for author in self.write.authors_of(&self.stmt.catalog, table, row, Privileges::INSERT) {
-            author.may_update(self.stmt, self.write, table, &columns)?;
-        }
-        let mut guards = self.guards(row, Privileges::INSERT)?;
-        guards.extend(self.guards(row, Privileges::UPDATE)?);
-        self.meet(row, &[(&Values::new(), &row.new)], &guards, current, out).await?;
-        if row.has_triggered {
-            self.list(MERGED, row);
-        }
-        Ok(())
-    }
-
-    /// Resolves a conflict of the primary key. The statement has proved the privileges for DO UPDATE already.
-    async fn upsert(
-        &mut self,
-        row: &RowRecord,
-        upsert: &Upsert,
-        current: TableRow,
-        out: &mut Outcome,
-    ) -> Result<()> {
-        if row.has_triggered && !upsert.updates {
-            // The write has the effects of triggers for a row that is not inserted.
-            return Err(duplicate_key(self.stmt, self.merger.table(), &self.merger.writer.primary, &current));
-        }
-        let mut guards = self.guards(row, Privileges::UPDATE)?;
-        if upsert.updates {
-            guards.extend(self.guards(row, Privileges::INSERT)?);
-        }
-        let [set, later] = upsert.changes(&row.new);
-        self.meet(row, &[(&set.old, &set.new), (&later.old, &later.new)], &guards, current, out).await?;
-        if !upsert.updates || row.has_triggered {
-            self.list(if upsert.updates { MERGED } else { SKIPPED }, row);
-        }
-        Ok(())
-    }
-
-    /// Applies pairs of old and new values to the row that an insertion meets.
-    async fn meet(
-        &mut self,
-        row: &RowRecord,
-        changes: &[(&Values, &Values)],
-        guards: &[Arc<Guard>],
-        current: TableRow,
-        out: &mut Outcome,
-    ) -> Result<()> {
-        for guard in guards {
-            guard.check_current(self.stmt, &current).await?;
-        }
-        let mut merged =
-            Current { stamps: stamps_in(&current[self.merger.layout.ordinal])?, row: current.clone() };
-        // Later writes that saw the insertion find this row, even if the insertion has changed no value.
-        merged.stamps.born.insert(self.turn.stamp);
-        for &(old, new) in changes {
-            self.merge(Change { key: &row.key, old, new, seen: &RowStamps::default() }, &mut merged).await?;
-        }
-        self.replace(current, merged, guards, out).await
-    }
-
-    async fn merge(&mut self, change: Change<'_>, merged: &mut Current) -> Result<()> {
-        self.count(change.old, change.new)?;
+    async fn merge(&mut self, row: &RowRecord, change: Change<'_>, merged: &mut Current) -> Result<()> {
+        self.count(row, change.old, change.new)?;
         self.merger.merge(self.stmt, change, merged, self.turn, &mut self.findings.conflicts).await
     }
 
-    async fn replace(
-        &self,
-        current: TableRow,
-        merged: Current,
-        guards: &[Arc<Guard>],
-        out: &mut Outcome,
-    ) -> Result<()> {
-        let new = self.merger.finish(merged, self.turn)?;
-        for guard in guards {
-            guard.check_merged(self.stmt, &new).await?;
+    /// Notes the counters that a change moves. A replacement is one change, which its deletion has counted.
+    fn count(&mut self, row: &RowRecord, old: &Values, new: &Values) -> Result<()> {
+        if !row.deletes {
+            let ways = directions(self.stmt, self.merger, old, Some(new))?;
+            self.findings.transfer.note_applied(ways);
         }
-        out.old.push(current);
-        out.new.push(new);
         Ok(())
     }
 
-    /// The policies of the authors that have used a privilege on a row.
-    fn guards(&self, row: &RowRecord, privilege: Privileges) -> Result<Vec<Arc<Guard>>> {
-        let table = self.merger.table();
-        if !table.notes.security.enabled {
-            return Ok(Vec::new());
+    /// Checks a change against the guards of its authors. Their triggers have seen it at the origin, on another row.
+    async fn check(&self, guards: &[Arc<Guard>], change: RowChange<'_>) -> Result<()> {
+        for guard in guards {
+            if let Some(new) = change.new {
+                guard.check_merged(self.stmt, new).await?;
+            }
+            // An older write lacks the settings that triggers read.
+            if self.write.is_guarded {
+                Box::pin(guard.ask_triggers_again(self.stmt, self.merger.table(), change)).await?;
+            }
         }
-        let authors = self.write.authors_of(&self.stmt.catalog, table, row, privilege);
-        authors
-            .into_iter()
-            .filter_map(|author| self.policies.guard(self.stmt, table, author).transpose())
-            .collect()
+        Ok(())
+    }
+
+    /// The guards of the authors that have used a privilege on a row.
+    fn guards(&self, row: &RowRecord, privilege: Privileges, deed: Deed) -> Result<Vec<Arc<Guard>>> {
+        let table = self.merger.table();
+        let authors = self.write.authors_of(&self.stmt.catalog, table, row, privilege).into_iter();
+        authors.filter_map(|author| self.guards.of(self.stmt, table, author, deed).transpose()).collect()
+    }
+
+    /// The guard for a row that a foreign key's action has changed at the origin.
+    fn guard_of_action(&self, row: &RowRecord, privilege: Privileges) -> Result<Option<Arc<Guard>>> {
+        let (catalog, table) = (&*self.stmt.catalog, self.merger.table());
+        if !self.write.is_guarded
+            || table.notes.triggers.is_empty()
+            || !self.write.authors_of(catalog, table, row, privilege).is_empty()
+        {
+            return Ok(None);
+        }
+        let Some(cause) = self.write.authors.iter().max_by_key(|author| author.settings.len()) else {
+            return Ok(None);
+        };
+        self.guards.of(self.stmt, table, cause.acting_on(catalog, table), Deed::Action)
+    }
+
+    /// The ordinals of the columns that have one of these values.
+    fn ordinals(&self, values: &[&Values]) -> Vec<usize> {
+        let columns = &self.merger.table().columns;
+        (0..columns.len()).filter(|at| values.iter().any(|of| of.contains_key(&columns[*at].id.0))).collect()
     }
 
     fn list(&mut self, kind: &str, row: &RowRecord) {
@@ -313,28 +292,5 @@ impl<'a> TableTurn<'a> {
             &row.key,
             Legend::of_table(table).change_json(row),
         ));
-    }
-
-    fn count(&mut self, old: &Values, new: &Values) -> Result<()> {
-        for way in self.directions(old, new)? {
-            if !self.findings.applied.contains(&way) {
-                self.findings.applied.push(way);
-            }
-        }
-        Ok(())
-    }
-
-    /// The directions in which a change moves counters.
-    fn directions(&self, old: &Values, new: &Values) -> Result<Vec<Ordering>> {
-        let mut ways = Vec::new();
-        for column in self.merger.layout.columns.iter().filter(|column| column.rule == MergeRule::Counter) {
-            let (Some(new), ty) = (new.get(&column.id), &self.merger.table().columns[column.ordinal].ty)
-            else {
-                continue;
-            };
-            let old = old.get(&column.id).map_or_else(|| zero(self.stmt, ty), |old| value_of(old, ty))?;
-            ways.extend(Some(value_of(new, ty)?.cmp(&old)).filter(|way| way.is_ne()));
-        }
-        Ok(ways)
     }
 }

@@ -111,6 +111,26 @@ pub(super) struct Outcome {
     pub(super) added: Vec<TableRow>,
 }
 
+/// Those rows, by whether foreign keys apply to them.
+#[derive(Default)]
+pub(super) struct Outcomes {
+    checked: Outcome,
+    /// Written under `session_replication_role = replica`.
+    replicated: Outcome,
+}
+
+impl Outcomes {
+    pub(super) fn of(&mut self, is_replicated: bool) -> &mut Outcome {
+        if is_replicated { &mut self.replicated } else { &mut self.checked }
+    }
+}
+
+/// The ordinals of the columns in which some new row differs from its old one.
+fn differing(table: &TableDesc, old: &[TableRow], new: &[TableRow]) -> Vec<usize> {
+    let differs = |at: &usize| old.iter().zip(new).any(|(old, new)| !same_value(&old[*at], &new[*at]));
+    (0..table.columns.len()).filter(differs).collect()
+}
+
 /// A row under a merge, with its decoded stamps.
 pub(super) struct Current {
     pub(super) row: TableRow,
@@ -180,6 +200,18 @@ impl TableMerger {
         self.writer.primary.key(&self.fill(Vec::new(), values)?)
     }
 
+    /// Gives a row another key. With `keeps_first`, its stamps remember the key of its insertion.
+    pub(super) fn move_row(&self, current: &mut Current, to: &Values, keeps_first: bool) -> Result<()> {
+        let from = self.layout.key_values(&current.row);
+        // Another spelling of the same key is no move.
+        if keeps_first && self.key(&from)? != self.key(to)? {
+            let [from, to] = [&from, to].map(|key| key.values().flatten().copied().collect::<Vec<u8>>());
+            current.stamps.move_key(&from, &to);
+        }
+        current.row = self.fill(std::mem::take(&mut current.row), to)?;
+        Ok(())
+    }
+
     /// The unique keys and the parents that a row will probably need, given the row that is stored now.
     pub(super) fn related_keys(
         &self,
@@ -217,23 +249,35 @@ impl TableMerger {
     }
 
     /// Removals come first and additions last, so that rows may pass unique values on.
-    pub(super) async fn write(&self, stmt: &Statement, out: Outcome) -> Result<()> {
-        if out.removed.is_empty() && out.new.is_empty() && out.added.is_empty() {
-            return Ok(());
+    pub(super) async fn write(&self, stmt: &Statement, outcomes: Outcomes) -> Result<()> {
+        let mut parts = Vec::with_capacity(2);
+        for (out, watch) in [(outcomes.checked, Some(self.watch.clone())), (outcomes.replicated, None)] {
+            if !out.removed.is_empty() || !out.new.is_empty() || !out.added.is_empty() {
+                parts.push((out, Target::with_all(stmt.ctx(), &self.plan, self.writer.clone(), watch)));
+            }
         }
-        let target = Target::with_all(stmt.ctx(), &self.plan, self.writer.clone(), Some(self.watch.clone()));
-        for rows in [&out.new, &out.added] {
-            bounded(stmt, async { target.constraints.check(target.ctx, rows).await.map_err(|(_, e)| e) })
-                .await?;
+        for (out, target) in &parts {
+            for rows in [&out.new, &out.added] {
+                bounded(stmt, async { target.constraints.check(target.ctx, rows).await.map_err(|(_, e)| e) })
+                    .await?;
+            }
+            for (rows, deletes) in [(&out.removed, true), (&out.new, false)] {
+                if !rows.is_empty() {
+                    stmt.catalog.check_replica_identity(self.table(), deletes)?;
+                }
+            }
+            dml::remove(target, &out.removed).await?;
         }
-        dml::remove(&target, &out.removed).await?;
-        if !out.new.is_empty() {
-            let differs =
-                |at: &usize| out.old.iter().zip(&out.new).any(|(old, new)| !same_value(&old[*at], &new[*at]));
-            let changed: Vec<usize> = (0..self.table().columns.len()).filter(differs).collect();
-            dml::write(&target, &out.old, &out.new, &changed).await?;
+        for (out, target) in &parts {
+            if !out.new.is_empty() {
+                let changed = differing(self.table(), &out.old, &out.new);
+                dml::write(target, &out.old, &out.new, &changed).await?;
+            }
         }
-        dml::insert_new(&target, &out.added).await
+        for (out, target) in &parts {
+            dml::insert_new(target, &out.added).await?;
+        }
+        Ok(())
     }
 
     /// The row of an insertion. Columns from `next_column` on are newer than the write, and get their defaults.

@@ -1,5 +1,7 @@
 //! One write at its place in an order of writes, and the unseen rows that its cascades change.
 
+use std::sync::OnceLock;
+
 use meridian_available::Stamp;
 use meridian_catalog::{KeyAction, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -7,6 +9,7 @@ use meridian_plan::same_value;
 use parking_lot::Mutex;
 use prost::Message;
 
+use super::children::OwnRows;
 use super::conflicts::{Conflict, DELETED, OVERWRITTEN};
 use super::legend::{row_json, value_json};
 use super::stamping::Stamping;
@@ -23,12 +26,14 @@ pub struct Turn {
     pub(crate) is_tentative: bool,
     /// `Some` while the foreign keys' actions run: their conflicts, and the size of these.
     cascaded: Mutex<Option<(Vec<Conflict>, usize)>>,
+    /// Set when the actions of a guarded write begin.
+    own_rows: OnceLock<OwnRows>,
 }
 
 impl Turn {
     /// A turn in the committed order.
     pub fn committed(stamp: Stamp) -> Turn {
-        Turn { stamp, is_tentative: false, cascaded: Mutex::default() }
+        Turn { stamp, is_tentative: false, cascaded: Mutex::default(), own_rows: OnceLock::new() }
     }
 
     /// A turn in a copy's order.
@@ -37,8 +42,15 @@ impl Turn {
     }
 
     /// The write has its own cascades already, so every row that is written from now on is one that it has not seen.
-    pub(super) fn begin_cascades(&self) {
+    pub(super) fn begin_cascades(&self, own_rows: Option<OwnRows>) {
+        if let Some(own_rows) = own_rows {
+            assert!(self.own_rows.set(own_rows).is_ok(), "a turn is taken once");
+        }
         *self.cascaded.lock() = (!self.is_tentative).then(Default::default);
+    }
+
+    pub(crate) fn own_rows(&self) -> Option<&OwnRows> {
+        self.own_rows.get()
     }
 
     pub(super) fn end_cascades(&self) -> Vec<Conflict> {

@@ -10,7 +10,7 @@ use meridian_plan::partition::PARTITION_CHECK;
 use meridian_plan::{Expr, PlanContext, plan_check, plan_default};
 
 use super::link::{Finder, Link, Side};
-use super::moving;
+use super::{moving, turn};
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target, Triggers};
 use crate::table::unfinished_change;
@@ -61,7 +61,7 @@ impl KeyEvent {
         self.action().writes()
     }
 
-    fn action(&self) -> KeyAction {
+    pub(super) fn action(&self) -> KeyAction {
         match self.cause {
             Cause::Referring => KeyAction::NoAction,
             Cause::Removed => self.link.key().on_delete,
@@ -86,13 +86,12 @@ impl KeyEvent {
 
     async fn act(mut self, stmt: &Statement) -> Result<()> {
         let action = self.action();
-        if stmt.turn.is_some() && action != KeyAction::NoAction {
-            // A merged write has its own cascades already. Rows under a key that it gave to another parent stay.
-            let keys = self.keys.iter().map(|change| change.key.clone()).collect();
-            let mut gone = Box::pin(self.link.without_parent(stmt, Side::Parent, keys)).await?;
-            gone.sort_unstable();
-            self.keys.retain(|change| gone.binary_search(&change.key).is_ok());
-        }
+        let reused = match &stmt.turn {
+            Some(turn) if self.cause != Cause::Referring => {
+                Box::pin(self.at_turn(stmt, turn.own_rows())).await?
+            }
+            _ => Vec::new(),
+        };
         if self.writes() && self.link.is_unfinished() {
             // The key may never come to exist, so the statement waits for the outcome if any row would follow.
             let finder = self.link.finder(stmt)?;
@@ -138,7 +137,17 @@ impl KeyEvent {
         }
         stmt.nested_writes.hold_rows();
         let mut memory = stmt.memory.reservation();
-        let found = finder.rows(stmt, &keys, &mut memory).await?;
+        let mut found = finder.rows(stmt, &keys, &mut memory).await?;
+        if let Some(turn) = &stmt.turn {
+            turn::select_followers(
+                stmt,
+                turn.own_rows(),
+                (&*link, cause, event),
+                &keys,
+                &reused,
+                &mut found,
+            )?;
+        }
         let has_rows = found.iter().any(|rows| !rows.is_empty());
         if has_rows && stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
@@ -337,7 +346,14 @@ pub(super) async fn broken_by(
     let found = finder.are_referred_to(stmt, side, &values, Locking::SHARED).await?;
     let keys: Vec<Vec<Datum>> = keys.into_iter().zip(found).filter(|(_, is)| *is).map(|(k, _)| k).collect();
     match side {
-        Side::Parent if !keys.is_empty() => link.without_parent(stmt, side, keys).await,
+        Side::Parent if !keys.is_empty() => {
+            let referred = keys.len();
+            let broken = link.without_parent(stmt, side, keys).await?;
+            if let Some(used) = stmt.deferred.used_rights().filter(|_| broken.len() < referred) {
+                used.note_handed_over(link.key().oid);
+            }
+            Ok(broken)
+        }
         _ => Ok(keys),
     }
 }

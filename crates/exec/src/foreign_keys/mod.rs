@@ -26,6 +26,7 @@ mod period;
 mod referenced;
 mod references;
 mod search;
+mod turn;
 mod unindexed;
 mod validation;
 

@@ -187,6 +187,9 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
         return Ok(Vec::new());
     }
     check_depth(stmt.depth + 1)?;
+    if stmt.deferred.is_tentative() {
+        stmt.note_call(&stmt.session.user(), routine.desc.head.id);
+    }
     let only_reads = only_reads(&routine.desc);
     if !only_reads {
         stmt.keep_overwritten_rows();

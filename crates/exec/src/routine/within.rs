@@ -201,6 +201,7 @@ impl Host for Within<'_> {
         }
         stmt.deferred.check_pending_reads(planned, &stmt.catalog)?;
         stmt.deferred.note_used(&planned.uses);
+        stmt.note_needs(&planned.needs);
         let mut environment = stmt.within(params);
         if planned.locks_rows {
             environment.txn = stmt.deferred.listing_locks(environment.txn, &planned.uses);

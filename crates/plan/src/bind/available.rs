@@ -1,9 +1,9 @@
-//! Expressions of available tables: `meridian.siblings`, `meridian.is_tentative`, those that merge a column, and policies.
+//! Expressions of available tables: `meridian.siblings`, `meridian.is_tentative`, those that merge a column, and guards.
 
 use std::sync::Arc;
 
 use meridian_catalog::{
-    ColumnDesc, ColumnId, MergeRule, PolicyCommand, ROW_STAMPS, StampsRecord, TableId, TableRef,
+    ColumnDesc, ColumnId, MergeRule, PolicyCommand, ROW_STAMPS, StampsRecord, TableId, TableRef, ViewDesc,
 };
 use meridian_datum::{
     ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
@@ -15,10 +15,13 @@ use super::definition::{Definition, row_scope};
 use super::expr::{Clause, Cx};
 use super::func::CallSyntax;
 use super::scope::{Scope, ScopeColumn, ScopeTable, find_table};
+use super::view_write::Write;
+use super::virtual_column::VirtualColumns;
 use super::{At, Binder, name_of};
 use crate::PlanContext;
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
+use crate::logical::ColId;
 use crate::lower::Lowerer;
 use crate::needs::Needs;
 use crate::physical::Plan;
@@ -153,7 +156,7 @@ pub fn plan_merge(
     Lowerer::new(ctx.snapshot).expr_over(&value, &cols)
 }
 
-/// A table's policies as conditions over one of its rows.
+/// A table's policies, or the conditions of a view, over one of its rows.
 #[derive(Debug)]
 pub struct PlannedPolicies {
     /// All must be true of the row that is changed or deleted.
@@ -166,7 +169,7 @@ pub struct PlannedPolicies {
     pub needs: Needs,
 }
 
-/// The policies of an UPDATE or a DELETE, for the current role or for the owner of a view. If the statement `reads`
+/// The policies of a write, for the current role or for the owner of a view. If the statement `reads`
 /// the rows, those for SELECT apply too.
 pub fn plan_policies(
     ctx: &PlanContext<'_>,
@@ -178,17 +181,53 @@ pub fn plan_policies(
     let mut binder = Binder::new(ctx, "");
     binder.acting_as = view_owner.map(str::to_owned);
     let (cols, mut using, mut checks) = (binder.draft.new_cols(table.columns.len()), Vec::new(), Vec::new());
-    for command in [command].into_iter().chain(reads.then_some(PolicyCommand::Select)) {
-        using.extend(binder.merged_rows(table, &cols, command)?);
+    if command != PolicyCommand::Insert {
+        for command in [command].into_iter().chain(reads.then_some(PolicyCommand::Select)) {
+            using.extend(binder.merged_rows(table, &cols, command)?);
+        }
     }
-    if command == PolicyCommand::Update {
+    if command != PolicyCommand::Delete {
         checks
             .extend(binder.policy_checks(table, &cols, command, reads)?.into_iter().map(|(_, check)| check));
     }
-    let (mut bound, mut lowerer) = (binder.finish(), Lowerer::new(ctx.snapshot));
+    lower_conditions(binder, &cols, using, checks)
+}
+
+/// The conditions of the views from `view` down to `table`, and their check options. There are none if `command` on
+/// that view goes elsewhere.
+pub fn plan_view_conditions(
+    ctx: &PlanContext<'_>,
+    table: &TableRef,
+    view: &Arc<ViewDesc>,
+    command: PolicyCommand,
+) -> Result<PlannedPolicies> {
+    let write = match command {
+        PolicyCommand::Insert => Write::Insert,
+        PolicyCommand::Delete => Write::Delete,
+        _ => Write::Update,
+    };
+    let mut binder = Binder::new(ctx, "");
+    let (cols, mut using, mut checks) = (binder.draft.new_cols(table.columns.len()), Vec::new(), Vec::new());
+    if binder.written_view(view, write)?.id == table.id {
+        let virtual_columns = VirtualColumns::of(ctx.snapshot, table)?;
+        let expanded = |condition: Expr| virtual_columns.in_rows(&[&cols[..]]).expanded(condition);
+        using.extend(binder.written_scope(table, None, &cols)?.1.into_iter().map(expanded));
+        checks.extend(binder.view_checks(table, &cols)?.into_iter().map(|(_, check)| expanded(check)));
+    }
+    lower_conditions(binder, &cols, using, checks)
+}
+
+fn lower_conditions(
+    binder: Binder<'_>,
+    cols: &[ColId],
+    mut using: Vec<Expr>,
+    mut checks: Vec<Expr>,
+) -> Result<PlannedPolicies> {
+    let mut lowerer = Lowerer::new(binder.ctx.snapshot);
+    let mut bound = binder.finish();
     let ctes = bound.ctes.into_iter().map(|rel| lowerer.cte(rel)).collect::<Result<_>>()?;
     for condition in using.iter_mut().chain(&mut checks) {
-        *condition = lowerer.expr_over(condition, &cols)?;
+        *condition = lowerer.expr_over(condition, cols)?;
     }
     Ok(PlannedPolicies { using, checks, ctes, needs: bound.effects.take_needs().into() })
 }

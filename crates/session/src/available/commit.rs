@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_available::Write;
 use meridian_catalog::WriteQuorum;
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::available::written_rows;
+use meridian_exec::available::{WriteForm, written_rows};
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvError, KvTxn, RetryReason};
 use meridian_plan::PlannedStatement;
@@ -62,12 +62,13 @@ impl Session {
         let (statement, snapshot) = (self.statement(&Arc::new(planned), Vec::new())?, txn.state());
         self.client.shared.check_age(copy, &snapshot)?;
         let before = Arc::new(CopyTxn::over(snapshot.clone()));
-        let rows = written_rows(
-            &statement,
-            before,
-            keys.clone(),
-            !self.client.shared.server.cluster.has(Gate::Available4),
-        );
+        let cluster = &self.client.shared.server.cluster;
+        let form = match (cluster.has(Gate::Available4), cluster.has(Gate::Replication6)) {
+            (_, true) => WriteForm::Guarded,
+            (true, false) => WriteForm::Authored,
+            (false, false) => WriteForm::Plain,
+        };
+        let rows = written_rows(&statement, before, keys.clone(), form);
         let Some(rows) = rows.await? else { return Ok(None) };
         self.client.cancel.check()?;
         let (reply, verdict) = oneshot::channel();

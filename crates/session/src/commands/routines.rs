@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::Language;
+use meridian_catalog::{Language, ObjectId};
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_exec::routine::{Call, Host, Outcome, Query, Row, Wanted, call, leave_early, run_block};
@@ -37,6 +37,8 @@ struct TopLevel<'s> {
     is_atomic: bool,
     /// The routine has ended a transaction, and has read nothing in the next one.
     has_just_begun: bool,
+    /// The role that has called the procedure, and the procedure. Each of its transactions relies on that privilege.
+    called: Option<(Arc<str>, ObjectId)>,
 }
 
 impl Session {
@@ -67,7 +69,15 @@ impl Session {
         leave_early();
         let done = match self.routine_statement() {
             Ok(statement) => {
-                run(&mut TopLevel { session: self, sink, statement, is_atomic, has_just_begun: false }).await
+                run(&mut TopLevel {
+                    session: self,
+                    sink,
+                    statement,
+                    is_atomic,
+                    has_just_begun: false,
+                    called: None,
+                })
+                .await
             }
             Err(e) => Err(e),
         };
@@ -99,13 +109,17 @@ impl Session {
             let ctx = caller.ctx();
             values.push(self.serve(pin!(ctx.constant(e))).await?);
         }
+        let called = (self.client.role(), routine.desc.head.id);
         let entered = Call::enter(&caller, &routine.desc)?;
         drop(caller);
         let is_atomic =
             !routine.desc.is_procedure || routine.desc.language == Language::Sql || entered.is_some();
         let owner = entered.as_ref().and_then(|call| call.owner.clone());
         let outer = owner.map(|owner| self.client.settings.lock().set_owner(Some(owner)));
-        let run = async |host: &mut TopLevel<'_>| meridian_exec::contained(call(host, routine, values)).await;
+        let run = async |host: &mut TopLevel<'_>| {
+            host.called = Some(called);
+            meridian_exec::contained(call(host, routine, values)).await
+        };
         let done = self.host(sink, is_atomic, run).await;
         // The caller's role is restored after an error too.
         if let Some(outer) = outer {
@@ -116,6 +130,12 @@ impl Session {
 }
 
 impl TopLevel<'_> {
+    fn note_call(&self) {
+        if let Some((role, procedure)) = &self.called {
+            self.statement.note_call(role, *procedure);
+        }
+    }
+
     /// Hands a statement to the session, and renews the context of expressions after a command.
     async fn hand_over(
         &mut self,
@@ -181,11 +201,13 @@ impl Host for TopLevel<'_> {
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {
         self.has_just_begun = false;
+        self.note_call();
         let ctx = self.statement.ctx();
         self.session.serve_to(pin!(ctx.value(expr, variables)), Some(&mut *self.sink)).await
     }
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
+        self.note_call();
         let audited = crate::audit::begin(self.session, &query.planned, || query.text.clone())?;
         let result = self.hand_over(query, params, wanted).await;
         crate::audit::end(&self.session.client, audited, result.as_ref().err(), false);

@@ -226,7 +226,9 @@ impl Session {
             txn = t.attempt.deferred.listing_locks(txn, &planned.uses);
         }
         t.attempt.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
-        Ok(self.environment_of(txn, catalog, (memory, eval), params))
+        let environment = self.environment_of(txn, catalog, (memory, eval), params);
+        environment.note_needs(&planned.needs);
+        Ok(environment)
     }
 
     /// Hands the rows with pending commit timestamps to the store. No statement begins for that, because the checks

@@ -130,7 +130,7 @@ impl Case {
 
     async fn world(&self) -> (World, Session, Session) {
         // PREPARE TRANSACTION needs a node that knows the cluster's version.
-        let world = crate::merging::node(World::at(self.gate).await.kv, false).await;
+        let world = crate::merging::node(World::at(self.gate).await.kv, crate::merging::AUTHORED).await;
         let (mut tool, mut app) = (open(&world, 1).await, open(&world, 2).await);
         run(&mut tool, self.table).await;
         run(&mut tool, ROWS).await;

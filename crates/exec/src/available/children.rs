@@ -1,0 +1,64 @@
+//! The rows in which a write has chosen the parent. The actions of its foreign keys must not move them once more.
+
+use std::collections::BTreeMap;
+
+use meridian_catalog::TableDesc;
+use meridian_datum::Datum;
+
+use super::record::{Values, value_bytes};
+
+/// The rows that a write has written at its turn, in tables with foreign keys.
+#[derive(Debug, Default)]
+pub(crate) struct OwnRows {
+    rows: BTreeMap<(u32, Values), OwnRow>,
+    /// See [`WriteRecord::handed_over`](super::record::WriteRecord::handed_over).
+    pub(super) handed_over: Vec<u32>,
+}
+
+#[derive(Debug)]
+struct OwnRow {
+    /// The ordinals of the columns that have the write's values.
+    assigned: Vec<usize>,
+    has_met: bool,
+}
+
+fn name(table: &TableDesc, row: &[Datum]) -> (u32, Values) {
+    let value = |at: usize| (table.columns[at].id.0, value_bytes(&row[at]));
+    (table.id.0, table.key_ordinals().into_iter().map(value).collect())
+}
+
+impl OwnRows {
+    /// Notes a row as the write leaves it. It `has_met` another one if an insertion has merged into that.
+    pub(super) fn note(&mut self, table: &TableDesc, row: &[Datum], values: &[&Values], has_met: bool) {
+        if table.foreign_keys.is_empty() {
+            return;
+        }
+        let has_value = |at: &usize| {
+            let mut given = values.iter().filter_map(|values| values.get(&table.columns[*at].id.0));
+            given.any(|value| *value == value_bytes(&row[*at]))
+        };
+        let mut assigned: Vec<usize> = (0..row.len()).filter(has_value).collect();
+        // A referring column may be generated from the assigned ones.
+        if !assigned.is_empty() {
+            assigned.extend((0..row.len()).filter(|at| table.columns[*at].generated));
+        }
+        self.rows.insert(name(table, row), OwnRow { assigned, has_met });
+    }
+
+    /// `true` if one of these columns of the row has a value from the write.
+    pub(crate) fn has_assigned(&self, table: &TableDesc, row: &[Datum], ordinals: &[usize]) -> bool {
+        self.rows
+            .get(&name(table, row))
+            .is_some_and(|own| ordinals.iter().any(|at| own.assigned.contains(at)))
+    }
+
+    /// `true` if an insertion of the write has merged into the row.
+    pub(crate) fn has_met(&self, table: &TableDesc, row: &[Datum]) -> bool {
+        self.rows.get(&name(table, row)).is_some_and(|own| own.has_met)
+    }
+
+    /// `true` if the write's transaction has left children of this constraint to another parent.
+    pub(crate) fn hands_over(&self, oid: u32) -> bool {
+        self.handed_over.contains(&oid)
+    }
+}

@@ -1,0 +1,170 @@
+//! An insertion that meets an unseen row becomes an update of it, and must pass all guards of one.
+
+use meridian_available::merge::RowStamps;
+use meridian_catalog::{ColumnId, Privileges, TriggerDesc, TriggerEvent, TriggerTime};
+use meridian_datum::{Datum, Result, SqlError};
+use meridian_plan::same_value;
+
+use super::TableTurn;
+use crate::available::conflicts::{MERGED, SKIPPED};
+use crate::available::guards::{Deed, Guard};
+use crate::available::intent::{Assignments, Upsert};
+use crate::available::record::{RowRecord, Values, stamps_in, value_bytes};
+use crate::available::table::{Change, Current, Outcomes};
+use crate::available::triggers::{RowChange, has_row_triggers};
+use crate::dml::{TableRow, duplicate_key};
+
+impl TableTurn<'_> {
+    /// Merges a plain insertion into another one.
+    pub(super) async fn join(
+        &mut self,
+        row: &RowRecord,
+        current: TableRow,
+        out: &mut Outcomes,
+    ) -> Result<()> {
+        let table = self.merger.table();
+        let columns: Vec<ColumnId> =
+            table.columns.iter().map(|c| c.id).filter(|id| row.new.contains_key(&id.0)).collect();
+        for author in self.write.authors_of(&self.stmt.catalog, table, row, Privileges::INSERT) {
+            author.may_update(self.stmt, self.write, table, &columns)?;
+        }
+        let mut guards = self.guards(row, Privileges::INSERT, Deed::Change)?;
+        guards.extend(self.guards(row, Privileges::UPDATE, Deed::Change)?);
+        for guard in &guards {
+            guard.check_current(self.stmt, &current).await?;
+        }
+        let new = self.meet(row, &[(&Values::new(), &row.new)], &current).await?;
+        let assigned = self.ordinals(&[&row.new]);
+        let change = RowChange { old: Some(&current), new: Some(&new), assigned: &assigned };
+        if row.has_triggered || !self.write.is_guarded {
+            self.check(&guards, change).await?;
+        } else {
+            for guard in &guards {
+                guard.check_merged(self.stmt, &new).await?;
+                // The write lacks the effects that the triggers have for an update.
+                if Box::pin(guard.ask_triggers(self.stmt, table, change)).await?.has_written {
+                    return Err(self.duplicate(&current));
+                }
+            }
+        }
+        self.findings.own_rows.note(table, &new, &[&row.new], true);
+        self.replace(row, current, new, out);
+        if row.has_triggered {
+            self.list(MERGED, row);
+        }
+        Ok(())
+    }
+
+    /// Resolves a conflict of the primary key. The statement has proved the privileges for DO UPDATE already.
+    pub(super) async fn upsert(
+        &mut self,
+        row: &RowRecord,
+        upsert: &Upsert,
+        current: TableRow,
+        out: &mut Outcomes,
+    ) -> Result<()> {
+        if row.has_triggered && !upsert.updates {
+            // The write has the effects of triggers for a row that is not inserted.
+            return Err(self.duplicate(&current));
+        }
+        let of_later = self.guards(row, Privileges::UPDATE, Deed::Change)?;
+        let of_set = match upsert.updates {
+            true => self.guards(row, Privileges::INSERT, Deed::Change)?,
+            false => Vec::new(),
+        };
+        for guard in of_later.iter().chain(&of_set) {
+            guard.check_current(self.stmt, &current).await?;
+        }
+        let [mut set, later] = upsert.changes(&row.new);
+        if !self.write.is_guarded {
+            let edits = |t: &TriggerDesc| {
+                t.time == TriggerTime::Before
+                    && t.is_of_rows
+                    && t.is_about(TriggerEvent::Update)
+                    && t.enabled.holds_for(false)
+            };
+            if upsert.has_own_values() && self.merger.table().notes.triggers.iter().any(edits) {
+                return Err(self.duplicate(&current));
+            }
+        } else if let Some(guard) = of_set.last() {
+            Box::pin(self.pass_triggers(row, guard, &current, &mut set)).await?;
+        }
+        let new = self.meet(row, &[(&set.old, &set.new), (&later.old, &later.new)], &current).await?;
+        for guard in &of_set {
+            guard.check_merged(self.stmt, &new).await?;
+        }
+        let assigned = self.ordinals(&[&later.new]);
+        self.check(&of_later, RowChange { old: Some(&current), new: Some(&new), assigned: &assigned })
+            .await?;
+        let has_met = !set.new.is_empty() || !later.new.is_empty();
+        self.findings.own_rows.note(self.merger.table(), &new, &[&set.new, &later.new], has_met);
+        self.replace(row, current, new, out);
+        if !upsert.updates || row.has_triggered {
+            self.list(if upsert.updates { MERGED } else { SKIPPED }, row);
+        }
+        Ok(())
+    }
+
+    /// Shows the values of SET to the triggers for UPDATE, which have not run at the origin, and takes their changes.
+    async fn pass_triggers(
+        &self,
+        row: &RowRecord,
+        guard: &Guard,
+        current: &TableRow,
+        set: &mut Assignments,
+    ) -> Result<()> {
+        let (merger, table) = (self.merger, self.merger.table());
+        if !has_row_triggers(table, TriggerEvent::Update) {
+            return Ok(());
+        }
+        // Without stamps in the row, no value of SET loses.
+        let mut proposed = Current { row: current.clone(), stamps: RowStamps::default() };
+        let change = Change { key: &row.key, old: &set.old, new: &set.new, seen: &RowStamps::default() };
+        merger.merge(self.stmt, change, &mut proposed, self.turn, &mut Vec::new()).await?;
+        let (proposed, assigned) = (merger.finish(proposed, self.turn)?, self.ordinals(&[&set.new]));
+        let change = RowChange { old: Some(current), new: Some(&proposed), assigned: &assigned };
+        let accepted = guard.ask_triggers(self.stmt, table, change).await?;
+        let Some(edited) = accepted.row else { return Ok(()) };
+        let is_edited = |at: usize| !same_value(&edited[at], &proposed[at]);
+        // The effects of the insertion's triggers stand in for those of the update's, and are listed.
+        if accepted.has_written && !row.has_triggered || merger.layout.key.iter().any(|at| is_edited(*at)) {
+            return Err(self.duplicate(current));
+        }
+        for column in merger.layout.columns.iter().filter(|column| is_edited(column.ordinal)) {
+            // The trigger has computed from the current value, and not from that of an empty row.
+            if column.combines() {
+                set.old.insert(column.id, value_bytes(&current[column.ordinal]));
+            }
+            set.new.insert(column.id, value_bytes(&edited[column.ordinal]));
+        }
+        Ok(())
+    }
+
+    /// Applies pairs of old and new values to the row that an insertion meets.
+    async fn meet(
+        &mut self,
+        row: &RowRecord,
+        changes: &[(&Values, &Values)],
+        current: &[Datum],
+    ) -> Result<TableRow> {
+        let mut merged =
+            Current { stamps: stamps_in(&current[self.merger.layout.ordinal])?, row: current.to_vec() };
+        // Later writes that saw the insertion find this row, even if the insertion has changed no value.
+        merged.stamps.born.insert(self.turn.stamp);
+        for &(old, new) in changes {
+            self.merge(row, Change { key: &row.key, old, new, seen: &RowStamps::default() }, &mut merged)
+                .await?;
+        }
+        self.merger.finish(merged, self.turn)
+    }
+
+    fn replace(&self, row: &RowRecord, current: TableRow, new: TableRow, out: &mut Outcomes) {
+        let out = out.of(self.write.is_replicated(row, Privileges::INSERT));
+        out.old.push(current);
+        out.new.push(new);
+    }
+
+    fn duplicate(&self, row: &[Datum]) -> SqlError {
+        duplicate_key(self.stmt, self.merger.table(), &self.merger.writer.primary, row)
+    }
+}
