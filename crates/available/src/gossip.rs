@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_tuning::tunable;
 use meridian_types::NodeId;
 
 use crate::log::Log;
@@ -20,8 +21,11 @@ use crate::planted::{Bug, is_planted};
 use crate::vector::{Dot, Origin, VersionVector};
 use crate::write::Write;
 
-/// A page of writes ends once it has this size. Tests use small pages, so that their logs need several.
-const PAGE_BYTES: usize = if cfg!(test) { 512 } else { 512 << 10 };
+tunable! {
+    /// A page of writes ends once it has this size. Tests use small pages, so that their logs need several. A receiver
+    /// with larger pages than its sender gets one in each round.
+    const PAGE_BYTES: usize = if cfg!(test) { 512 } else { 512 << 10 }, small = 256;
+}
 
 /// The last news of another node.
 #[derive(Debug, Default)]
@@ -121,7 +125,7 @@ impl Gossip {
                     admitted.push(write.clone());
                 }
             }
-            let is_full = message.writes.iter().map(|write| write.bytes()).sum::<usize>() >= PAGE_BYTES;
+            let is_full = PAGE_BYTES.is_reached_by(message.writes.iter().map(|write| write.bytes()).sum());
             let peer = self.peers.entry(*from).or_default();
             peer.has_more |= is_full && admitted.len() > before;
             (peer.status, peer.silence) = (message.status, 0);
@@ -150,7 +154,7 @@ impl Gossip {
             let next = Dot { origin, number: held.complete.saturating_add(1) };
             if log.get(next).is_some() { held.complete } else { held.secured() }
         };
-        let writes = if received.pulls { log.page(start, usize::MAX, PAGE_BYTES) } else { Vec::new() };
+        let writes = if received.pulls { log.page(start, usize::MAX, PAGE_BYTES.get()) } else { Vec::new() };
         if received.kind == Kind::Reply && received.writes.is_empty() && writes.is_empty() && !pulls {
             return None;
         }

@@ -11,6 +11,7 @@ use meridian_datum::{Datum, Input, Observer, Result, SqlError, SqlState};
 use meridian_plan::{
     Expr, PlanContext, PlannedPolicies, PlannedStatement, plan_policies, plan_view_conditions,
 };
+use meridian_tuning::tunable;
 use parking_lot::Mutex;
 
 use super::authors::Author;
@@ -22,8 +23,10 @@ use crate::session_view::SessionView;
 /// Makes a session without a client in the reconciler's database.
 pub type NewSession = Box<dyn Fn() -> Result<Arc<dyn SessionView>> + Send + Sync>;
 
-/// The plans are dropped once there are so many. Each tenant of a table has its own.
-const GUARDS_MAX: usize = 256;
+tunable! {
+    /// The plans are dropped once there are so many. Each tenant of a table has its own.
+    const GUARDS_MAX: usize = 256, small = 1;
+}
 
 /// What an author does to a row at the write's turn.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,7 +113,7 @@ impl Guards {
         }
         let guard = Arc::new(Guard::new(stmt, table, &key.1, deed, (self.new_session)()?)?);
         let mut planned = self.planned.lock();
-        if planned.len() >= GUARDS_MAX {
+        if GUARDS_MAX.is_reached_by(planned.len()) {
             planned.clear();
         }
         planned.insert(key, guard.clone());

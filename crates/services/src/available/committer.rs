@@ -14,6 +14,7 @@ use meridian_exec::available::{Conflict, Merged, Reconciler, Turn};
 use meridian_exec::{CancelHandle, contained, is_ambiguous, outdated_plan, sql_error};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, Timestamp, TxnId};
 use tokio::time::Instant;
 
@@ -29,8 +30,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// A copy takes the lease over if its way to the leaders is half as long, and shorter by this much.
 const NEARER_BY: Duration = Duration::from_millis(20);
 
-const BATCH_WRITES: usize = 8192;
-const BATCH_BYTES: usize = 4 << 20;
+tunable! {
+    const BATCH_WRITES: usize = 8192, small = 2;
+    const BATCH_BYTES: usize = 4 << 20, small = 512;
+}
+shortcut! {
+    /// A batch locks the keys of all its writes at once.
+    const LOCK_AHEAD;
+}
 /// A batch takes no more writes after this time, because strict writers wait for its locks.
 const BATCH_TIME: Duration = Duration::from_secs(1);
 
@@ -173,7 +180,8 @@ impl Committer {
         self.distance =
             if self.distance.is_zero() { distance } else { distance.min(self.distance + NEARER_BY / 4) };
         self.strikes.retain(|dot, _| !applied.contains(*dot));
-        let Some(first) = self.copy.pending(&applied, 1, BATCH_BYTES).first().map(|write| write.dot) else {
+        let Some(first) = self.copy.pending(&applied, 1, BATCH_BYTES.get()).first().map(|write| write.dot)
+        else {
             return Ok(false);
         };
         let since =
@@ -211,8 +219,11 @@ impl Committer {
         let mut applied = read_applied(&**txn, database, Locking::EXCLUSIVE).await?;
         // Only another committer locks `Applied`, and its own waits are bounded.
         txn.set_lock_timeout(Some(lock_wait::ATTEMPT));
-        let most = self.lock_wait.as_ref().map_or(BATCH_WRITES, |wait| wait.writes_max.min(BATCH_WRITES));
-        let writes = self.copy.pending(&applied, most, BATCH_BYTES);
+        let most = self.lock_wait.as_ref().map_or(usize::MAX, |wait| wait.writes_max).min(BATCH_WRITES.get());
+        let writes = self.copy.pending(&applied, most, BATCH_BYTES.get());
+        if writes.len() == BATCH_WRITES.get() {
+            BATCH_WRITES.note_crossing();
+        }
         self.taken = writes.iter().map(|write| write.dot).collect();
         if writes.is_empty() {
             txn.rollback().await;
@@ -228,7 +239,9 @@ impl Committer {
             );
         }
         let free = writes.iter().filter(|write| !blocked.contains_key(&write.dot));
-        reconciler.lock_ahead(&**txn, free.map(|write| &write.payload[..]).collect()).await?;
+        if LOCK_AHEAD.is_allowed() {
+            reconciler.lock_ahead(&**txn, free.map(|write| &write.payload[..]).collect()).await?;
+        }
         let (deadline, mut decided, mut counts) =
             (Instant::now() + BATCH_TIME, VersionVector::default(), [0; 2]);
         for write in &writes {
@@ -248,7 +261,7 @@ impl Committer {
             if !start.after(write.stamp.at) {
                 txn.raise_commit_timestamp(Stamp::commit_floor(write.stamp.at, start.latest()));
             }
-            if Instant::now() > deadline || txn.written_bytes() > 2 * BATCH_BYTES {
+            if Instant::now() > deadline || BATCH_BYTES.is_exceeded_by(txn.written_bytes().div_ceil(2)) {
                 break;
             }
             if (counts[0] + counts[1]) % 16 == 15 {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use meridian_available::Write;
 use meridian_datum::Result;
 use meridian_exec::sql_error;
+use meridian_tuning::tunable;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::LocalCopy;
@@ -23,10 +24,12 @@ const BASE_EVERY: Duration = Duration::from_secs(1);
 const HURRIED_BASE_EVERY: Duration = Duration::from_millis(20);
 const REST_PER_REPEATED_WRITE: Duration = Duration::from_micros(200);
 
-/// The node's own writes wait while at most about this many are added to the next state.
-const LAST_WRITES_MAX: usize = 16;
-/// After this many rounds they wait anyway, because they come faster than the next state takes them.
-const CATCH_UPS_MAX: usize = 8;
+tunable! {
+    /// The node's own writes wait while at most about this many are added to the next state.
+    const LAST_WRITES_MAX: usize = 16, small = 0;
+    /// After this many rounds they wait anyway, because they come faster than the next state takes them.
+    const CATCH_UPS_MAX: usize = 8, small = 1;
+}
 
 struct Follower {
     copy: Arc<LocalCopy>,
@@ -124,9 +127,9 @@ impl Follower {
         let new =
             writes.iter().filter(|write| shown.as_ref().is_none_or(|shown| !shown.shows(write.dot))).count();
         let mut applied = self.applier.insert(&mut next, writes).await?;
-        for _ in 0..CATCH_UPS_MAX {
+        for round in 1.. {
             let writes = self.shown_since(&next);
-            if writes.len() <= LAST_WRITES_MAX {
+            if !LAST_WRITES_MAX.is_exceeded_by(writes.len()) || CATCH_UPS_MAX.is_exceeded_by(round) {
                 break;
             }
             applied += self.applier.insert(&mut next, writes).await?;

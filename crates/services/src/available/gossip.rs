@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use meridian_available::{Context, Gossip, Message, Write};
 use meridian_kv_api::KvError;
+use meridian_tuning::tunable;
 use meridian_types::{NodeId, SeededRng};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -23,8 +24,10 @@ const SILENCE_MAX: u32 = 15;
 /// A base of this age no longer moves by itself.
 const STUCK_AFTER: meridian_types::Duration = meridian_types::Duration::from_secs(3);
 
-/// So many received messages share an fsync at most.
-const BATCH_MAX: usize = 256;
+tunable! {
+    /// So many received messages share an fsync at most.
+    const BATCH_MAX: usize = 256, small = 1;
+}
 
 /// Splits received bytes into the database's id and the message.
 pub(super) fn unpack(mut bytes: Bytes) -> Option<(u64, Message)> {
@@ -40,7 +43,10 @@ pub(super) async fn run(copy: Arc<LocalCopy>, mut inbox: mpsc::Receiver<(NodeId,
         tokio::select! {
             biased;
             _ = rounds.tick() => copy.begin_round(&mut rng),
-            _ = inbox.recv_many(&mut batch, BATCH_MAX) => {
+            _ = inbox.recv_many(&mut batch, BATCH_MAX.get()) => {
+                if batch.len() == BATCH_MAX.get() {
+                    BATCH_MAX.note_crossing();
+                }
                 copy.receive(&batch).await;
                 batch.clear();
             }

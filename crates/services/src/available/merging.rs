@@ -11,13 +11,17 @@ use meridian_exec::available::{CONFLICTS_KEPT, Conflict, Reconciler};
 use meridian_exec::{Deferred, Environment, MemoryAccount, Statement, sql_error};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, write_blindly};
+use meridian_tuning::tunable;
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::node::Services;
 use crate::unattended::write_placeholder;
 
 const TRIM_EVERY: Duration = Duration::from_secs(3600);
-const PAGE_ROWS: usize = 256;
+tunable! {
+    /// The conflicts that one step of trimming reads.
+    const PAGE_ROWS: usize = 256, small = 1;
+}
 
 pub(super) fn descriptor(database: DatabaseId) -> DescriptorId {
     DescriptorId::new(database.0.into())
@@ -123,10 +127,13 @@ pub async fn trim_conflicts(kv: &dyn Kv, before: Timestamp) -> Result<()> {
     let mut start = Some(first.start);
     while let Some(from) = start {
         let span = Span::new(from, last.end.clone());
-        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS, locking: Locking::PLAIN };
+        let request = ScanRequest { span, reverse: false, limit: PAGE_ROWS.get(), locking: Locking::PLAIN };
         let page = strong_read(kv).scan(request).await.map_err(sql_error)?;
         let mut removals = Vec::new();
         start = page.resume.map(|rest| rest.start);
+        if start.is_some() {
+            PAGE_ROWS.note_crossing();
+        }
         for (key, value) in page.rows {
             if Conflict::from_bytes(&value)?.decided < before.as_nanos() {
                 removals.push(KvWrite { key, value: None });

@@ -8,6 +8,7 @@ use meridian_available::{Author, Gossip, WRITE_BYTES_MAX, Write};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::KvError;
+use meridian_tuning::tunable;
 use meridian_types::{Key, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
@@ -15,7 +16,10 @@ use super::LocalCopy;
 use super::state::{Applier, State};
 use crate::node::Services;
 
-const BATCH_MAX: usize = 256;
+tunable! {
+    /// So many transactions share an fsync at most.
+    const BATCH_MAX: usize = 256, small = 1;
+}
 
 /// A transaction that asks to commit.
 pub struct Proposal {
@@ -54,7 +58,10 @@ pub(super) async fn run(
     let applier = Applier::new(shared.clone(), copy.database);
     let mut writer = Writer { shared, author: new_author(&copy), copy, applier };
     let mut batch = Vec::new();
-    while proposed.recv_many(&mut batch, BATCH_MAX).await > 0 {
+    while proposed.recv_many(&mut batch, BATCH_MAX.get()).await > 0 {
+        if batch.len() == BATCH_MAX.get() {
+            BATCH_MAX.note_crossing();
+        }
         let verdicts = writer.log_all(&batch).await;
         for (at, proposal) in batch.drain(..).enumerate() {
             let verdict = verdicts.as_ref().map_err(Clone::clone).and_then(|verdicts| verdicts[at].clone());

@@ -10,6 +10,7 @@ use meridian_datum::SqlError;
 use meridian_exec::available::{Reconciler, Turn};
 use meridian_exec::{contained, sql_error};
 use meridian_kv_api::{KvError, KvWrite, Locking, ScanPage, ScanRequest, WriteBuffer, write_bytes};
+use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, Span, Timestamp};
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
@@ -17,11 +18,19 @@ use super::base::{Base, Schema};
 use super::txn::CopyTxn;
 use crate::node::Services;
 
-/// A page over tentative rows has at most this many, because they are copied for it.
-const PAGE_ROWS: usize = 1024;
+tunable! {
+    /// A page over tentative rows has at most this many, because they are copied for it.
+    const PAGE_ROWS: usize = 1024, small = 2;
 
-/// Other tasks get the thread after this many writes.
-const WRITES_PER_TURN: usize = 16;
+    /// Other tasks get the thread after this many writes.
+    const WRITES_PER_TURN: usize = 16, small = 1;
+}
+shortcut! {
+    /// Two states on one base are compared by their changes alone.
+    const SAME_CHANGES;
+    /// A state without changes has the pages of its base.
+    const PAGES_OF_BASE;
+}
 
 /// A clone shares all rows, so a transaction's snapshot costs nothing.
 #[derive(Clone)]
@@ -81,7 +90,10 @@ impl State {
 
     /// True if the key has another value in `other`.
     pub(super) async fn differs(&self, other: &State, key: &Key) -> Result<bool, KvError> {
-        if self.base.at == other.base.at && self.changes.get(key) == other.changes.get(key) {
+        if self.base.at == other.base.at
+            && self.changes.get(key) == other.changes.get(key)
+            && SAME_CHANGES.is_allowed()
+        {
             return Ok(false);
         }
         Ok(self.get(key.clone()).await? != other.get(key.clone()).await?)
@@ -105,10 +117,10 @@ impl State {
 
     pub(super) async fn scan(&self, span: &Span, reverse: bool, limit: usize) -> Result<ScanPage, KvError> {
         let request = |limit| ScanRequest { span: span.clone(), reverse, limit, locking: Locking::PLAIN };
-        if self.changes.is_empty() {
+        if self.changes.is_empty() && PAGES_OF_BASE.is_allowed() {
             return self.base.rows.scan(request(limit)).await;
         }
-        let limit = limit.min(PAGE_ROWS);
+        let limit = PAGE_ROWS.cap(limit);
         let page = self.base.rows.scan(request(limit)).await?;
         // With one row too many, the overlay ends the page before the changes that are left out.
         let mut changes = WriteBuffer::new();
@@ -212,7 +224,8 @@ impl Applier {
 }
 
 async fn give_way(done: usize) {
-    if done.is_multiple_of(WRITES_PER_TURN) {
+    if done.is_multiple_of(WRITES_PER_TURN.get()) {
+        WRITES_PER_TURN.note_crossing();
         tokio::task::yield_now().await;
     }
 }
