@@ -1,0 +1,134 @@
+"""Reads the state of a database, in each way in which Meridian keeps a copy of it."""
+
+import subprocess
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+
+from cluster import DATABASE, Database, connect
+from faults import Fault, State, expect_equal
+from feature import Sql
+from pairs.pair import until
+from shop import TABLES, TENANTS
+from world import Moment, World
+
+OURS = "relnamespace = 'public'::regnamespace"
+RELATIONS = f"(SELECT oid FROM pg_class WHERE {OURS} AND relkind IN ('r', 'p', 'v', 'm'))"
+SCHEMA = f"""
+    SELECT concat_ws(' ', attrelid::regclass, rank() OVER (PARTITION BY attrelid ORDER BY attnum), attname,
+                     format_type(atttypid, atttypmod), attnotnull, atthasdef, attgenerated)
+      FROM pg_attribute
+     WHERE attrelid IN {RELATIONS} AND attnum > 0 AND NOT attisdropped AND attname <> 'meridian_region'
+    UNION ALL SELECT concat_ws(' ', conrelid::regclass, conname, contype, convalidated)
+      FROM pg_constraint WHERE conrelid IN {RELATIONS} AND conparentid = 0
+    UNION ALL SELECT concat_ws(' ', indrelid::regclass, indexrelid::regclass, indisunique, indisvalid, indnatts)
+      FROM pg_index WHERE indrelid IN {RELATIONS}
+    UNION ALL SELECT concat_ws(' ', tgrelid::regclass, tgname) FROM pg_trigger WHERE NOT tgisinternal
+    UNION ALL SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+    UNION ALL SELECT concat_ws(' ', relname, relkind) FROM pg_class WHERE {OURS}"""
+RIGHTS = f"""
+    SELECT concat_ws(' ', relname, relowner::regrole, relacl, relrowsecurity) FROM pg_class WHERE {OURS}
+    UNION ALL SELECT concat_ws(' ', polrelid::regclass, polname) FROM pg_policy"""
+LEDGER = "SELECT name FROM books.ledger WHERE has_committed"
+MONEY = "SELECT sum(balance)::text FROM books.accounts"
+QUERIES = {"schema": SCHEMA, "rights": RIGHTS, "ledger": LEDGER, "money": MONEY}
+
+
+def lines(db: Database, query: str) -> Counter[str]:
+    return Counter(str(line) for (line,) in db.execute(query))
+
+
+def rows(db: Database, table: str) -> Counter[str]:
+    """The servers draw serial numbers in different orders, so the column `drawn` is left out."""
+    return lines(db, f"SELECT (to_jsonb(r) - 'drawn' - 'meridian_region')::text FROM {table} r")
+
+
+def check_indexes(db: Database, tables: Sequence[str] = TABLES) -> None:
+    for table in tables:
+        db.execute(f"SELECT meridian.check_table('{table}')")
+
+
+def read(world: World, db: Database, is_postgres: bool = False) -> State:
+    state = {name: lines(db, query) for name, query in QUERIES.items()}
+    for table in lines(db, f"SELECT relname FROM pg_class WHERE oid IN {RELATIONS}"):
+        state[table] = rows(db, table)
+        if table in TABLES:
+            backwards = f"SELECT tenant || ' ' || v FROM {table} WHERE tenant < {TENANTS} ORDER BY tenant DESC, v DESC"
+            state[f"{table} by index"] = lines(db, backwards)
+    for name, feature in world.features.items():
+        if feature.facts:
+            facts = Sql.of(feature.facts)
+            state[f"facts of {name}"] = lines(db, facts.for_postgres if is_postgres else facts.text)
+    return state
+
+
+def snapshot(world: World, db: Database, time: str | None = None) -> State:
+    db.execute(f"BEGIN AS OF SYSTEM TIME '{time}'" if time else "BEGIN READ ONLY")
+    return read(world, db)
+
+
+def check_past(world: World, moment: Moment) -> None:
+    """The past is read with today's rights."""
+    found = world.patiently("past", lambda db: snapshot(world, db, moment.time))
+    expect_equal("past", moment.state, found, but=["rights"])
+
+
+def back_up(world: World) -> None:
+    world.ask(f"BACKUP DATABASE {DATABASE} INTO {world.backups}")
+
+
+def check_restored_database(world: World, moment: Moment) -> None:
+    """An event may make the restore fail, and then there must be no database."""
+    source = f"{world.backups} AS OF SYSTEM TIME '{moment.time}'"
+    restore = Sql(f"RESTORE DATABASE {DATABASE} FROM {source} INTO restored", "", as_root=True)
+    is_done = world.do(restore)
+    if is_done or world.ask("SELECT FROM pg_database WHERE datname = 'restored'"):
+        found = world.patiently("restored database", lambda db: snapshot(world, db), "restored")
+        expect_equal("restored database", moment.state, found)
+        world.patiently("restored indexes", check_indexes, "restored")
+        world.ask("DROP DATABASE IF EXISTS restored WITH (FORCE)")
+    elif not world.errors:
+        raise Fault("restore fails", world.log[-1])
+
+
+def check_restored_table(world: World, moment: Moment, table: str, source: str) -> None:
+    restore = f"RESTORE TABLE {table} FROM {source} AS OF SYSTEM TIME '{moment.time}' INTO saved"
+    if world.do(Sql(restore, "", as_root=True)) or world.ask("SELECT FROM pg_class WHERE relname = 'saved'"):
+        found = world.patiently("restored table", lambda db: rows(db, "saved"))
+        expect_equal("restored table", {table: moment.state[table]}, {table: found})
+        world.patiently("restored indexes", lambda db: check_indexes(db, ["saved"]))
+        world.ask("DROP TABLE IF EXISTS saved CASCADE")
+
+
+def check_dump(world: World) -> None:
+    """PostgreSQL loads the dump. It lacks the facts that only Meridian has, and refreshes materialized views."""
+    port = world.oracle.info.port
+    world.oracle.execute("CREATE DATABASE dumped")
+    with world.cluster.connect() as source, connect(port, database="dumped") as target:
+        dump = subprocess.run(["pg_dump", source.info.dsn], capture_output=True)
+        psql = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", target.info.dsn]
+        load = subprocess.run(psql, input=dump.stdout, capture_output=True)
+        if dump.returncode or load.returncode:
+            raise Fault("dump fails", (dump.stderr + load.stderr).decode())
+        own = [f"facts of {name}" for name, feature in world.features.items() if isinstance(feature.facts, Sql)]
+        own += lines(target, "SELECT matviewname FROM pg_matviews")
+        expect_equal("dump", world.moments[-1].state, read(world, target, is_postgres=True), but=own)
+
+
+def check_standby(world: World) -> None:
+    if not (standby := world.standby):
+        return
+    expected, found = world.moments[-1].state, list[State]([{}])
+
+    def has_caught_up() -> bool:
+        with standby.connect() as db:
+            # This comes first since it is cheap, and each round adds to the ledger.
+            if lines(db, LEDGER) == expected["ledger"]:
+                found.append(snapshot(world, db))
+        return found[-1] == expected
+
+    with suppress(TimeoutError):
+        until("the standby catches up", has_caught_up)
+    expect_equal("standby", expected, found[-1])
+    with standby.connect() as db:
+        check_indexes(db)

@@ -1,0 +1,259 @@
+"""What happens to a cluster. An event plays one round, and leaves a cluster that serves."""
+
+import os
+import re
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+import psutil
+from cluster import DATABASE
+from disk import Disk
+from faults import OF_OUTAGES, TOO_OLD, Fault
+from pairs.pair import run, until
+from rounds import Deck, Round
+from servers.meridian import SQL
+from shop import ROOT, TABLES
+from world import OPEN_JOBS, World
+
+TESTS = Path(__file__).parents[1]
+# Longer than the lease of a job, and so than that of a leader.
+PAST_A_LEASE_SECONDS = 12
+Play = Callable[[Round, World], None]
+
+
+@dataclass(frozen=True)
+class Event:
+    play: Play
+    # The SQLSTATEs that it explains.
+    errors: tuple[str, ...] = ()
+    # Features.
+    needs: Sequence[str] = ()
+    nodes: int = 3
+    needs_standby: bool = False
+    # It costs little, so it meets several changes of a seed.
+    recurs: bool = False
+    # No round can follow it.
+    is_last: bool = False
+
+
+def victim(turn: Round) -> int:
+    """Mostly the node of the change, which is also that of its job."""
+    return turn.world.node if turn.random.random() < 0.5 else turn.random.choice(turn.world.cluster.nodes)
+
+
+def node_id(world: World, node: int) -> str:
+    query = f"SELECT max(node_id) FROM meridian.nodes WHERE sql_address = '{world.cluster.at(SQL, node)}'"
+    return str(world.ask(query)[0][0])
+
+
+def calm(turn: Round, _: World) -> None:
+    turn.play_calmly()
+
+
+def kill(turn: Round, world: World) -> None:
+    node = victim(turn)
+    with turn.midway():
+        world.cluster.kill([node])
+        time.sleep(turn.random.choice([0, 0, PAST_A_LEASE_SECONDS]))
+        world.cluster.boot([node])
+
+
+def pause(turn: Round, world: World) -> None:
+    """A node sleeps past its leases, and wakes once others have taken its work over."""
+    cluster, node = world.cluster, victim(turn)
+    with turn.midway():
+        cluster.awake.remove(node)
+        cluster.processes[f"node{node}"].suspend()
+        time.sleep(PAST_A_LEASE_SECONDS)
+        cluster.processes[f"node{node}"].resume()
+        cluster.awake.add(node)
+
+
+def cut(turn: Round, world: World) -> None:
+    """A node loses all other nodes, and keeps its clients."""
+    node, relays = victim(turn), world.cluster.relays
+    process = psutil.Process(world.cluster.processes[f"node{node}"].pid)
+
+    @cache
+    def is_its_own(port: int) -> bool:
+        return any(each.laddr.port == port for each in process.connections())
+
+    with turn.midway():
+        for relay in relays:
+            relay.cut((lambda _: True) if relay is relays[node] else is_its_own)
+        time.sleep(PAST_A_LEASE_SECONDS)
+        for relay in relays:
+            relay.heal()
+
+
+def power(turn: Round, world: World) -> None:
+    """All nodes lose what they have not synced."""
+    cluster, library = world.cluster, str(world.cluster.folder / "unsynced.so")
+    run("cc", "-O1", "-shared", "-fPIC", str(TESTS / "power/unsynced.c"), "-o", library)
+    cluster.kill(cluster.nodes)
+    disks = [Disk(cluster.folder.resolve() / f"node{node}") for node in cluster.nodes]
+    for node, disk in enumerate(disks):
+        cluster.boot([node], LD_PRELOAD=library, **disk.variables())
+    with turn.midway():
+        cluster.kill(cluster.nodes)
+        for disk in disks:
+            disk.lose_power()
+        cluster.boot(cluster.nodes)
+
+
+def cancel(turn: Round, world: World) -> None:
+    backend = "SELECT pg_{cancel|terminate}_backend(pid) FROM pg_stat_activity WHERE application_name = 'change'"
+    with turn.midway():
+        if turn.random.random() < 0.5:
+            world.ask(world.shop.spell(backend, turn.random).text)
+        else:
+            tell_jobs(world, "CANCEL")
+
+
+def hold(turn: Round, world: World) -> None:
+    with turn.midway() as clients:
+        tell_jobs(world, "PAUSE")
+        time.sleep(turn.random.choice([1, PAST_A_LEASE_SECONDS]))
+        tell_jobs(world, "RESUME")
+        clients.await_progress(1)
+
+
+def tell_jobs(world: World, verb: str) -> None:
+    for (job,) in world.ask(f"SELECT job_id {OPEN_JOBS}"):
+        # The job may have ended, or be of a kind that takes no such order.
+        world.ask(f"{verb} JOB {job}", "55000", "0A000")
+
+
+def rival(turn: Round, world: World) -> None:
+    """Other sessions make two changes of each other feature meanwhile."""
+    others = [feature for name, feature in world.features.items() if name != turn.feature]
+    decks = [Deck([change for change in each.changes if not callable(change)], turn.random) for each in others]
+    changes = [deck.draw(world) for deck in decks * 2]
+    with ThreadPoolExecutor(len(changes) + 1) as pool:
+        with turn.midway():
+            rivals = [pool.submit(change) for change in changes]
+            # A rival may have to wait for the job.
+            wait(rivals, 2)
+        for each in rivals:
+            each.result()
+
+
+def split(turn: Round, world: World) -> None:
+    """Shards get and lose borders: at a tenant, within its rows, or within its index entries."""
+    with turn.midway():
+        for table in TABLES:
+            places = ["'@t', @tenant", "'@t_by_v', @tenant, 500", *["'@t', @tenant, @id"] * (table != ROOT)]
+            place = world.shop.spell(turn.random.choice(places), turn.random, table, turn.random.randrange(3)).text
+            for function in ["split_at", "merge_at"][: turn.random.choice([1, 1, 2])]:
+                # The relation may be dropped or partitioned, or have a region at the head of its key.
+                world.ask(f"SELECT meridian.{function}({place})", "42P01", "42809", "0A000", "22023", "22P02")
+
+
+def move(turn: Round, world: World) -> None:
+    """Replicas move to the node that has none, and leaders to other voters."""
+    with turn.midway():
+        nodes = {node for (node,) in world.ask("SELECT node_id FROM meridian.nodes")}
+        for shard, replicas in world.ask("SELECT shard, replicas FROM meridian.shards ORDER BY random() LIMIT 3"):
+            source, leader = turn.random.sample(replicas, 2)
+            moves = [f"move_replica({shard}, {source}, {target})" for target in sorted(nodes - set(replicas))[:1]]
+            for call in f"transfer_leader({shard}, {leader})", *moves:
+                # The placer may be moving the same shard.
+                world.ask(f"SELECT meridian.{call}", "55000", "55006", "22023")
+
+
+def collect(turn: Round, world: World) -> None:
+    """A short `gc.ttl` passes after the change, and the vacuum takes all that the rounds so far have left."""
+    turn.play_calmly()
+    past = f"SELECT count(*) FROM {ROOT} AS OF SYSTEM TIME '{world.now()}'"
+    settings = ["gc.ttl", "backups.pin_max"]
+    for setting in settings:
+        world.ask(f"SET CLUSTER SETTING {setting} = '10s'")
+    until("gc.ttl passes", lambda: not world.ask(past, TOO_OLD))
+    world.ask("VACUUM")
+    for setting in settings:
+        world.ask(f"SET CLUSTER SETTING {setting} = DEFAULT")
+    turn.has_lost_the_past = True
+
+
+@cache
+def last_release() -> str:
+    return os.environ.get("MERIDIAN_BEFORE") or run(str(TESTS / "release-before")).strip()
+
+
+def upgrade(turn: Round, world: World) -> None:
+    """The seed has begun on the last release. Each node is renewed, one goes back in between, and the version rises."""
+    cluster = world.cluster
+    new, old = cluster.binary, last_release()
+    # The manual forbids schema changes while nodes of both releases run.
+    with turn.beside_clients() as clients:
+        for node, binary in (0, new), (0, old), *((node, new) for node in cluster.nodes):
+            cluster.command("upgrade", "check")
+            cluster.command("node", "drain", node=node)
+            cluster.stop(node)
+            cluster.binaries[node] = binary
+            cluster.boot([node])
+            cluster.await_clients()
+            clients.await_progress(1)
+    with turn.midway():
+        if not (advice := re.search("SET CLUSTER SETTING version = [0-9]+", cluster.command("upgrade", "check"))):
+            raise Fault("upgrade", "the check advises no new version")
+        world.ask(advice[0])
+
+
+def switch(turn: Round, world: World) -> None:
+    """The sites exchange their roles twice."""
+
+    def exchange() -> None:
+        assert world.standby
+        world.cluster.command("standby", "switch")
+        world.cluster, world.standby, world.node = world.standby, world.cluster, 0
+        until("the new primary takes writes", lambda: world.ask("SELECT WHERE NOT pg_is_in_recovery()"))
+
+    with turn.midway() as clients:
+        exchange()
+        clients.await_progress(1)
+        exchange()
+
+
+def give_up(turn: Round, world: World) -> None:
+    """A region is lost for good. Only the tables that the command names may lose rows."""
+    cluster = world.cluster
+    asia = [node for node in cluster.nodes if cluster.regions[node] == "asia"]
+    recover = ["node", "recover", "--lost", ",".join(node_id(world, node) for node in asia), "--give-up", "--yes"]
+    world.node = 0
+    with turn.midway() as clients:
+        tell_jobs(world, "PAUSE")
+        clients.stop()
+        cluster.kill(asia)
+        if "cancel that job" in (answer := cluster.attempt(*recover).stdout):
+            tell_jobs(world, "CANCEL")
+        answer += cluster.command(*recover)
+        world.note(answer)
+        named = re.findall(rf"table {DATABASE}\.public\.(\w+): its rows", answer)
+        # The command names partitions, and theirs are called after their table.
+        turn.given_up = {name.split("_")[0] for name in named}
+        tell_jobs(world, "RESUME")
+
+
+EVENTS = {
+    event.play.__name__: event
+    for event in [
+        Event(kill, OF_OUTAGES),
+        Event(pause, OF_OUTAGES),
+        Event(cut, OF_OUTAGES),
+        Event(power, OF_OUTAGES),
+        Event(cancel, ("57014", "57P01", "08"), recurs=True),
+        Event(hold),
+        Event(rival, ("55006",), recurs=True),
+        Event(split, recurs=True),
+        Event(move, nodes=4),
+        Event(collect),
+        Event(upgrade, OF_OUTAGES),
+        Event(switch, (*OF_OUTAGES, "25006"), needs_standby=True),
+        Event(give_up, (*OF_OUTAGES, "57014"), needs=["regions"], nodes=6, is_last=True),
+    ]
+}

@@ -1,0 +1,129 @@
+"""The oracle: PostgreSQL runs a round's transactions in an order that their clients could have seen."""
+
+import itertools
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from enum import Enum
+
+import psycopg
+from cluster import Database
+from faults import Fault, State, difference, sqlstate
+
+ORDERS_MAX = 150
+
+
+class Outcome(Enum):
+    COMMITTED = "committed"
+    # No ledger row tells, so the replay tries both.
+    UNKNOWN = "unknown"
+    # For a reason that lies in the schema or the rows. PostgreSQL must refuse it too.
+    REFUSED = "refused"
+
+
+@dataclass
+class Transaction:
+    user: str
+    # In PostgreSQL's spelling, each with Meridian's answer if that is to be compared.
+    statements: list[tuple[str, str | None]] = field(default_factory=list)
+    outcome: Outcome = Outcome.COMMITTED
+    error: str = ""
+    # It took effect between these times. Meridian's commit wait puts its timestamp between them too.
+    began: float = field(default_factory=time.monotonic)
+    ended: float = 0
+    # Unknown for a job, and for a commit whose answer was lost.
+    timestamp: str | None = None
+
+    def __str__(self) -> str:
+        texts = "; ".join(f"{text} -> {answer}" if answer else text for text, answer in self.statements)
+        return f"{self.began:.3f}..{self.ended:.3f} {self.outcome.value} {self.error or self.timestamp or ''}: {texts}"
+
+
+def answer_of(cursor: psycopg.Cursor[tuple[object, ...]]) -> str:
+    rows = sorted("|".join(map(str, row)) for row in cursor) if cursor.description else []
+    return " ".join([cursor.statusmessage or "", *rows])
+
+
+def places(order: list[Transaction], new: Transaction) -> range:
+    """The positions at which `new` respects real time."""
+    first = max((n + 1 for n, other in enumerate(order) if other.ended < new.began), default=0)
+    last = min((n for n, other in enumerate(order) if new.ended < other.began), default=len(order))
+    return range(first, last + 1)
+
+
+def orders(history: list[Transaction]) -> Iterator[list[Transaction]]:
+    """Those with a timestamp keep its order. Each of the others takes every place in turn, the latest first."""
+
+    def insert(order: list[Transaction], loose: list[Transaction]) -> Iterator[list[Transaction]]:
+        if not loose:
+            yield order
+            return
+        new, *rest = loose
+        choices = [[*order[:place], new, *order[place:]] for place in reversed(places(order, new))]
+        if new.outcome is Outcome.UNKNOWN:
+            choices.insert(1, order)
+        for choice in choices:
+            yield from insert(choice, rest)
+
+    effective = [each for each in history if each.outcome is not Outcome.REFUSED]
+    stamped = sorted((each for each in effective if each.timestamp), key=lambda each: each.timestamp or "")
+    # The last one varies first. The longest is most likely the change, whose place matters most.
+    return insert(stamped, sorted((e for e in effective if not e.timestamp), key=lambda each: each.ended - each.began))
+
+
+def run(db: Database, transaction: Transaction) -> str:
+    """Returns the first answer that differs, or nothing."""
+    db.execute(f"SET LOCAL ROLE {transaction.user}")
+    for text, ours in transaction.statements:
+        theirs = answer_of(db.execute(text))
+        if ours not in (None, theirs):
+            return f"{text} answers {ours}, but {theirs} on PostgreSQL"
+    db.execute("RESET ROLE")
+    return ""
+
+
+def refusal(db: Database, transaction: Transaction) -> str:
+    """PostgreSQL's SQLSTATE for the transaction, or nothing. It has no effect."""
+    try:
+        with db.transaction(force_rollback=True):
+            db.execute(f"SET LOCAL ROLE {transaction.user}")
+            for text, _ in transaction.statements:
+                db.execute(text)
+    except psycopg.Error as error:
+        return sqlstate(error)
+    return ""
+
+
+def widened(refused: Transaction, order: list[Transaction]) -> Transaction:
+    """A change that has no timestamp may have taken effect before its place in `order`, and caused the refusal."""
+    ends = [each.ended for each in order if not each.timestamp and each.began < refused.ended]
+    return replace(refused, ended=max([refused.ended, *ends]))
+
+
+def check_order(db: Database, order: list[Transaction], refused: list[Transaction]) -> None:
+    doubted = [(each, places(order, widened(each, order))) for each in refused]
+    for place, transaction in enumerate([*order, Transaction("root")]):
+        # A statement may break several rules, and each server names the one that it checks first.
+        doubted = [(each, at) for each, at in doubted if place not in at or not refusal(db, each)]
+        try:
+            if wrong := run(db, transaction):
+                raise Fault("answer", wrong)
+        except psycopg.Error as error:
+            raise Fault(f"acceptance {sqlstate(error)}", f"PostgreSQL says {error} to {transaction}") from None
+    for transaction, _ in doubted:
+        raise Fault(f"refusal {transaction.error[:5]}", f"PostgreSQL accepts {transaction}")
+
+
+def replay(db: Database, history: list[Transaction], present: State, read: Callable[[], State]) -> None:
+    """Commits the first order after which `read` finds `present`. Without one, it raises the fault of the likeliest."""
+    faults = []
+    for order in itertools.islice(orders(history), ORDERS_MAX):
+        try:
+            with db.transaction():
+                check_order(db, order, [each for each in history if each.outcome is Outcome.REFUSED])
+                if differences := difference(read(), present):
+                    raise Fault("present", differences)
+            return
+        except Fault as fault:
+            faults.append(fault)
+    raise faults[0] if faults else Fault("timestamps", "their order contradicts real time")

@@ -1,0 +1,100 @@
+"""A copy of the tables that follows a replication slot."""
+
+import io
+import json
+import time
+from collections import Counter
+
+from faults import State, expect_equal
+from pairs.pair import until
+from shop import ROOT, TABLES
+from world import World
+
+PUBLICATION = "CREATE PUBLICATION everything FOR ALL TABLES WITH (publish_via_partition_root)"
+PEEK = """SELECT lsn::text, data FROM pg_logical_slot_peek_binary_changes(
+    'copy', NULL, NULL, 'proto_version', '1', 'publication_names', 'everything')"""
+# A stream has no values that a schema change computes, so only these columns are compared.
+COLUMNS = ["tenant", "id", "v", "body"]
+
+Row = dict[str, str | None]
+
+
+class Message(io.BytesIO):
+    """A message of `pgoutput`."""
+
+    def number(self, size: int) -> int:
+        return int.from_bytes(self.read(size))
+
+    def word(self) -> str:
+        return b"".join(iter(lambda: self.read(1), b"\0")).decode()
+
+    def column(self) -> str:
+        _is_key, name, _type = self.read(1), self.word(), self.read(8)
+        return name
+
+    def values(self) -> list[str | None]:
+        count = self.number(2)
+        return [self.read(self.number(4)).decode() if self.read(1) == b"t" else None for _ in range(count)]
+
+
+def key_of(table: str, row: Row) -> tuple[str | None, ...]:
+    return (row["tenant"],) if table == ROOT else (row["tenant"], row["id"])
+
+
+class Stream:
+    """Its methods are called while no client writes, and after the replay."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.relations: dict[int, tuple[str, list[str]]] = {}
+        # The names in the ledger that have arrived. One of them marks the end of each round.
+        self.marks: set[str | None] = set()
+        world.ask("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+        world.ask("SELECT pg_create_logical_replication_slot('copy', 'pgoutput')", "42710")
+        self.tables = {table: self.expected(table) for table in TABLES}
+
+    def expected(self, table: str) -> dict[tuple[str | None, ...], Row]:
+        texts = self.world.oracle.execute(f"SELECT {', '.join(f'{name}::text' for name in COLUMNS)} FROM {table}")
+        return {key_of(table, row): row for row in (dict(zip(COLUMNS, values, strict=True)) for values in texts)}
+
+    def check(self) -> None:
+        def as_state(tables: dict[str, dict[tuple[str | None, ...], Row]]) -> State:
+            return {name: Counter(map(json.dumps, tables[name].values())) for name in tables}
+
+        def has_caught_up() -> bool:
+            self.follow()
+            return mark in self.marks
+
+        mark = f"mark {time.monotonic()}"
+        self.world.ask(f"INSERT INTO books.ledger VALUES ('{mark}', false) ON CONFLICT DO NOTHING")
+        until("the stream catches up", has_caught_up, 60)
+        expected = {table: self.expected(table) for table in TABLES}
+        self.tables |= {table: dict(expected[table]) for table in self.world.replaced}
+        expect_equal("stream", as_state(expected), as_state(self.tables))
+
+    def follow(self) -> None:
+        messages = self.world.ask(PEEK)
+        for _, data in messages:
+            self.apply(Message(data))
+        if messages:
+            self.world.ask(f"SELECT pg_replication_slot_advance('copy', '{messages[-1][0]}')")
+
+    def apply(self, message: Message) -> None:
+        kind = message.read(1)
+        if kind == b"R":
+            oid, _schema, table, _identity = message.number(4), message.word(), message.word(), message.read(1)
+            self.relations[oid] = table, [message.column() for _ in range(message.number(2))]
+        elif kind == b"T":
+            count, _options = message.number(4), message.read(1)
+            for _ in range(count):
+                self.tables.get(self.relations[message.number(4)][0], {}).clear()
+        elif kind in b"IUD":
+            table, columns = self.relations[message.number(4)]
+            if table == "ledger" and message.read(1) == b"N":
+                self.marks.add(message.values()[0])
+            while table in TABLES and (part := message.read(1)):
+                row = dict(zip(columns, message.values(), strict=True))
+                if part == b"N":
+                    self.tables[table][key_of(table, row)] = {name: row[name] for name in COLUMNS}
+                else:
+                    self.tables[table].pop(key_of(table, row), None)

@@ -1,0 +1,57 @@
+"""The parts of the hunt that need no server."""
+
+import tempfile
+import unittest
+from pathlib import Path
+
+from feature import kinds_of_jobs, kinds_of_objects, kinds_without_a_feature
+from main import LONG_RUN, gaps, shrink
+from plan import CALM, Plan, can_meet, draw, pairs_of
+from play import Result
+from replay import Outcome, Transaction, orders
+
+
+def transaction(name, began, ended, timestamp=None, outcome=Outcome.COMMITTED):
+    return Transaction(name, began=began, ended=ended, timestamp=timestamp, outcome=outcome)
+
+
+def names_of_orders(*history):
+    return ["".join(each.user for each in order) for order in orders(list(history))]
+
+
+class Orders(unittest.TestCase):
+    def test_a_change_takes_each_place_that_real_time_allows(self):
+        writes = [transaction(name, at, at + 1, name) for name, at in zip("abcd", [0, 3, 5, 9], strict=True)]
+        self.assertEqual(names_of_orders(transaction("X", 2, 7), *writes), ["abcXd", "abXcd", "aXbcd"])
+
+    def test_only_an_unknown_outcome_may_be_left_out(self):
+        unknown, refused = (transaction("X", 2, 3, outcome=each) for each in (Outcome.UNKNOWN, Outcome.REFUSED))
+        self.assertEqual(names_of_orders(transaction("a", 0, 1, "a"), unknown), ["aX", "a"])
+        self.assertEqual(names_of_orders(transaction("a", 0, 1, "a"), refused), ["a"])
+
+
+class Plans(unittest.TestCase):
+    def test_each_kind_has_a_feature(self):
+        self.assertLessEqual({"restore", "expiry"}, kinds_of_jobs())
+        self.assertLessEqual({"View", "TextSearch"}, kinds_of_objects())
+        self.assertEqual(kinds_without_a_feature(), set())
+
+    def test_a_long_run_can_meet_all_pairs_and_a_short_one_cannot(self):
+        plans = [draw(seed) for seed in range(LONG_RUN)]
+        results = [Result(met=pairs_of(plan.features, plan.events), kinds_of_jobs=kinds_of_jobs()) for plan in plans]
+        self.assertTrue(all(can_meet([*plan.features, *plan.events], is_whole=True) for plan in plans))
+        self.assertEqual(gaps(results), [])
+        self.assertTrue(gaps(results[:10]))
+
+    def test_shrinking_keeps_what_the_failure_needs(self):
+        def fails(plan):
+            return "views" in plan.features and "kill" in plan.events
+
+        small = shrink(draw(1, ["views", "kill", "split"]), fails)
+        self.assertEqual(small.events, ["kill"])
+        self.assertEqual(set(small.features), {"views", *(name for name, event in small.rounds if event != CALM)})
+
+    def test_a_saved_plan_loads(self):
+        with tempfile.TemporaryDirectory() as folder:
+            draw(1).save(Path(folder, "plan"))
+            self.assertEqual(Plan.load(Path(folder, "plan")), draw(1))
