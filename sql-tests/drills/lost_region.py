@@ -14,6 +14,8 @@ SCHEMA = [
     "CREATE TABLE person (id bigserial PRIMARY KEY, name text UNIQUE, age int) LOCALITY REGIONAL BY ROW",
     "CREATE INDEX by_age ON person (age) LOCALITY GLOBAL",
     "CREATE TABLE pet (id int PRIMARY KEY, owner bigint REFERENCES person ON DELETE CASCADE) LOCALITY REGIONAL BY ROW",
+    # The search for stray entries must also find the row of an entry that repeats a column of the primary key.
+    "CREATE INDEX by_owner ON pet (owner, id)",
     "CREATE TABLE local (id serial PRIMARY KEY) LOCALITY REGIONAL BY TABLE IN asia",
 ]
 ASIA = ["node3", "node4", "node5"]

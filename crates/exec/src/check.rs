@@ -308,14 +308,25 @@ impl<'a> Check<'a> {
         let Entries { table, index: desc, writer } = &index.entries;
         // A token is not a value of a column.
         let mut columns = if desc.is_inverted() { Vec::new() } else { table.index_ordinals(desc) };
-        let own = columns.len();
-        columns.extend(table.locator_ordinals());
+        // A reader fills only the first place of a column that is named twice, so the two keys share theirs.
+        let mut locator = Vec::new();
+        for ordinal in table.locator_ordinals() {
+            let place = columns.iter().position(|&column| column == ordinal);
+            locator.push(place.unwrap_or(columns.len()));
+            if place.is_none() {
+                columns.push(ordinal);
+            }
+        }
         let reader = IndexReader::new(&self.statement.catalog, table, desc, &columns)?;
         let primary = IndexWriter::new(&self.statement.catalog, self.table, &self.table.primary)?;
         let mut strays = Vec::new();
         let (page, next) = self.page(span).await?;
         let entries = page.iter().map(|(k, v)| reader.read_row(k, v)).collect::<Result<Vec<_>>>()?;
-        let keys = entries.iter().map(|e| primary.key_of_values(&e[own..])).collect::<Result<Vec<_>>>()?;
+        let mut keys = Vec::with_capacity(entries.len());
+        for entry in &entries {
+            let values: Vec<Datum> = locator.iter().map(|&place| entry[place].clone()).collect();
+            keys.push(primary.key_of_values(&values)?);
+        }
         let found = self.values(keys.clone()).await?;
         for (((entry, primary_key), value), (key, _)) in
             entries.into_iter().zip(keys).zip(found).zip(page.iter())
