@@ -8,7 +8,7 @@ use meridian_types::Gate;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{LEVELS, finds, open, run};
+use super::{LEVELS, finds, open, run, until};
 use crate::World;
 use meridian_session::Session;
 
@@ -87,12 +87,15 @@ struct Case {
 }
 
 impl Case {
+    fn is_prepared(&self) -> bool {
+        self.statements.last().is_some_and(|last| last.starts_with("prepare"))
+    }
+
     /// `true` for the retries that docs/develop/schema-changes.md names.
     fn may_be_retried(&self) -> bool {
         // The in-memory store wounds at every level, so a PREPARE takes the claims away from a younger block.
-        let is_prepared = self.statements.iter().any(|statement| statement.starts_with("prepare"));
         let is_block = self.change.starts_with("begin") || self.table == PARTITIONED;
-        (is_prepared && is_block && self.pause.is_some())
+        (self.is_prepared() && is_block && self.pause.is_some())
             || (self.moves_rows && self.level != LEVELS[0])
             || (self.change.starts_with("drop index") && self.level == LEVELS[2])
     }
@@ -104,18 +107,23 @@ impl Case {
                 || (self.moves_rows && self.table == PARTITIONED))
     }
 
-    /// `true` if PREPARE may wait for the claims of a block, while that waits for the transaction.
+    /// `true` if PREPARE waits for the claims of a block, while that waits for the transaction.
     fn is_deadlocked(&self) -> bool {
-        let is_prepared = self.statements.iter().any(|statement| statement.starts_with("prepare"));
-        is_prepared && self.waits() && (self.change.starts_with("begin") || self.table == PARTITIONED)
+        self.is_prepared() && self.waits() && (self.change.starts_with("begin") || self.table == PARTITIONED)
     }
 
-    /// The transaction is prepared, or it gets 40001 and succeeds when its client runs it again.
-    async fn check_deadlock(&self, tool: &mut Session, app: &mut Session, expected: &str) {
+    /// The change goes ahead. The transaction gets 40001, and succeeds when its client runs it again. The lone changes of
+    /// a partitioned table may give way instead; `sql-tests` has their outcomes on the real store.
+    async fn check_deadlock(&self, world: &World, tool: &mut Session, app: &mut Session) {
+        let mut watcher = open(world, 3).await;
         let prepare = async {
-            tokio::time::sleep(Duration::from_millis(30)).await;
+            match self.table {
+                PARTITIONED => tokio::time::sleep(Duration::from_millis(30)).await,
+                _ => until(&mut watcher, "select pg_blocking_pids(1)", "{2}").await,
+            }
             let out = crate::run_block(app, self.statements[self.point]).await;
             let is_lost = out.starts_with("ERROR 40001");
+            assert!(is_lost || (self.table == PARTITIONED && !out.contains("ERROR")), "{self:?}: {out}");
             if !is_lost {
                 self.run_rest(app, self.point + 1, None).await;
             }
@@ -125,7 +133,6 @@ impl Case {
             run(app, "begin").await;
             self.run_rest(app, 0, None).await;
         }
-        assert_eq!(state(tool).await, expected, "{self:?}");
     }
 
     async fn world(&self) -> (World, Session, Session) {
@@ -142,8 +149,7 @@ impl Case {
     }
 
     async fn run_rest(&self, app: &mut Session, from: usize, pause: Option<Duration>) {
-        let is_prepared = self.statements.last().is_some_and(|last| last.starts_with("prepare"));
-        let end = if is_prepared { "commit prepared 'p'" } else { "commit" };
+        let end = if self.is_prepared() { "commit prepared 'p'" } else { "commit" };
         for statement in self.statements[from..].iter().chain([&end]) {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
@@ -159,14 +165,13 @@ impl Case {
         run(&mut tool, self.change).await;
         let expected = state(&mut tool).await;
 
-        let (_world, mut tool, mut app) = self.world().await;
+        let (world, mut tool, mut app) = self.world().await;
         for statement in &self.statements[..self.point] {
             run(&mut app, statement).await;
         }
         if self.is_deadlocked() {
-            return self.check_deadlock(&mut tool, &mut app, &expected).await;
-        }
-        if let Some(pause) = self.pause.or(self.waits().then_some(Duration::from_millis(30))) {
+            self.check_deadlock(&world, &mut tool, &mut app).await;
+        } else if let Some(pause) = self.pause.or(self.waits().then_some(Duration::from_millis(30))) {
             tokio::join!(run(&mut tool, self.change), self.run_rest(&mut app, self.point, Some(pause)));
         } else {
             run(&mut tool, self.change).await;
@@ -224,6 +229,20 @@ async fn transactions_outlive_the_second_third_of_the_changes() {
 #[tokio::test]
 async fn transactions_outlive_the_last_third_of_the_changes() {
     check_pairs(2).await;
+}
+
+/// The seeds above draw only some of these.
+#[tokio::test]
+async fn prepare_meets_each_change_that_waits_for_its_writes() {
+    let statements = TRANSACTIONS[TRANSACTIONS.len() - 1];
+    for (change, moves_rows) in CHANGES {
+        let (gate, table, level) = (Gate::Migrations5, PLAIN, LEVELS[0]);
+        let case = Case { gate, table, level, statements, change, moves_rows, point: 1, pause: None };
+        assert!(case.is_prepared());
+        if case.waits() {
+            case.check().await;
+        }
+    }
 }
 
 #[tokio::test]

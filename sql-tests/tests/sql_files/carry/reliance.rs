@@ -155,6 +155,41 @@ async fn a_change_waits_no_longer_than_it_must() {
     cases.end();
 }
 
+/// PREPARE beside a change that waits for the transaction's write. The row is `both` after both, and `changed` after the
+/// change alone.
+async fn prepare_beside(cases: &mut Cases, change: &str, both: &str, changed: &str) {
+    const ROW: &str = "SELECT t::text FROM t WHERE id = 5";
+
+    // A lone change gives way, and then waits for the prepared row.
+    cases.begin("", WRITE).await;
+    let prepare = async {
+        cases.until(WAITING_CHANGES).await;
+        run(&cases.app, "PREPARE TRANSACTION 'p'").await;
+        let before = ask(&cases.other, ROW).await;
+        run(&cases.app, "COMMIT PREPARED 'p'").await;
+        before
+    };
+    let before = tokio::join!(prepare, run(&cases.tool, change)).0;
+    cases.note(change, &before, "(5,5,5)");
+    cases.commit(ROW, both).await;
+
+    // PREPARE waits for a block. If the block then waits for the write, that is a deadlock, which the transaction loses.
+    for (ending, wanted, row) in [("COMMIT", "40001", changed), ("ROLLBACK", "", "(5,50,5)")] {
+        cases.begin("", WRITE).await;
+        run(&cases.tool, &format!("BEGIN; {change}; CREATE INDEX ON t (a)")).await;
+        let end = async {
+            cases.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'").await;
+            run(&cases.tool, ending).await;
+        };
+        let found = tokio::join!(ask(&cases.app, "PREPARE TRANSACTION 'p'"), end).0;
+        cases.note(&format!("PREPARE beside {change}; {ending}"), &found, wanted);
+        if found.is_empty() {
+            cases.app("COMMIT PREPARED 'p'", "").await;
+        }
+        cases.commit(ROW, row).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cursors_and_prepared_transactions_outlive_changes() {
     let mut cases = Cases::start("reliance-cursors").await;
@@ -188,6 +223,21 @@ async fn cursors_and_prepared_transactions_outlive_changes() {
         cases.app("COMMIT PREPARED 'p'", "").await;
         cases.commit("SELECT id FROM t WHERE a = 50", "5").await;
     }
+
+    prepare_beside(&mut cases, DROP, "(5,50)", "(5,5)").await;
+    prepare_beside(&mut cases, "ALTER TABLE t ALTER a TYPE numeric USING a * 3", "(5,150,5)", "(5,15,5)")
+        .await;
+
+    // A lone drop from a partitioned table is a block too.
+    let partitioned = "CREATE TABLE p (id int PRIMARY KEY, spare int) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF p FOR VALUES FROM (0) TO (4); CREATE TABLE high PARTITION OF p DEFAULT";
+    cases.begin(partitioned, "INSERT INTO p VALUES (3, 3)").await;
+    let prepare = async {
+        cases.until(WAITING_CHANGES).await;
+        ask(&cases.app, "PREPARE TRANSACTION 'p'").await
+    };
+    assert_eq!(tokio::join!(prepare, run(&cases.tool, "ALTER TABLE p DROP spare")).0, "40001");
+    cases.commit("SELECT count(*) FROM p", "0").await;
 
     // PREPARE must not hold the claim of the table to which the block comes next.
     cases.begin("CREATE TABLE u (id int)", &format!("{WRITE}; INSERT INTO u VALUES (1)")).await;
