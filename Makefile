@@ -10,7 +10,7 @@ CRATES := --locked --workspace --exclude meridian-benches
 # The build that `demo` and the tests share. It has the planted bugs, switched off (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES) --features planted-bugs
 
-.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential check clippy fmt bench figures docs
+.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential variants check clippy fmt bench figures docs
 .PHONY: lint lint-rust lint-python lint-workflows
 
 # The balancers' packages bring daemons, so a mere build does not install them.
@@ -90,10 +90,9 @@ chaos: release
 	./sql-tests/drills/at_rest --rows 100000 --kills 10
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/blocks --families 1 200
-	FAMILIES=1 ./sql-tests/differential 1200 1 20
-	FAMILIES=1 ./sql-tests/differential scripts 1 30
+	./sql-tests/variants/run wrapped:family statements scripts --seeds 1-20
 	for seed in 1 2 3; do ./sql-tests/drills/families --standby $$seed || exit; done
-	./sql-tests/drills/by_row
+	./sql-tests/variants/run wrapped:regional files
 	./sql-tests/drills/residence
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
@@ -115,7 +114,7 @@ failover: release
 # upgrade, most drills, the comparisons with PostgreSQL, and the slow outside cases. A has words of their names.
 drills: $(if $(MERIDIAN_BIN),,release)
 	@./deploy/setup drills
-	$(if $(MERIDIAN_BIN),,$(CARGO) build --release $(CRATES) --bin bank --bin differential --bin withdraw)
+	$(if $(MERIDIAN_BIN),,$(CARGO) build --release $(CRATES) --bin bank --bin differential --bin slt --bin withdraw)
 	@$(PHASE) "make drills" $(TESTS) drills $(A)
 
 # On demand: migration tools as they come, on a cluster and on PostgreSQL, also under load. Needs python3 with pip, and
@@ -131,6 +130,13 @@ applications: $(if $(MERIDIAN_BIN),,release)
 differential: release
 	$(CARGO) build --release $(CRATES) --bin differential
 	./sql-tests/differential
+
+# On demand: the tests in circumstances that must change no answer. A has variants, files and seeds. Only the demo
+# build can vary its thresholds.
+variants: setup
+	@./deploy/setup ci
+	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian --bin slt --bin differential
+	@MERIDIAN_BIN=$(TARGET)/demo/meridian ./sql-tests/variants/run $(A)
 
 check: lint clippy
 

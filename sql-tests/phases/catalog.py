@@ -13,7 +13,7 @@ from phase import ALL_CORES, CI, DRILLS, FULL, QUICK, ROOT, SHARED, SPARE, Phase
 EVERYTHING = (".",)
 SCRIPTS = ("benches", "deploy", "sql-tests", ":!*.rs", ":!sql-tests/phases")
 # The programs that drills expect beside the server. `make drills` names them too.
-CLIENTS = ("bank", "differential", "withdraw")
+CLIENTS = ("bank", "differential", "slt", "withdraw")
 
 
 class Part(NamedTuple):
@@ -83,13 +83,15 @@ def scripts(server: Path) -> Iterator[Phase]:
     def beside_18(phase: Phase) -> Phase:
         return replace(phase, command=f"sql-tests/beside-18 env {phase.command}")
 
-    def in_families(phase: Phase) -> Phase:
-        return replace(phase, command=f"FAMILIES=1 {phase.command}")
+    def vary(name: str, arguments: str) -> Phase:
+        clients = [server.with_name(client) for client in ("slt", "differential")]
+        return replace(check(name, f"sql-tests/variants/run --port $port {arguments}", 1), programs=[server, *clients])
 
     def simulate(name: str, tier: str, arguments: str) -> Phase:
         return Phase(name, tier, f'"$MERIDIAN_BIN" sim {arguments}', SPARE, programs=[server], reads=())
 
     yield Phase("the runner of phases", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/phases")
+    yield Phase("the runner of variants", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/variants")
     yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
@@ -98,6 +100,7 @@ def scripts(server: Path) -> Iterator[Phase]:
         command = 'PG_PORT=$port HTTP_PORT=$((port + 100)) ../shared/compat/check "$MERIDIAN_BIN"'
         yield Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
         yield outside("outside cases that wait", CI, cases.WAITING, 0.8, server)
+    yield in_ci(vary("SQL files under their deals", '--turn "${MERIDIAN_DEAL:-0}"'))
     yield in_ci(drill("members of a family come and go", "families --port $port 1 7", 0.8))
     yield in_ci(drill("losses of power", "power --port $port --losses 3", 0.8))
     yield in_ci(drill("flipped bits", "bits 20000 3", 0.6))
@@ -112,6 +115,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     keys = f'MERIDIAN_BEFORE="$({before})" PORT=$port sql-tests/drills/keys'
     yield check("key services", keys, ALL_CORES, after=["build of 0.3"])
 
+    # A release cannot vary its thresholds, so this takes the demo build.
+    yield Phase("all variants", DRILLS, 'make variants A="--port $port"', 1, minutes_max=600)
     yield drill("operators at random", "operators 1 3 rehearse set_back fail_over", 0.6)
     drivers = drill("five drivers under contention", "drivers", 1)
     yield replace(drivers, programs=[server, server.with_name("bank")])
@@ -147,9 +152,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("random statements of fixed seeds", "300 1 20", 0.8)
     yield compare("random statements from the cache", "cache 10000 1", 0.8)
     yield compare("random scripts of fixed seeds", "scripts 1 4", 0.8)
-    yield in_families(compare("random statements in families", "300 1 4", 0.8))
-    yield in_families(compare("cached statements in families", "cache 2000 1", 0.8))
-    yield in_families(compare("random scripts in families", "scripts 1 1", 0.8))
+    yield vary("random statements in families", "wrapped:family statements --seeds 1-4")
+    yield vary("cached statements and random scripts in families", "wrapped:family cache scripts")
     yield compare("errors, effects and locked rows", "evaluation 1 6", 0.8)
     yield compare("every setting by every route", "scripts 1 1 settings", 0.8)
     files = "instead_of.slt composites.slt time_zones.slt"

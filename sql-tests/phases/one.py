@@ -59,6 +59,9 @@ def run_rust_tests(targets: Sequence[Target], arguments: Sequence[str]) -> int:
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
+    if name.endswith((".slt", ".spec")) and arguments:
+        build_server("slt")
+        return subprocess.call([ROOT / "sql-tests/variants/run", *name.split(), *arguments])
     if name.endswith(".slt"):
         files = [Path(file) if "/" in file else ROOT / "sql-tests/sql" / file for file in name.split()]
         if missing := [file for file in files if not file.is_file()]:

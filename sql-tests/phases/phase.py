@@ -44,9 +44,13 @@ class Phase:
     counts_tests: bool = False
     # A failure is shown, but does not fail the run.
     is_advisory: bool = False
+    # A time limit instead of that of its tier.
+    minutes_max: float | None = None
 
     @property
     def seconds_max(self) -> float:
+        if self.minutes_max:
+            return 60 * self.minutes_max
         if self.tier == DRILLS:
             return 60 * DRILL_MINUTES_MAX
         return 60 * (SPARE_MINUTES_MAX if self.cores == SPARE else MINUTES_MAX)

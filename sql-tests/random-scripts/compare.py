@@ -6,7 +6,6 @@ The answers must be the same, unless Meridian says 0A000. In `rights` Meridian m
 show more. XX000 and a lost connection are always faults. The status is 1 where there is a fault.
 `settings` in the place of a grammar walks all settings, by the rule of `rights`.
 With MERIDIAN_LOG, the file of its standard error, each 42501 of these two must have its line in the audit log.
-With FAMILIES=1, Meridian's tables lie in families.
 With TRACE=1 every message is printed with Meridian's answer.
 
 A message `as USER [OPTIONS]` chooses the session of the following ones.
@@ -21,7 +20,6 @@ from collections.abc import Iterator
 from audited import REFUSED, AuditLog, audited
 from client import FAIL, SUCCESS, Answer, Server, Session, Sessions, scratch_database
 from grammar import script
-from interleaving import Interleaver
 from known import KNOWN
 from settings import settings_script
 
@@ -61,10 +59,7 @@ def faults(
     subject: Sessions,
     states: Counter[str],
     log: AuditLog | None,
-    interleaver: Interleaver | None,
 ) -> Iterator[str]:
-    if interleaver:
-        interleaver.prepare(oracle, subject)
     login = "root"
     for sql in settings_script(oracle[login], subject[login]) if grammar == "settings" else script(grammar, seed):
         if sql.startswith("as "):
@@ -102,14 +97,11 @@ def faults(
                 # The two databases may differ from here on.
                 print(f"{grammar}, seed {seed}: the rest of the script is skipped", flush=True)
                 return
-        if interleaver:
-            interleaver.follow(sql, subject)
 
 
 def main(oracle_port: str, subject_port: str, first: str = "1", count: str = "10", *grammars: str) -> int:
     postgres, meridian = Server(int(oracle_port), "postgres"), Server(int(subject_port), "defaultdb")
     found, states = 0, Counter[str]()
-    interleaver = Interleaver() if os.environ.get("FAMILIES") == "1" else None
     for seed in range(int(first), int(first) + int(count)):
         for grammar in grammars or GRAMMARS:
             path = os.environ.get("MERIDIAN_LOG") if grammar in ("rights", "settings") else None
@@ -118,13 +110,10 @@ def main(oracle_port: str, subject_port: str, first: str = "1", count: str = "10
                 scratch_database(postgres) as oracle,
                 scratch_database(meridian) as subject,
             ):
-                for fault in faults(grammar, seed, oracle, subject, states, log, interleaver):
+                for fault in faults(grammar, seed, oracle, subject, states, log):
                     found += 1
                     print(f"{grammar}, seed {seed}, {fault}", flush=True)
     print(f"{states.total()} messages, {states[SUCCESS]} succeeded, {states['0A000']} not supported: {found} faults")
-    if interleaver:
-        print(f"{interleaver.joined} tables have joined families")
-        found += interleaver.joined == 0
     return int(found > 0)
 
 

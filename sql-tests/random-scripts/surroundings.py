@@ -128,29 +128,6 @@ READ_VIEW, DROP_VIEW = f"SELECT * FROM {OWN}.v", f"DROP VIEW IF EXISTS {OWN}.v C
 
 
 @surrounding()
-def sql_function(side: Side, statement: Statement) -> Answer | None:
-    if statement.is_query:
-        body = f"RETURNS SETOF text LANGUAGE sql AS $body${statement.as_text}$body$"
-    elif statement.is_write:
-        body = f"RETURNS void LANGUAGE sql AS $body${statement.sql}\n$body$"
-    else:
-        return None
-    return side.within([function(body)], CALL, DROP_FUNCTION)
-
-
-@surrounding()
-def plpgsql_function(side: Side, statement: Statement) -> Answer | None:
-    if statement.is_query:
-        steps = f"FOR each_row IN {statement.named} LOOP RETURN NEXT each_row::text; END LOOP"
-    elif statement.is_write and statement.columns == 0:
-        steps = f"{statement.sql}\n; RETURN NEXT FOUND::text"
-    else:
-        return None
-    body = f"RETURNS SETOF text LANGUAGE plpgsql AS $body$ DECLARE each_row record; BEGIN {steps}; END $body$"
-    return side.within([function(body)], CALL, DROP_FUNCTION)
-
-
-@surrounding()
 def stacked_views(side: Side, statement: Statement) -> Answer | None:
     if statement.is_query:
         name, lower, sql = "w", statement.named, f"SELECT * FROM {OWN}.w"
