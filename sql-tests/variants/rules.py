@@ -57,6 +57,9 @@ RULES = [
          r"IDENTITY|\w*SERIAL|NOT VALID|SET (\(|\w*LOGGED|INTERLEAVE|LOCALITY))|\bATTACH PARTITION TABLE_NAME\b"),
     Rule(Effect.TABLE, "wrapped:partitioned", "a partitioned table has no such index or statistics",
          r"\b(UNIQUE INDEX|CONCURRENTLY)\b[^;\n]* ON TABLE_NAME\b|\bCREATE STATISTICS [^;\n]* FROM TABLE_NAME\b"),
+    Rule(Effect.TABLE, "wrapped:partitioned", "a publication would have its partitions",
+         r"\bPUBLICATION [^;\n]*\bTABLE_NAME\b"),
+    Rule(Effect.TABLE, "wrapped", "it becomes a view", r"\bON SELECT TO TABLE_NAME\b"),
     Rule(Effect.TABLE, "wrapped:partitioned", "it is a parent",
          r"\b(ONLY|INHERIT|INHERITS \(([^)]*, )?|IN PARENT|INTERLEAVE IN) ?TABLE_NAME\b"),
     Rule(Effect.TABLE, "wrapped:family", "its key or its family changes",
@@ -74,6 +77,8 @@ RULES = [
 
 # The variants under which rows that no ORDER BY sorts may come in another order.
 REORDERS = {"small", "eager", "plain", "remote", "wrapped", "aged"}
+# Those under which an error has other details: it lists the partitions, or hides the row behind a policy.
+REWORDS = {"wrapped:partitioned", "wrapped:policy"}
 
 DEFINITION = re.compile(r"\bCREATE (?:OR REPLACE )?(?:TEMP\w* )?(?:FUNCTION|PROCEDURE|VIEW) (?:\w+\.)?(\w+)", re.I)
 

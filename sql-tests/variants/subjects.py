@@ -93,6 +93,16 @@ def differs_only_in_order(report: str) -> bool:
     return bool(expected) and expected == actual
 
 
+def differs_only_in_wording(report: str) -> bool:
+    return bool(re.match(r".*\n\t\(regex\) (?!XX)(\w{5}): .*\nbut got error:\n\t\(sqlstate \1\)", report))
+
+
+def is_right_anyway(deal: Deal, sql: str, report: str) -> bool:
+    may_reorder = bool(rules.REORDERS & deal.marks) and not rules.is_sorted(sql)
+    may_reword = bool(rules.REWORDS & deal.marks)
+    return (may_reorder and differs_only_in_order(report)) or (may_reword and differs_only_in_wording(report))
+
+
 class SqlFile(Subject):
     def __init__(self, path: Path) -> None:
         self.path, self.script = path, path.read_text(errors="replace")
@@ -116,12 +126,11 @@ class SqlFile(Subject):
             outcome.records += 1
             own_rules.learn(record.sql)
             report, reason = reports.pop(line, ""), own_rules.why_not_judged(record.sql)
-            may_reorder = bool(rules.REORDERS & deal.marks)
             if reason and INTERNAL_ERROR not in report:
                 outcome.left_out[reason] += 1
                 continue
             judged.add(record.name)
-            if report and not (may_reorder and differs_only_in_order(report) and not rules.is_sorted(record.sql)):
+            if report and not is_right_anyway(deal, record.sql, report):
                 outcome.failures[record.name] = f"line {line}: {report}"
         if reports or not (has_passed or found):
             outcome.failures[WHOLE] = output
