@@ -273,6 +273,7 @@ impl Node {
 
     /// Tells the node its cluster's version, once. Until then it behaves as the oldest release does.
     pub fn set_version(&self, version: Arc<meridian_types::ClusterVersion>) {
+        self.inner.peers.set_version(version.clone());
         self.inner.peers.link_health().set_version(version.clone());
         self.inner.disk.health().set_version(version);
     }

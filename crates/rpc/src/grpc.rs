@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use futures::Stream;
 use hyper_util::client::legacy::connect::HttpConnector;
 use meridian_kernel::Poller;
-use meridian_types::{ClusterId, ClusterVersion, Gate, NodeId, Spoken, Version};
+use meridian_types::{ClusterId, ClusterVersion, NodeId, Spoken, Version};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::Sleep;
@@ -319,10 +319,7 @@ impl GrpcTransport {
 }
 
 impl Transport for GrpcTransport {
-    fn send(&self, to: NodeId, mut message: PeerMessage) -> Result<(), SendError> {
-        if self.config.version.has(Gate::Replication6) {
-            message.shorten_answer();
-        }
+    fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), SendError> {
         let message = match self.links.get() {
             Some(links) => match links.send(to, message) {
                 ControlFlow::Break(sent) => return sent,

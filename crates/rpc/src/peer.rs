@@ -281,8 +281,8 @@ impl PeerMessage {
             }
     }
 
-    /// Drops the last rows of an answer above [`ANSWER_BYTES`]. The first result always stays. Needs `Gate::Replication6`.
-    pub(crate) fn shorten_answer(&mut self) {
+    /// Drops the last rows of an answer above `ANSWER_BYTES`. The first result always stays. Needs `Gate::Replication6`.
+    pub fn shorten_answer(&mut self) {
         let PeerMessage::Answer { result: Ok(Response::Read { results, .. }), .. } = self else { return };
         let [first @ (ReadResult::Value(_) | ReadResult::Rows { .. }), further @ ..] = &results[..] else {
             return;

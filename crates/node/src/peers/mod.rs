@@ -11,7 +11,7 @@ pub(crate) mod round_trips;
 pub(crate) mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use meridian_paxos::Envelope;
 use meridian_rpc::admin::NodeAddress;
@@ -21,7 +21,7 @@ use meridian_rpc::peer::{
 use meridian_rpc::{Call, CallError, Tie};
 use meridian_shard::{Request, RequestId, Response, ShardError};
 use meridian_storage::StorageError;
-use meridian_types::{GroupId, NodeId, Timestamp};
+use meridian_types::{ClusterVersion, Gate, GroupId, NodeId, Timestamp};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
@@ -60,6 +60,7 @@ pub(crate) struct Peers {
     /// Where this node's history has got to, and the others' as they have said.
     marks: Marks,
     traces: Traces,
+    version: OnceLock<Arc<ClusterVersion>>,
     clock: Arc<NodeClock>,
     counters: Arc<Counters>,
     bugs: Bugs,
@@ -88,10 +89,16 @@ impl Peers {
             round_trips: RoundTrips::default(),
             link_health: LinkHealth::new(config.node, counters.clone(), bugs.clone()),
             traces: Traces::default(),
+            version: OnceLock::new(),
             clock: config.clock.clone(),
             counters: counters.clone(),
             bugs: bugs.clone(),
         })
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_version(&self, version: Arc<ClusterVersion>) {
+        self.version.get_or_init(|| version);
     }
 
     pub(crate) fn transport(&self) -> &dyn Transport {
@@ -344,7 +351,10 @@ impl Peers {
     pub(crate) fn answer(&self, peer: NodeId, call: u64, answer: Answer, is_unhurried: bool) {
         // A refusal is urgent: the caller has to try elsewhere.
         let links = self.links().filter(|_| is_unhurried && answer.is_ok());
-        let message = PeerMessage::Answer { id: call, result: answer };
+        let mut message = PeerMessage::Answer { id: call, result: answer };
+        if self.version.get().is_some_and(|version| version.has(Gate::Replication6)) {
+            message.shorten_answer();
+        }
         let Some(links) = links else { return self.send(peer, message) };
         self.traces.sends(peer, &message);
         match links.queue_unhurried(peer, message) {
