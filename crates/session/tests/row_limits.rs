@@ -65,6 +65,21 @@ async fn a_statement_waits_for_another_writer_and_then_succeeds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_locking_cursor_keeps_its_rows_when_one_has_changed() {
+    // A statement before the FETCH makes the cursor read all of its rows.
+    for between in ["show timezone", "select count(*) from t", "insert into t values (9, 9, 9)"] {
+        let world = World::new().await;
+        let (mut writer, mut client) = (shop(&world, 3).await, world.session().await);
+        run(&mut client, "begin isolation level read committed").await;
+        run(&mut client, "declare c cursor for select stock from t where shelf < 3 for update").await;
+        run(&mut writer, "update t set stock = 4 where id = 2").await;
+        run(&mut client, between).await;
+        let fetched = super::run_block(&mut client, "fetch all c").await;
+        assert!(fetched.ends_with("10\n4\nFETCH 2\n(T)\n"), "{between}: {fetched}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_conflict_at_sync_is_retried() {
     let list = "select id from t order by id";
     for (statements, answer, stock) in [

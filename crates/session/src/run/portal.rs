@@ -140,6 +140,11 @@ impl Portal {
         matches!(self.state, PortalState::Failed)
     }
 
+    /// See [`Running::has_met_conflict`].
+    pub(crate) fn has_met_conflict(&self) -> bool {
+        matches!(&self.state, PortalState::Running(running) if running.has_met_conflict())
+    }
+
     /// `true` if the portal still has rows to read from a transaction that may write.
     pub(crate) fn has_pending_reads(&self) -> bool {
         let PortalState::Running(running) = &self.state else { return false };

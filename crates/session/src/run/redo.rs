@@ -144,6 +144,10 @@ impl Session {
             if resume.is_first && self.txn.is_implicit() { Output::Buffered } else { Output::Earlier };
         match decide(cause, effects, output, lost) {
             stays @ (Decision::Keep | Decision::Fail(_)) => stays,
+            // The conflict is that of an earlier statement's query, which this statement does not start again.
+            Decision::Statement | Decision::Carry if self.portals.any(Portal::has_met_conflict) => {
+                Decision::Keep
+            }
             Decision::Statement if !self.txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again()) => {
                 Decision::Keep
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Batch, SqlError};
 use meridian_exec::routine::only_forward;
-use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape};
+use meridian_exec::{CursorPlace, Execution, Source, Statement, Tape, is_retry};
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_services::reliances::registry::Reliance;
@@ -32,7 +32,7 @@ pub(crate) struct Running {
     pub(crate) statement: Arc<Statement>,
     /// Computes the rows that are not on the tape yet; `None` once there are no more.
     execution: Option<Execution>,
-    /// An error that came up while reading ahead. It is raised when the rows before it have been fetched.
+    /// The error that has ended the execution. It is raised when the rows before it have been fetched.
     error: Option<SqlError>,
     tape: Tape,
     /// The number of the current row; 0 is before the first, and one more than there are is behind the last.
@@ -108,6 +108,11 @@ impl Running {
         self.execution.is_some()
     }
 
+    /// `true` if a conflict has ended the execution. Only a new attempt of the transaction computes the other rows.
+    pub(crate) fn has_met_conflict(&self) -> bool {
+        self.error.as_ref().is_some_and(is_retry)
+    }
+
     /// The number of the current row.
     pub(crate) fn position(&self) -> u64 {
         self.at
@@ -143,7 +148,8 @@ impl Running {
                 self.place.scan.iter().for_each(|scan| scan.note_read(&self.statement));
             }
             Ok(None) => (self.execution, self.batch_bytes) = (None, self.batch_bytes / BATCHES_HELD),
-            Err(_) => {}
+            // The operators cannot go on after an error, and would seem to have no more rows.
+            Err(e) => (self.execution, self.error) = (None, Some(e.clone())),
         }
         rows
     }
@@ -169,7 +175,7 @@ impl Running {
             Ok(Some(batch)) => self.tape.push(&self.statement, batch).await?,
             Ok(None) => {}
             Err(e) if is_transient(&e) => return Err(e),
-            Err(e) => (self.execution, self.error) = (None, Some(e)),
+            Err(_) => {}
         }
         Ok(())
     }
