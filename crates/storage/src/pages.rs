@@ -22,7 +22,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use meridian_tuning::{shortcut, tunable};
+use meridian_tuning::tunable;
 use meridian_types::{ByMember, FamilyMember, HeldBytes, Key, ReadMostly, Span, SpanSet, limits};
 use parking_lot::Mutex;
 
@@ -49,11 +49,6 @@ tunable! {
 
     /// A bound on the cache, beside the limit that its owner sets.
     const BYTES_MAX: usize = usize::MAX, small = 32 << 10;
-}
-
-shortcut! {
-    /// Scans keep their pages.
-    const KEPT_PAGES;
 }
 
 #[derive(Debug)]
@@ -292,7 +287,7 @@ impl PageCache {
 
     /// To be called before a scan that wants to keep its page looks at the engine. `None` while the cache is off.
     pub fn begin(&self, member: Option<FamilyMember>, versions: &Span) -> Option<Filling<'_>> {
-        if self.bytes_max() == 0 || !KEPT_PAGES.is_allowed() {
+        if self.bytes_max() == 0 {
             return None;
         }
         self.is_in_use.store(true, Ordering::SeqCst);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use meridian_shard::{Fetch, Input, Response, Serve, ShardError, Sifted, UnfitReason};
 use meridian_storage::StorageError;
-use meridian_tuning::{shortcut, tunable};
+use meridian_tuning::tunable;
 use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
@@ -38,11 +38,6 @@ const QUEUED_MAX: usize = 16_384;
 
 /// The pause before a fetch is repeated that has found no file descriptor to spare.
 const FILES_PAUSE: Duration = Duration::from_millis(10);
-
-shortcut! {
-    /// A read that has missed keeps the answers which memory has, and asks the disk only for the rest.
-    const SIFTING;
-}
 
 /// A read that a replica has admitted.
 #[derive(Debug)]
@@ -122,7 +117,7 @@ impl Readers {
             self.counters.cold_reads_refused.add(1);
             return host.deliver(waiter, Err(ShardError::Overloaded));
         }
-        let (sifted, rest) = read.serve.sift(&self.disk.cached()).filter(|_| SIFTING.is_allowed()).unzip();
+        let (sifted, rest) = read.serve.sift(&self.disk.cached()).unzip();
         if let Some(rest) = rest {
             read.serve = rest;
         }

@@ -7,7 +7,6 @@ use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
 use meridian_shard::{Published, ReadMode, Request, RequestId, Serve, Window};
-use meridian_tuning::shortcut;
 use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -22,11 +21,6 @@ const COUNTED_TOGETHER: u64 = 64;
 
 /// A lock is busy if threads have found it taken so often in a second, and in a third of their attempts.
 const COLLISIONS_MIN: u64 = 20_000;
-
-shortcut! {
-    /// Reads are admitted through the window.
-    const WINDOW_READS;
-}
 
 /// The use of a replica's lock since the last look.
 #[derive(Debug, Default)]
@@ -122,7 +116,7 @@ impl Replicas {
         };
         let window = cell.core.window.get()?;
         let epoch = cell.rows_epoch();
-        let at = window.admit(mode, ops, || self.clock.now()).filter(|_| WINDOW_READS.is_allowed())?;
+        let at = window.admit(mode, ops, || self.clock.now())?;
         WINDOW_READS_MIN.note_crossing();
         self.counters.window_reads.add(1);
         let serve = if window.count().is_multiple_of(COUNTED_TOGETHER) {

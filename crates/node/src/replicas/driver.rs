@@ -15,7 +15,6 @@ use meridian_shard::{
     Fetch, Input, ReadMode, ReadOp, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError,
     UnfitReason,
 };
-use meridian_tuning::shortcut;
 use meridian_types::{NodeId, Timestamp};
 use smallvec::SmallVec;
 
@@ -32,11 +31,6 @@ use crate::replicas::resting::Rest;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
 const WAITERS_MAX: usize = 65_536;
-
-shortcut! {
-    /// An uncontended strong read is admitted without a step of the replica.
-    const READS_WITHOUT_STEP;
-}
 
 /// The outputs of a step that are handled after the lock is released.
 #[derive(Default)]
@@ -191,7 +185,6 @@ impl Replicas {
         // Life of a read: an uncontended strong read needs no step of the replica.
         if let Request::Read { mode: ReadMode::Strong, ops } = &mut request
             && let Some(at) = core.replica.try_strong_read(ops, now)
-            && READS_WITHOUT_STEP.is_allowed()
         {
             let (marks, epoch) = (core.replica.marks_at(at), cell.rows_epoch());
             drop(core);
