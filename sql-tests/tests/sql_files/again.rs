@@ -29,7 +29,8 @@ async fn transactions_lose_without_a_rival() {
     // After steps 1 to 8, 16 and 32, and at the commit. A real conflict adds one, and a session of the node spares one.
     assert!((9..14).contains(&replays(&cluster, &client, "SELECT now()").await));
     assert!(replays(&cluster, &client, "SELECT clock_timestamp()").await < 3);
+    assert!(replays(&cluster, &client, "EXPLAIN ANALYZE SELECT 1").await < 3);
     let _neighbour = connect(&cluster.url(0)).await.unwrap();
     assert!(replays(&cluster, &client, "SELECT now()").await < 3);
-    assert_eq!(number(&client, "SELECT sum(n) FROM t").await, 3 * 39);
+    assert_eq!(number(&client, "SELECT sum(n) FROM t").await, 4 * 39);
 }

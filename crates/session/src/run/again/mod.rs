@@ -28,7 +28,7 @@ use super::Part;
 use crate::api::{Field, Flow, ResultSink};
 use crate::client::Origin;
 use crate::session::Session;
-use crate::txn::journal::Request;
+use crate::txn::journal::{Request, Step};
 use crate::txn::redo::{Cause, Decision, Output, decide};
 use state::State;
 
@@ -144,6 +144,7 @@ impl Session {
         // Another session could change the rows between two attempts, or wait for the read locks of the second.
         decision(Output::Earlier, t.journal.lost()) == Decision::Replay
             && again.last_reading.load(Relaxed) < t.started
+            && !t.journal.steps().iter().any(explains)
             && !self.has_neighbour(|_| true)
             && !self.shows_new_oids(request)
     }
@@ -179,6 +180,11 @@ impl Session {
                 || call.plan.planned.param_types.iter().any(is_new_type)
         })
     }
+}
+
+/// The answer of EXPLAIN has times, and describes the attempt.
+fn explains(step: &Step) -> bool {
+    matches!(&step.request, Request::Run(call) if matches!(call.plan.planned.plan, StatementPlan::Explain(_)))
 }
 
 /// Point statements read the newest row, and a portal may have sent rows before it locks one.
