@@ -6,7 +6,7 @@ from random import Random
 
 import psycopg
 import statements
-from replay import Database, reset, schema_of
+from replay import Database, effective, reset, schema_of
 from sessions import LOST, SUCCESS, Session, Statement, Transaction
 
 # The other sessions go on if a statement takes longer than this.
@@ -140,6 +140,11 @@ class Play:
                 for statement in transaction.statements:
                     if rule := self.rule_against(statement, transaction, level):
                         yield f"{rule}: a writer at {level} gets {statement.state} at {statement.text}"
+        # A reader must not write values from before a conversion. A retry would show it others, so it has to fail.
+        for transaction in self.committed_writers():
+            is_later = self.block.timestamp and (transaction.timestamp or "") > self.block.timestamp
+            if is_later and self.has_read_before(("USING old",), transaction, surely=True):
+                yield f"M-5: {transaction.name} commits after a conversion of a row that it had read"
 
     def rule_against(self, statement: Statement, transaction: Transaction, level: str) -> str | None:
         is_after_commit = self.block.is_committed and (statement.answered or 0) > self.block.statements[-1].sent
@@ -148,12 +153,19 @@ class Play:
             return "M-3" if is_new and not is_after_commit else None
         if statement.state == SERIALIZATION:
             may_not_fit = any(statements.ODD in each.text for each in transaction.statements)
-            # A reader must not write values from before a conversion, or under a name that has passed on.
-            may_mislead = any(word in each.text for each in self.block.statements for word in ("USING old", "RENAME"))
-            is_misled = may_mislead and any(each.text.startswith("SELECT *") for each in transaction.statements)
+            is_misled = is_after_commit and self.has_read_before(("USING old", "RENAME y TO u"), transaction)
             is_excused = self.kill or may_not_fit or is_misled or self.may_lock()
             return "M-2" if level == "READ COMMITTED" and not is_excused else None
         return None if statement.state in (SUCCESS, DEADLOCK) else "M-2"
+
+    def has_read_before(self, changes: tuple[str, ...], transaction: Transaction, surely: bool = False) -> bool:
+        """`True` if the block has committed one of `changes`, and the transaction may have read `t` before that."""
+        commit, reads = self.block.statements[-1], [s for s in transaction.statements if s.text.startswith("SELECT *")]
+        if not (self.block.is_committed and any(word in s.text for s in effective(self.block) for word in changes)):
+            return False
+        if surely:
+            return any(read.answer == "SELECT 1" and (read.answered or 0) < commit.sent for read in reads)
+        return any(read.sent < (commit.answered or 0) for read in reads)
 
     def may_lock(self) -> bool:
         """Whether the block has copied rows, or has been told that writers will wait."""

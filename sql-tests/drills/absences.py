@@ -46,12 +46,11 @@ IS_SPREAD = """SELECT count(*) >= 2 FROM meridian.shards WHERE (coalesce(end_key
 
 
 def fault(url: str, text: str, needs: set[str], away: str) -> str | None:
-    # The primary region is not needed at once: a replica of a GLOBAL table answers for as long as it is ahead.
-    may_fail, must_fail = away in needs, needs == ANY
+    must_fail = away in needs
     try:
-        sql(url, f"SET statement_timeout = '{5 if may_fail else 90}s'", *text.split(" / "))
+        sql(url, f"SET statement_timeout = '{5 if must_fail else 90}s'", *text.split(" / "))
     except psycopg.Error as error:
-        return None if may_fail and error.sqlstate in ("57P03", "57014") else f"{text}: {error.sqlstate} {error}"
+        return None if must_fail and error.sqlstate in ("57P03", "57014") else f"{text}: {error.sqlstate} {error}"
     return f"{text}: succeeds" if must_fail else None
 
 
@@ -61,6 +60,8 @@ def without(meridian: Meridian, away: str, here: str) -> list[str]:
     (meridian.folder / here).mkdir()
     meridian.demo("cut", away)
     until("the cut is noticed", lambda: sql(url, live) == 6)
+    # A replica of a GLOBAL table answers without the primary region for as long as it is ahead of the clock.
+    until("GLOBAL tables notice the cut", lambda: not fault(url, "SELECT FROM country", PRIMARY, away), 30)
     with ThreadPoolExecutor(len(STATEMENTS)) as pool:
         texts = [(text.format(here=here, away=away, folder=meridian.folder), needs) for text, needs in STATEMENTS]
         faults = list(pool.map(lambda each: fault(url, each[0], each[1], away), texts))
