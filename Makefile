@@ -10,7 +10,7 @@ CRATES := --locked --workspace --exclude meridian-benches
 # The build that `demo` and the tests share. It has the planted bugs, switched off (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES) --features planted-bugs
 
-.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential variants check clippy fmt bench figures docs
+.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential variants hunt check clippy fmt bench figures docs
 .PHONY: lint lint-rust lint-python lint-workflows
 
 # The balancers' packages bring daemons, so a mere build does not install them.
@@ -137,6 +137,12 @@ variants: setup
 	@./deploy/setup ci
 	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian --bin slt --bin differential
 	@MERIDIAN_BIN=$(TARGET)/demo/meridian ./sql-tests/variants/run $(A)
+
+# On demand: features, faults and small thresholds meet, beside PostgreSQL. A has seeds and options.
+hunt: setup
+	@./deploy/setup ci
+	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian
+	@MERIDIAN_BIN=$(TARGET)/demo/meridian ./sql-tests/drills/hunt $(A)
 
 check: lint clippy
 
