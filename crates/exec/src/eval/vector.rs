@@ -227,10 +227,20 @@ impl Scope<'_> {
     fn filter_view(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
         match self.vectorised(view.len(), || self.filter_parts(condition, view))? {
             Some(rows) => Ok(rows),
-            None => {
-                self.eval.interruptible(|| Ok(view.narrow(&self.row_by_row(condition, view)?.true_rows())))
+            None => self.eval.interruptible(|| self.filter_row_by_row(condition, view)),
+        }
+    }
+
+    /// Like [`Self::filter_parts`], it does not evaluate a part for a row that an earlier part has dropped as NULL.
+    fn filter_row_by_row(&self, condition: &Expr, view: View<'_>) -> Result<Vec<u32>> {
+        let mut kept = Vec::new();
+        for row in (0..view.len()).map(|row| view.home(row)) {
+            meridian_budget::tick(32);
+            if self.holds(condition, view.batch.row(row))? {
+                kept.push(row as u32);
             }
         }
+        Ok(kept)
     }
 
     fn filter_parts(&self, condition: &Expr, whole: View<'_>) -> Result<Vec<u32>> {
