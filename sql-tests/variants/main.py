@@ -23,7 +23,7 @@ from cluster import has_variants
 from deal import MIXED, VARIANTS, Deal, is_deal
 from stage import stage
 from subjects import Outcome, SqlFile, Subject
-from wire import INTERNAL_ERROR
+from wire import INTERNAL_ERROR, Fault
 
 REPORT_CHARACTERS = 1500
 
@@ -65,8 +65,11 @@ class Runs:
 
     def play(self, subject: Subject, deal: Deal) -> tuple[Outcome, dict[str, int]]:
         """Also returns how much each variant of the client has changed."""
-        with stage(deal, subject.script, self.port, self.crossed) as relay:
-            outcome = subject.run(deal, relay, self.port)
+        try:
+            with stage(deal, subject.script, self.port, self.crossed) as relay:
+                outcome = subject.run(deal, relay, self.port)
+        except (Fault, OSError) as error:
+            return Outcome(failures={subjects.WHOLE: str(error)}, judged=set()), {}
         # Both counts may have the same record, so the larger one stands for both.
         outcome.left_out = max(outcome.left_out, relay.left_out, key=Counter.total)
         for sql, fault in relay.faults.items():
