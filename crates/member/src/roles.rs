@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::{CatalogStore, ROOT};
-use meridian_keys::{DescriptorId, SystemKey};
+use meridian_keys::SystemKey;
+use meridian_keys::large_object::{Section, Space};
 use meridian_kv::Gateway;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_node::Node;
@@ -55,9 +56,15 @@ impl RoleHost for Host {
             catalog.databases().find(|database| !FIRST_DATABASES.contains(&database.name.as_str()));
         let mut large_objects = None;
         for id in catalog.databases().map(|database| database.id.0).collect::<Vec<_>>() {
-            let mark = SystemKey::LargeObjects(DescriptorId::new(id.into())).encode();
-            if txn.get(mark, Locking::PLAIN).await?.is_some() {
-                large_objects = Some("large objects".to_owned());
+            let mut rest = Some(Space::of(id).section(Section::Heads));
+            while let Some(span) = rest.take() {
+                let request = ScanRequest { span, reverse: false, limit: 1, locking: Locking::PLAIN };
+                let page = txn.scan(request).await?;
+                if page.rows.is_empty() {
+                    rest = page.resume;
+                } else {
+                    large_objects = Some("large objects".to_owned());
+                }
             }
         }
         let found = [
