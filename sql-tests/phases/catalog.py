@@ -91,7 +91,7 @@ def scripts(server: Path) -> Iterator[Phase]:
         return Phase(name, tier, f'"$MERIDIAN_BIN" sim {arguments}', SPARE, programs=[server], reads=())
 
     yield Phase("the runner of phases", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/phases")
-    yield Phase("the runner of variants", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/variants")
+    yield Phase("the runner of variants", QUICK, "python3 -B -m unittest discover -s sql-tests/variants", 0.2)
     yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)

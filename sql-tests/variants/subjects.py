@@ -29,6 +29,8 @@ GENERATORS = {
 RUN_SECONDS = 3600
 # The name of a failure that belongs to no record.
 WHOLE = "whole"
+# What `slt` reports for a lost connection, after which it runs no further record.
+NO_CONNECTION = "?????: "
 RECORD = re.compile(r"^(?:statement|query)\b[^\n]*\n(.*?)(?=\n----|\n\n|\n?\Z)", re.DOTALL | re.MULTILINE)
 
 
@@ -126,7 +128,7 @@ class SqlFile(Subject):
             outcome.records += 1
             own_rules.learn(record.sql)
             report, reason = reports.pop(line, ""), own_rules.why_not_judged(record.sql)
-            if reason and INTERNAL_ERROR not in report:
+            if reason and INTERNAL_ERROR not in report and NO_CONNECTION not in report:
                 outcome.left_out[reason] += 1
                 continue
             judged.add(record.name)

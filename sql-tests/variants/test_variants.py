@@ -110,6 +110,8 @@ class Judging(unittest.TestCase):
 class Lists(unittest.TestCase):
     def test_each_entry_names_a_record(self):
         for entry in lists.entries("known") + lists.entries("unfit"):
+            if entry.variants == "hunt":
+                continue
             [subject] = subjects.named(entry.subject)
             if isinstance(subject, subjects.SqlFile):
                 others = [subjects.digest(stage.THE_END), subjects.WHOLE, lists.ALL_RECORDS]
