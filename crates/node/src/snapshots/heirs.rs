@@ -3,13 +3,14 @@
 //! The receiver erases all its old rows. So an *heir* must come along if its group may still need the receiver's copy
 //! for a quorum. That is not so in two cases:
 //!
-//! - The sender has no replica of it, or one without data. A change of members has then come after the split, in which
-//!   the receiver, still behind the split, took no part.
+//! - The sender has no replica of it. A change of members has then come after the split, in which the receiver, still
+//!   behind the split, took no part.
 //! - It has applied an entry, and has no witness. A quorum of replicas with data has then stored that entry, and the
 //!   receiver was not among them.
 //!
 //! Heirs of the second kind come along only while the snapshot is small, since the receiver needs room for all of it
-//! twice. The others find their replicas missing afterwards, and send them one by one.
+//! twice. The others find their replicas missing afterwards, and send them one by one. If the sender lacks sound rows
+//! of an heir that must come along, the snapshot fails.
 
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::SnapshotPart;
@@ -49,8 +50,8 @@ impl Snapshots {
                 continue;
             }
             let contents = match Contents::of(reader, &heir, self.node, to) {
-                Err(StreamError::NoData) => continue,
-                Err(StreamError::Odd) if stands_alone(&heir) => continue,
+                // Beside a witness, the receiver's old rows may be the heir's only other copy.
+                Err(StreamError::NoData | StreamError::Odd) if stands_alone(&heir) => continue,
                 contents => contents?,
             };
             let together = bytes + contents.approximate_bytes(&self.disk);

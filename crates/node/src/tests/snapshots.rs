@@ -132,7 +132,7 @@ fn large_shards_that_were_split_off_come_one_by_one() {
 }
 
 #[test]
-fn a_sender_that_is_only_a_witness_of_a_split_off_shard_leaves_it_out() {
+fn a_sender_that_is_only_an_observer_of_a_split_off_shard_leaves_it_out() {
     const RIGHT: GroupId = GroupId::new(2);
     let mut cluster = Cluster::empty(4, without_logs());
     cluster.bootstrap(&[0, 1, 2, 3], GROUP);
