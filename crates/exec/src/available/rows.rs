@@ -115,7 +115,10 @@ impl<'a> TableTurn<'a> {
         }
         // The write may have passed on the amount that it saw, and no check meets the row any more.
         let ways = directions(stmt, merger, &row.old, row.values_left())?;
-        if merger.layout.columns.iter().any(|c| c.rule == MergeRule::Counter && differs(c.ordinal)) {
+        // A credit that has grown still covers that amount. The deletion wins over the rest, which is listed.
+        let takes_credit = !row.inserts && ways.iter().all(|way| way.is_lt());
+        let falls_short = |at: usize| differs(at) && (!takes_credit || current[at] < as_seen[at]);
+        if merger.layout.columns.iter().any(|c| c.rule == MergeRule::Counter && falls_short(c.ordinal)) {
             self.findings.transfer.note_lost(ways, &table.name);
         } else {
             self.findings.transfer.note_applied(ways);
