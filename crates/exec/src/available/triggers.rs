@@ -83,10 +83,18 @@ impl Guard {
         change: RowChange<'_>,
     ) -> Result<()> {
         match self.ask_triggers(stmt, table, change).await {
-            Err(error) if error.state.class() == "23" && error.table.is_some() => Ok(()),
+            Err(error) if error.state.class() == "23" && error.table.is_some() && !is_raised(&error) => {
+                Ok(())
+            }
             asked => asked.map(drop),
         }
     }
+}
+
+/// `true` for the error of a RAISE, which can name a table and a state as a constraint does.
+fn is_raised(error: &SqlError) -> bool {
+    let innermost = error.context.as_deref().and_then(|context| context.lines().next());
+    innermost.is_some_and(|line| line.ends_with(" at RAISE"))
 }
 
 async fn fire(

@@ -225,7 +225,8 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     if !matches!(function, F::NextValue | F::CurrentValue | F::LastValue) {
         stmt.end_series();
     }
-    if stmt.deferred.is_tentative() {
+    // Triggers only judge a write at its turn, on every copy. No savepoint would undo these calls.
+    if stmt.deferred.is_tentative() || stmt.turn.is_some() && stmt.trigger_depth > 0 {
         crate::majority::check_call(function)?;
     }
     if function == F::Notify {
