@@ -28,7 +28,7 @@ ROLES = [OWNER, "clerk"]
 
 @dataclass
 class Result:
-    # The event and the check that has failed, such as `kill stream`.
+    # The event and the check that has failed, such as `kill stream`, or `kill+job stream` if the event met a job.
     signature: str = ""
     details: str = ""
     met: set[Pair] = field(default_factory=set)
@@ -104,8 +104,9 @@ class Play:
         def kept(state: State) -> State:
             return state if given_up is None else {name: state[name] for name in {*TABLES, "ledger"} - given_up}
 
-        replay(world.oracle, world.history, kept(state), lambda: kept(copies.read(world, world.oracle, True)))
+        # This comes first, so that a known difference in the rows does not hide a broken index.
         world.patiently("indexes", copies.check_indexes)
+        replay(world.oracle, world.history, kept(state), lambda: kept(copies.read(world, world.oracle, True)))
         self.result.counts.update(each.outcome.value for each in world.history)
         if given_up is not None:
             return
@@ -152,7 +153,8 @@ class Play:
         except (Fault, TimeoutError, psycopg.Error) as error:
             check = error.check if isinstance(error, Fault) else "timeout"
             check = f"error {sqlstate(error)}" if isinstance(error, psycopg.Error) else check
-            self.result.signature, self.result.details = f"{event.play.__name__} {check.replace(' ', '-')}", str(error)
+            occasion = event.play.__name__ + "+job" * world.has_met_a_job
+            self.result.signature, self.result.details = f"{occasion} {check.replace(' ', '-')}", str(error)
 
 
 def play(plan: Plan, port: int, postgres_port: int, folder: Path) -> Result:

@@ -90,6 +90,7 @@ class Round:
                 jobs = world.ask(f"SELECT kind, phase, rows_done {OPEN_JOBS} AND {self.stage}")
             wait([change], self.delay)
             world.note(f"the event meets {jobs or 'no job'}")
+            world.has_met_a_job = bool(jobs)
             try:
                 yield clients
             finally:

@@ -55,6 +55,7 @@ class World:
         self.node = self.random.choice(sorted(self.cluster.awake))
         # Tables that were dropped. A stream does not tell of that.
         self.replaced: set[str] = set()
+        self.has_met_a_job = False
 
     def note(self, line: str) -> None:
         self.log.append(f"{time.monotonic():.3f} {line}")
