@@ -141,6 +141,9 @@ class Play:
                     if rule := self.rule_against(statement, transaction, level):
                         yield f"{rule}: a writer at {level} gets {statement.state} at {statement.text}"
         # A reader must not write values from before a conversion. A retry would show it others, so it has to fail.
+        # The converted values may not outlast the block, and then they mislead nobody.
+        if any(words in each.text for each in effective(self.block) for words in ("DROP old", "RENAME old")):
+            return
         for transaction in self.committed_writers():
             is_later = self.block.timestamp and (transaction.timestamp or "") > self.block.timestamp
             if is_later and self.has_read_before(("USING old",), transaction, surely=True):
