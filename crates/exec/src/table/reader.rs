@@ -96,13 +96,18 @@ pub(crate) struct Layout {
 }
 
 impl IndexReader {
-    /// A reader of the ordinals in `columns`, which may include this index's expressions.
+    /// A reader of the ordinals in `columns`, which may include this index's expressions. None may come twice,
+    /// because only its first place would get the value.
     pub fn new(
         catalog: &CatalogSnapshot,
         table: &TableDesc,
         index: &IndexDesc,
         columns: &[usize],
     ) -> Result<IndexReader> {
+        debug_assert!(
+            columns.iter().collect::<std::collections::HashSet<_>>().len() == columns.len(),
+            "a reader is asked for a column twice: {columns:?}"
+        );
         let prefix = Prefix::of(catalog, table, index)?;
         let is_primary = index.id == IndexId::PRIMARY;
         let token = index.is_inverted().then_some((Direction::Ascending, None));
