@@ -1,4 +1,4 @@
-//! The moments that garbage collection keeps readable for backups (docs/decisions/0177). Tags are frozen.
+//! The moments that garbage collection keeps readable for backups (docs/decisions/0050). Tags are frozen.
 
 use meridian_types::{Duration, Timestamp};
 use prost::Message;

@@ -1,4 +1,4 @@
-//! Which schema changes wait for the open writers of their tables (docs/decisions/0173).
+//! Which schema changes wait for the open writers of their tables (docs/decisions/0118).
 //!
 //! Two descriptors are compared as a whole, after the differences that are known to be harmless are taken out. So a new
 //! field makes its changes wait, until somebody lists it here.

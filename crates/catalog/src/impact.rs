@@ -28,7 +28,7 @@ impl Impact {
     pub const ACTIONS: Impact = Impact(4);
     /// The primary key by which a cursor knows its row may name another row.
     pub const KEYS: Impact = Impact(8);
-    /// The change raises a write barrier (docs/decisions/0173).
+    /// The change raises a write barrier (docs/decisions/0118).
     pub const WRITES: Impact = Impact(16);
     /// All impacts of a change.
     pub const ALL: Impact = Impact(31);

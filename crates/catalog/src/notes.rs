@@ -78,7 +78,7 @@ pub struct Notes {
     pub revocations: u64,
     /// Counts a table's changes over which no uncommitted row may be carried (docs/decisions/0118).
     pub barriers: u64,
-    /// Counts the changes of a table or a view that no answered write may cross (docs/decisions/0173).
+    /// Counts the changes of a table or a view that no answered write may cross (docs/decisions/0118).
     pub write_barriers: u64,
     /// Counts the changes that have given a table's columns other values by USING.
     pub conversions: u64,

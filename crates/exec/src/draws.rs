@@ -1,5 +1,5 @@
 //! A statement's side of `nextval`: which draws may share a message, and what a value's order rests on
-//! (docs/decisions/0186 and 0187).
+//! (docs/decisions/0040 and 0187).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 

@@ -1,5 +1,5 @@
 //! Keys of the counters that lie in a database's regions, laid out like a table with a reserved id
-//! (docs/decisions/0135).
+//! (docs/decisions/0040).
 //!
 //! ```text
 //!   80 09 01 | database bucket counter

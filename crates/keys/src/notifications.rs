@@ -1,4 +1,5 @@
-//! Keys of notifications in a database with regions (docs/decisions/0135). Each region has a lane in its [`Home`].
+//! Keys of notifications in a database with regions (docs/decisions/0045). Each region has a lane in its
+//! [`Home`].
 //!
 //! ```text
 //!   home | time node transaction number        `time` is when the commit began

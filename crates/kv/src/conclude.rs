@@ -1,4 +1,4 @@
-//! The end of a one-round commit that costs no further round (docs/decisions/0095).
+//! The end of a one-round commit that costs no further round (docs/decisions/0029).
 //!
 //! All written shards hear of the commit at once, and each keeps a record of it. Once all have applied it, the
 //! transaction joins a list of records to drop.

@@ -1,4 +1,4 @@
-//! VACUUM's wait for the nodes' surveys of deleted rows (docs/decisions/0160).
+//! VACUUM's wait for the nodes' surveys of deleted rows (docs/decisions/0076).
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `meridian node recover --give-up`: goes on without the rows that only lost nodes had (docs/decisions/0176).
+//! `meridian node recover --give-up`: goes on without the rows that only lost nodes had
+//! (docs/decisions/0057).
 //!
 //! ```text
 //!   bar the nodes -> derive claims, entries and counters -> new shards with those -> the map -> stray entries, flags, orphans

@@ -33,7 +33,7 @@ use crate::site::StoredSql;
 use crate::versions::Versions;
 use crate::{Refused, copies, placement, records, scrubs, succession};
 
-/// How long a node plans on a catalog without having verified it; see decision 6.
+/// How long a node plans on a catalog without having verified it; see decision 14.
 const SCHEMA_LEASE: Duration = Duration::from_secs(3);
 /// A copy that has not reached the cluster by then admits clients all the same.
 const ALONE_AFTER: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Whether a node is overloaded, and what would ease its leaders (docs/decisions/0175).
+//! Whether a node is overloaded, and what would ease its leaders (docs/decisions/0099).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! When a leader sends what (docs/decisions/0094 and 0161). Paxos allows any delay, so no invariant depends on this.
+//! When a leader sends what (docs/decisions/0094). Paxos allows any delay, so no invariant depends on this.
 //!
 //! ```text
 //!   entry ------- at once -----------------> the quickest peers that make a quorum

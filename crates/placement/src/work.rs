@@ -1,4 +1,4 @@
-//! Evens out the processor time of leaders, once a load has been too much for a node (docs/decisions/0099 and 0175).
+//! Evens out the processor time of leaders, once a load has been too much for a node (docs/decisions/0099).
 //!
 //! ```text
 //!   another voter does much less than the leader        hand-over: nothing is copied

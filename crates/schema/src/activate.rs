@@ -1,8 +1,9 @@
 //! Lone changes of the catalog, and the announcement of an activation in one region (docs/decisions/0014).
 //!
-//! A near activation is told to the nodes, and any other is stored for them to read (docs/decisions/0081). Every node
-//! then bounds its commits by it. It is far enough ahead for all steps of the [commit](crate::commit), so no statement
-//! has to wait for it. After a commit that was too late, the next attempt doubles the lead time.
+//! A near activation is told to the nodes, and any other is stored for them to read (docs/decisions/0014).
+//! Every node then bounds its commits by it. It is far enough ahead for all steps of the
+//! [commit](crate::commit), so no statement has to wait for it. After a commit that was too late, the next
+//! attempt doubles the lead time.
 
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogGuard, CatalogSnapshot, CatalogStore, CatalogVersion,

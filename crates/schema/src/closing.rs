@@ -1,4 +1,5 @@
-//! Waits for the transactions that could not outlive a change (docs/decisions/0165), and for open writers (0173).
+//! Waits for the transactions that could not outlive a change (docs/decisions/0165), and for open writers
+//! (docs/decisions/0118).
 //!
 //! ```text
 //!   claims -> close the tables on all nodes --no reliance is listed--> version, fence, commit, in force -> open

@@ -1,4 +1,4 @@
-//! Lets a table's open writers end before a transaction locks it (docs/decisions/0173).
+//! Lets a table's open writers end before a transaction locks it (docs/decisions/0118).
 //!
 //! The lock of the rows alone would miss an insert without a key, which locks nothing until its commit. It would also
 //! deadlock with a writer that goes on to another row, and the retry would move that writer behind the lock.

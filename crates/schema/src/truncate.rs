@@ -1,4 +1,4 @@
-//! TRUNCATE (docs/decisions/0081).
+//! TRUNCATE (docs/decisions/0030).
 //!
 //! Deleting a few keys is quicker than an activation, and leaves the plans of other sessions valid. A table with more
 //! gets a new storage, and a job abandons the old one.

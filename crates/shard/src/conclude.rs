@@ -1,4 +1,4 @@
-//! The end of a one-round commit at each written shard, without a round of its own (docs/decisions/0095).
+//! The end of a one-round commit at each written shard, without a round of its own (docs/decisions/0029).
 //!
 //! ```text
 //!   Conclude(s) --> floor raised to s, locks released, writes in the overlay; the entry is held

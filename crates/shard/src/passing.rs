@@ -1,4 +1,5 @@
-//! Passes the locks of open transactions to the next leader, or to the right half of a split (docs/decisions/0187).
+//! Passes the locks of open transactions to the next leader, or to the right half of a split
+//! (docs/decisions/0004).
 //!
 //! ```text
 //!   PassLocks is proposed, and the leader serves no further locking read of those keys

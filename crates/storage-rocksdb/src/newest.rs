@@ -1,5 +1,5 @@
 //! Each table file of versions records its newest timestamp, so a search for changes passes over older files
-//! (docs/decisions/0178). `build/newest.cc` has the collector and the filter.
+//! (docs/decisions/0050). `build/newest.cc` has the collector and the filter.
 //!
 //! Both are set on RocksDB's options, whose handle the bindings keep in a private field. Rust fixes no order of fields,
 //! so the field is found once: it is the only word in which two otherwise equal values differ.

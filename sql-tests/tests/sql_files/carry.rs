@@ -1,5 +1,5 @@
 //! Transactions at READ COMMITTED outlive drops and rewrites: they are carried (docs/decisions/0118), or the change
-//! waits for them (0173). Transparent retries are off, so any other transaction fails.
+//! waits for them. Transparent retries are off, so any other transaction fails.
 
 mod cursors;
 mod reliance;

@@ -26,7 +26,7 @@
 //! # Special cases
 //! - A transaction whose objects are unchanged can cross `T` ([`SchemaLease::advance`], [`SchemaLease::permit`]).
 //! - A change that cannot conflict with any plan, such as a new table, takes effect with its commit and needs no fence.
-//! - A near fence is not stored, but told to every node ([`SchemaLease::heed_fence`], docs/decisions/0081).
+//! - A near fence is not stored, but told to every node ([`SchemaLease::heed_fence`], docs/decisions/0014).
 //! - Between far regions any fence is told, and then its outcome ([`SchemaLease::adopt`], docs/decisions/0137).
 //! - A refresh reads the node's [`Licence`](super::Licence) in the same snapshot as the version. Once the licence is
 //!   withdrawn, the lease is no longer extended, but fences still apply.

@@ -1,4 +1,4 @@
-//! Where a counter lies (docs/decisions/0135).
+//! Where a counter lies (docs/decisions/0040).
 //!
 //! A counter's *root* is its record in the system shard. The root either counts itself, or names a site whose *parts*
 //! count in its place: one part in a bucket of the table's region, or one in each bucket.
@@ -73,7 +73,7 @@ pub struct StoredCounter {
     /// With [`CounterSite::Buckets`], the value that follows the root's. Its block belongs to bucket 0, so that the
     /// primary region goes on with the very value that START or `setval` has named.
     pub first: i64,
-    /// The only node that may give values before `counter.until` (docs/decisions/0186). Needs `Gate::Sql5`.
+    /// The only node that may give values before `counter.until` (docs/decisions/0040). Needs `Gate::Sql5`.
     pub holder: Option<NodeId>,
 }
 

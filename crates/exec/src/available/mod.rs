@@ -1,4 +1,4 @@
-//! The rows of available tables (docs/decisions/0089 and 0109).
+//! The rows of available tables (docs/decisions/0089).
 //!
 //! ```text
 //!   any writer ── stamping, intent ──> rows with stamps

@@ -1,4 +1,4 @@
-//! The store's steps of giving up the shards that have no replica left (docs/decisions/0176).
+//! The store's steps of giving up the shards that have no replica left (docs/decisions/0057).
 
 use async_trait::boxed;
 use meridian_kv_api::KvError;

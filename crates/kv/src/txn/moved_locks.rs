@@ -1,4 +1,4 @@
-//! Follows locks that a hand-over or a split has moved (docs/decisions/0187).
+//! Follows locks that a hand-over or a split has moved (docs/decisions/0004).
 //!
 //! Invariant: a gateway confirms the right half of a split only after it has made that shard a part of the open
 //! transaction. A commit that has begun earlier is refused by the left half.

@@ -1,4 +1,4 @@
-//! A conditional write of one key: a `Commit` that carries its own check (docs/decisions/0135).
+//! A conditional write of one key: a `Commit` that carries its own check (docs/decisions/0021).
 
 use meridian_kv_api::{KvError, KvTxn, Swap};
 use meridian_shard::{Expectation, ReadSet};

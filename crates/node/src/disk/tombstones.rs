@@ -1,4 +1,5 @@
-//! A sample of the tombstones whose runs the node has not [surveyed](crate::upkeep) yet (docs/decisions/0160).
+//! A sample of the tombstones whose runs the node has not [surveyed](crate::upkeep) yet
+//! (docs/decisions/0076).
 //!
 //! The sample is only a hint. A tombstone that is lost here costs the first scan its time, and changes no answer.
 

@@ -1,4 +1,4 @@
-//! Reads indexes that are probed often into the page cache (docs/decisions/0157).
+//! Reads indexes that are probed often into the page cache (docs/decisions/0062).
 //!
 //! A *probe* is a read of one key, or a scan of one page. In the engine it costs about as much as scanning 30 rows, and in
 //! a cached page a tenth of that. So a node samples the probes that find no page, and reads an index once they have paid

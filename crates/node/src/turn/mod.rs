@@ -1,4 +1,5 @@
-//! The turns of a node: who writes a group's log, applies its entries and ticks it (docs/decisions/0113 and 0114).
+//! The turns of a node: who writes a group's log, applies its entries and ticks it
+//! (docs/decisions/0093, 0113 and 0114).
 //!
 //! ```text
 //!   steps --events--> mailbox --> Turn::step --actions--> send, tick, sleep

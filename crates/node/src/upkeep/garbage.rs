@@ -75,8 +75,8 @@ impl Horizons {
         *self.pinned.write() = (keys, age);
     }
 
-    /// Keeps a moment readable in all shards, for backups (docs/decisions/0177). The retention of dropped tables and a
-    /// disk that fills up override it. A member sets it before each retention.
+    /// Keeps a moment readable in all shards, for backups (docs/decisions/0050). The retention of dropped
+    /// tables and a disk that fills up override it. A member sets it before each retention.
     pub fn pin_for_backups(&self, moment: Option<Timestamp>) {
         self.backup_pin_ns.store(moment.map_or(u64::MAX, Timestamp::as_nanos), Ordering::SeqCst);
     }

@@ -1,4 +1,4 @@
-//! Finds the runs of deleted rows before a query meets them (docs/decisions/0160).
+//! Finds the runs of deleted rows before a query meets them (docs/decisions/0076).
 //!
 //! ```text
 //!   rows     o o x x x x x x x x x x x x o o        x dead, o live

@@ -1,4 +1,4 @@
-//! Keeps the record of pins in step with the jobs (docs/decisions/0177).
+//! Keeps the record of pins in step with the jobs (docs/decisions/0050).
 //!
 //! A runner adds its pin before it reads. Every node then compares the pins with their jobs, so none outlives a crash.
 

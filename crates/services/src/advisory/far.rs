@@ -1,5 +1,5 @@
 //! Advisory locks in a cluster of several regions, where each message to the system shard is a trip
-//! (docs/decisions/0135).
+//! (docs/decisions/0021).
 //!
 //! - The node guesses a lock's row, and changes it by one conditional command. After a wrong guess it locks the row.
 //! - A session does not wait for its release. The node's next change of the row takes it along, or a task sends it.

@@ -1,4 +1,5 @@
-//! The notifier's side in a database with regions: which lane it writes, and how old entries go (docs/decisions/0135).
+//! The notifier's side in a database with regions: which lane it writes, and how old entries go
+//! (docs/decisions/0045).
 //!
 //! A notifier writes without reading or locking anything, whether or not a session listens. Listeners read the versions
 //! of the entries, which stay for `gc.ttl` after the entries are deleted.

@@ -1,4 +1,5 @@
-//! The listeners' side in a database with regions: a node merges the lanes by commit timestamp (docs/decisions/0135).
+//! The listeners' side in a database with regions: a node merges the lanes by commit timestamp
+//! (docs/decisions/0045).
 //!
 //! Invariant: a notification is handed out only when every lane that is not *silent* was read up to its timestamp. A
 //! lane is silent from the moment it has not answered for [`SILENCE`], until it answers again. Its notifications then

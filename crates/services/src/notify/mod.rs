@@ -7,7 +7,8 @@
 //! - `node`: what the sessions of a node share: its place in the queues, the latest notifications, hints;
 //! - `feed`: the notifications of one database as the node has read them;
 //! - `lanes`, `merge`: in a database with regions, notifications go into a lane for each region instead of the queue,
-//!   and each node that listens merges the lanes (docs/decisions/0135). The queue then only says which nodes listen;
+//!   and each node that listens merges the lanes (docs/decisions/0045). The queue then only says which nodes
+//!   listen;
 //! - `channels`: which sessions a notification wakes;
 //! - `session`: what a session does around its commits, and what it hands to its client.
 //!

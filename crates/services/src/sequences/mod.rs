@@ -1,4 +1,4 @@
-//! Sequences: values that all nodes draw together, and that no ROLLBACK gives back (docs/decisions/0186).
+//! Sequences: values that all nodes draw together, and that no ROLLBACK gives back (docs/decisions/0040).
 //!
 //! The counter is a record of the store (`store`). A rare call commits one value. Under steady use a node leases a range
 //! for a second (`lease`), renews it, and puts the rest back when the calls end (`grants`). The lease of an ordered

@@ -1,5 +1,5 @@
 //! The transactions on a counter's records. The first one that finds a counter at another site than its catalog wants
-//! moves it there, so no schema change needs to know of counters (docs/decisions/0135).
+//! moves it there, so no schema change needs to know of counters (docs/decisions/0040).
 
 use std::ops::Range;
 

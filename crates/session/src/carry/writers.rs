@@ -1,4 +1,4 @@
-//! Lists a transaction as a writer, so that schema changes and table locks wait for it (docs/decisions/0173).
+//! Lists a transaction as a writer, so that schema changes and table locks wait for it (docs/decisions/0118).
 //!
 //! ```text
 //!   before a statement   list its target; if that is closed, wait, and plan again

@@ -1,4 +1,4 @@
-//! The tables that a transaction writes, as schema changes see them (docs/decisions/0173).
+//! The tables that a transaction writes, as schema changes see them (docs/decisions/0118).
 
 use meridian_catalog::{CatalogSnapshot, ObjectId};
 use meridian_services::planted::{Bug, has};

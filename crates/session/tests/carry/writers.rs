@@ -1,4 +1,5 @@
-//! M-5: changes and table locks wait for open writers, and no answered write crosses them (docs/decisions/0173).
+//! M-5: changes and table locks wait for open writers, and no answered write crosses them
+//! (docs/decisions/0118).
 
 use meridian_services::planted::Bug;
 use meridian_session::Session;

@@ -11,7 +11,7 @@
 //! The beats of one node to another are a *stream*: numbered without gaps. A lost beat or answer, a restart of either
 //! side, or silence ends the stream, so neither side relies on a message that was not delivered. The stream's followers
 //! then wake, and their node is *away* until it grants a vote again. A leader rests on while its other members are a
-//! quorum, and invites the absent one back later (docs/decisions/0180).
+//! quorum, and invites the absent one back later (docs/decisions/0016).
 //!
 //! Why it is safe:
 //!

@@ -58,7 +58,8 @@ pub enum Fault {
     Levels,
     /// Neighbours with the same members merge.
     Merge,
-    /// Nodes and gateways save rounds and messages, and busy leaders have short leases (docs/decisions/0094 to 0097).
+    /// Nodes and gateways save rounds and messages, and busy leaders have short leases
+    /// (docs/decisions/0029, 0094, 0096 and 0097).
     /// Without it they behave as those of the release before.
     Thrift,
     /// Steps do not find all data in memory, and wait for fetches (docs/decisions/0116).

@@ -1,4 +1,4 @@
-//! The cost of a node's absence, on the server's own stores (docs/decisions/0180 to 0182).
+//! The cost of a node's absence, on the server's own stores (docs/decisions/0016, 0181 and 0182).
 //!
 //! The other simulations compute in no time, so no queue ever grows there. Here a step takes processor time, and
 //! messages wait for it. Each run calls `prepare` for a node that starts, which may plant a bug.

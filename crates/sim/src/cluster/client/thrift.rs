@@ -1,4 +1,5 @@
-//! How a gateway saves rounds: checks go with the commit, and all parts hear of it at once (docs/decisions/0095, 0096).
+//! How a gateway saves rounds: checks go with the commit, and all parts hear of it at once
+//! (docs/decisions/0029, 0096).
 
 use meridian_shard::Expectation;
 
