@@ -304,7 +304,7 @@ pub(crate) struct StartArgs {
     /// An OpenTelemetry collector, as in http://localhost:4318, for the spans of statements with a `traceparent` comment.
     #[arg(long, env = "MERIDIAN_OTLP")]
     otlp: Option<Collector>,
-    /// Begin each stop as `node drain --sessions TIME` does. With 0s, or without the flag, a stop takes at most 10 s.
+    /// Begin each stop as `node drain --sessions TIME` does. With 0s, or without the flag, a stop takes at most 15 s.
     #[arg(long, env = "MERIDIAN_DRAIN_ON_STOP", value_name = "TIME", value_parser = parse_span)]
     drain_on_stop: Option<Duration>,
     /// A TOML file with any of these flags as keys. Flags and variables win over it.
