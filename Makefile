@@ -1,7 +1,7 @@
 # The public commands. CARGO_TARGET_DIR is honoured everywhere.
 CARGO  ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
-PHASE  := ./deploy/phase
+PHASE  := ./tools/phase
 TESTS  := env CARGO=$(CARGO) ./sql-tests/test
 
 # Every build selects the same crates. Cargo unifies features over the selection, and another one would compile all of
@@ -15,12 +15,12 @@ DEMO   := --profile demo $(CRATES) --features planted-bugs
 
 # The balancers' packages bring daemons, so a mere build does not install them.
 setup:
-	@./deploy/setup $(if $(filter setup,$(MAKECMDGOALS)),balancer)
+	@./tools/setup $(if $(filter setup,$(MAKECMDGOALS)),balancer)
 
 # LAYOUT=off saves the minutes of the second step (docs/decisions/0103).
 release: setup
 	@$(PHASE) "release build" $(CARGO) build --release $(CRATES) --bin meridian
-	@test "$(LAYOUT)" = off || $(PHASE) "code layout" ./deploy/layout/run $(TARGET)/release/meridian || \
+	@test "$(LAYOUT)" = off || $(PHASE) "code layout" ./tools/layout/run $(TARGET)/release/meridian || \
 		echo 'The release is built without its code layout. It works, but short transactions take 1.5 times the processor time.' >&2
 
 # As root, after `make release`: the program with the user and the configuration of its systemd units.
@@ -29,14 +29,14 @@ install:
 
 # A Debian package, whose name is printed.
 deb: release
-	./deploy/setup deb
+	./tools/setup deb
 	./deploy/debian/build
 
 # The tarball, the Debian package and the wheel, with their checksums, in $(TARGET)/dist.
 dist: release
 	@test "$(LAYOUT)" = off || $(TARGET)/release/meridian version | grep -qF '(code laid out)' || \
 		{ echo 'The release has no code layout. `make dist LAYOUT=off` packs it all the same.' >&2; exit 1; }
-	@./deploy/setup dist
+	@./tools/setup dist
 	@$(PHASE) packages ./deploy/dist/build $(TARGET)/release/meridian $(TARGET)/dist
 
 demo: setup
@@ -113,7 +113,7 @@ failover: release
 # On demand, and before a release: the phases of sql-tests/phases/catalog.py for which CI has no time. They are the
 # upgrade, most drills, the comparisons with PostgreSQL, and the slow outside cases. A has words of their names.
 drills: $(if $(MERIDIAN_BIN),,release)
-	@./deploy/setup drills
+	@./tools/setup drills
 	$(if $(MERIDIAN_BIN),,$(CARGO) build --release $(CRATES) --bin bank --bin differential --bin slt --bin withdraw)
 	@$(PHASE) "make drills" $(TESTS) drills $(A)
 
@@ -134,13 +134,13 @@ differential: release
 # On demand: the tests in circumstances that must change no answer. A has variants, files and seeds. Only the demo
 # build can vary its thresholds.
 variants: setup
-	@./deploy/setup ci
+	@./tools/setup ci
 	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian --bin slt --bin differential
 	@MERIDIAN_BIN=$(TARGET)/demo/meridian ./sql-tests/variants/run $(A)
 
 # On demand: features, faults and small thresholds meet, beside PostgreSQL. A has seeds and options.
 hunt: setup
-	@./deploy/setup ci
+	@./tools/setup ci
 	@$(PHASE) "demo build" $(CARGO) build $(DEMO) --bin meridian
 	@MERIDIAN_BIN=$(TARGET)/demo/meridian ./sql-tests/drills/hunt $(A)
 
@@ -157,11 +157,11 @@ lint-rust: setup
 	$(CARGO) fmt --all --check
 
 lint-python:
-	@./deploy/setup check
-	./deploy/lint-python
+	@./tools/setup check
+	./tools/lint-python
 
 lint-workflows:
-	./deploy/lint-workflows
+	./tools/lint-workflows
 
 # The second run checks the code as a release has it, without the planted bugs. The bench keeps all other features.
 # It leaves out the crates whose tests would switch the bugs on; their libraries are still checked.
@@ -172,8 +172,8 @@ clippy: setup
 
 # The manual as a site in $(TARGET)/site, with its links checked. A=serve serves it.
 docs:
-	@./deploy/setup check
-	./deploy/site/build $(A)
+	@./tools/setup check
+	./tools/site/build $(A)
 
 fmt:
 	$(CARGO) fmt --all
@@ -183,5 +183,5 @@ bench: setup
 
 # On demand: measures docs/reference/performance.md, and writes its tables and the README's. A has sections and options.
 figures: $(if $(MERIDIAN_BIN),,release)
-	@./deploy/setup figures
+	@./tools/setup figures
 	./benches/figures.py $(A)

@@ -5,7 +5,7 @@
 Without names it runs all sections of that page, in about ten minutes on two cores. The other sections write to their
 feature's page, and `headlines` to the README. The pages are written after each section,
 and a section that fails keeps its earlier figures.
-Needs what `deploy/setup figures` installs. MERIDIAN_BIN chooses the binary.
+Needs what `tools/setup figures` installs. MERIDIAN_BIN chooses the binary.
 """
 
 import argparse

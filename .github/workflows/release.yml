@@ -14,7 +14,7 @@ jobs:
       matrix:
         include:
           - { runner: ubuntu-24.04, architecture: x86_64, layout: "on" }
-          # deploy/layout supports only x86-64.
+          # tools/layout supports only x86-64.
           - { runner: ubuntu-24.04-arm, architecture: aarch64, layout: "off" }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
@@ -30,7 +30,7 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make dist LAYOUT=${{ matrix.layout }}
       - name: Install and try the packages
-        run: deploy/setup ci && sql-tests/drills/dist target/dist
+        run: tools/setup ci && sql-tests/drills/dist target/dist
       - name: Build the image
         env:
           BUILDER: buildah

@@ -58,7 +58,7 @@ def build(title: str, profile: str, arguments: Sequence[str]) -> dict[Path, Path
     """Returns the test programs by their first source file. A failure ends the process."""
     options = ["--profile", profile, "--locked", "--message-format", "json-render-diagnostics"]
     wrapper = {"RUSTC_WRAPPER": str(ROOT / "sql-tests/rustc-for-tests")} if profile == "demo" else {}
-    command = ["deploy/phase", f"{profile} build of {title}", CARGO, *arguments, *options]
+    command = ["tools/phase", f"{profile} build of {title}", CARGO, *arguments, *options]
     built = subprocess.run(command, cwd=ROOT, env=os.environ | wrapper, stdout=subprocess.PIPE)
     if built.returncode:
         sys.exit(built.returncode)

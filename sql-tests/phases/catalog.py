@@ -11,7 +11,7 @@ from cargo import Target
 from phase import ALL_CORES, CI, DRILLS, FULL, QUICK, ROOT, SHARED, SPARE, Phase
 
 EVERYTHING = (".",)
-SCRIPTS = ("benches", "deploy", "sql-tests", ":!*.rs", ":!sql-tests/phases")
+SCRIPTS = ("benches", "deploy", "sql-tests", "tools", ":!*.rs", ":!sql-tests/phases")
 # The programs that drills expect beside the server. `make drills` names them too.
 CLIENTS = ("bank", "differential", "slt", "withdraw")
 
@@ -169,7 +169,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     # A new seed's finding is older than the change under test, and is for the next change to mend.
     yield replace(compare("random statements of new seeds", "60", 0.8), reads=None, is_advisory=True)
     # It draws its own ports, which may be another phase's.
-    yield check("the layout's training load", 'deploy/layout/train.py "$MERIDIAN_BIN" --seconds 2', ALL_CORES)
+    yield check("the layout's training load", 'tools/layout/train.py "$MERIDIAN_BIN" --seconds 2', ALL_CORES)
 
     # These have time limits, or need tools that CI does not install.
     yield drill("alerts", "alerts", ALL_CORES)

@@ -38,10 +38,10 @@ def cluster(binary: str) -> Iterator[list[str]]:
         variables = {"PATH": os.environ["PATH"], "MERIDIAN_BIN": binary, "DIR": folder,
                      "PG_PORT": str(base + SQL), "HTTP_PORT": str(base + HTTP), "RPC_PORT": str(base + RPC)}
         try:
-            subprocess.run([HERE / "../local-cluster", "start"], env=variables, check=True)
+            subprocess.run([HERE / "../../deploy/local-cluster", "start"], env=variables, check=True)
             yield [f"postgresql://root@127.0.0.1:{base + SQL + node}/defaultdb" for node in range(3)]
         finally:
-            subprocess.run([HERE / "../local-cluster", "stop"], env=variables, check=True)
+            subprocess.run([HERE / "../../deploy/local-cluster", "stop"], env=variables, check=True)
 
 
 def visit(seconds: int, urls: list[str]) -> None:
