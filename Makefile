@@ -10,7 +10,7 @@ CRATES := --locked --workspace --exclude meridian-benches
 # The build that `demo` and the tests share. It has the planted bugs, switched off (docs/decisions/0007).
 DEMO   := --profile demo $(CRATES) --features planted-bugs
 
-.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential variants hunt check clippy fmt bench figures docs
+.PHONY: setup release install deb dist demo t slt test test-all chaos failover drills migrations applications differential regression variants hunt check clippy fmt bench figures docs
 .PHONY: lint lint-rust lint-python lint-workflows
 
 # The balancers' packages bring daemons, so a mere build does not install them.
@@ -130,6 +130,16 @@ applications: $(if $(MERIDIAN_BIN),,release)
 differential: release
 	$(CARGO) build --release $(CRATES) --bin differential
 	./sql-tests/differential
+
+# On demand: the share of PostgreSQL's regression statements that get its answer. SOURCE is PostgreSQL's source tree, and
+# VERSION its major version, 18 or 15. A has scripts and options: see `sql-tests/differential regression --help`.
+VERSION := 18
+ifneq ($(filter regression,$(MAKECMDGOALS)),)
+$(if $(and $(SOURCE),$(wildcard $(SOURCE)/.)),,$(error SOURCE must name PostgreSQL's source tree: see https://www.postgresql.org/ftp/source/))
+$(if $(filter 15 18,$(VERSION)),,$(error VERSION must be 15 or 18))
+endif
+regression: $(if $(MERIDIAN_BIN),,release)
+	$(if $(POSTGRES_BIN)$(filter 15,$(VERSION)),,./sql-tests/beside-18) ./sql-tests/differential regression "$(SOURCE)" $(A)
 
 # On demand: the tests in circumstances that must change no answer. A has variants, files and seeds. Only the demo
 # build can vary its thresholds.

@@ -92,6 +92,8 @@ def scripts(server: Path) -> Iterator[Phase]:
 
     yield Phase("the runner of phases", QUICK, "python3 -B -m unittest", 0.2, folder=ROOT / "sql-tests/phases")
     yield Phase("the runner of variants", QUICK, "python3 -B -m unittest discover -s sql-tests/variants", 0.2)
+    own_tests = "PYTHONPATH=sql-tests/variants python3 -B -m unittest discover -s sql-tests/regression"
+    yield Phase("the scorer of regression scripts", QUICK, own_tests, 0.2)
     yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
@@ -166,6 +168,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("random dumps", "dumps 1 2", 0.8)
     yield compare("random imports", "imports 1 2", 0.6)
     yield compare("the catalogs' rows", "catalogs", 0.8)
+    sample = "regression sql-tests/regression/sample | diff sql-tests/regression/sample/expected -"
+    yield compare("a sample of regression scripts", sample, 0.4)
     # A new seed's finding is older than the change under test, and is for the next change to mend.
     yield replace(compare("random statements of new seeds", "60", 0.8), reads=None, is_advisory=True)
     # It draws its own ports, which may be another phase's.
