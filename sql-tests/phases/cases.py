@@ -12,6 +12,7 @@ RELEASES = (".", "open", "86d919e", "a067041", "c65fd6b")
 WRONG, WRONG_18, REPORTS, OPERATING = KINDS = ("wrong", "wrong18", "reports", "operating")
 # Each case is in one group. CI runs the first two, and `make drills` the others.
 MENDED, WAITING, SLOW, _ = GROUPS = ("mended", "waiting", "slow", OPERATING)
+ORIGIN = "the maintainers keep these files outside the repository (docs/internals/checking.md#outside-cases)"
 
 
 class Case(NamedTuple):

@@ -58,10 +58,18 @@ def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]
             )
 
 
+def needing(folder: str, phase: Phase) -> Phase:
+    """Without this folder of `SHARED`, the phase only says that it was skipped."""
+    if (SHARED / folder).is_dir():
+        return phase
+    note = f"skipped: {phase.name}, since ../shared/{folder} is absent; {cases.ORIGIN}"
+    return Phase(phase.name, phase.tier, shlex.join(["echo", note]), SPARE)
+
+
 def outside(name: str, tier: str, choice: str, cores: float, server: Path) -> Phase:
     command = f'PG_PORT=$port HTTP_PORT=$((port + 100)) .ci/outside "$MERIDIAN_BIN" ../shared {choice}'
     reads = [".ci", "sql-tests/phases/cases.py", "sql-tests/phases/outside.py", "deploy", "docs/operate/production.md"]
-    return Phase(name, tier, command, cores, programs=[server, SHARED / "faults"], reads=reads)
+    return needing("faults", Phase(name, tier, command, cores, programs=[server, SHARED / "faults"], reads=reads))
 
 
 def scripts(server: Path) -> Iterator[Phase]:
@@ -98,10 +106,10 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
     yield Phase("the manual's site and links", CI, "make docs", SPARE)
-    if SHARED.is_dir():
-        command = 'PG_PORT=$port HTTP_PORT=$((port + 100)) ../shared/compat/check "$MERIDIAN_BIN"'
-        yield Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
-        yield outside("outside cases that wait", CI, cases.WAITING, 0.8, server)
+    command = 'PG_PORT=$port HTTP_PORT=$((port + 100)) ../shared/compat/check "$MERIDIAN_BIN"'
+    earlier = Phase("earlier releases' data", CI, command, 0.8, programs=[server, SHARED / "compat"], reads=())
+    yield needing("compat", earlier)
+    yield outside("outside cases that wait", CI, cases.WAITING, 0.8, server)
     yield in_ci(vary("SQL files under their deals", '--turn "${MERIDIAN_DEAL:-0}"'))
     replay = "hunt --port $port --no-shrinking --replay sql-tests/hunt/plans/*"
     yield in_ci(drill("members of a family come and go", "families --port $port 1 7", 0.8))
@@ -203,13 +211,13 @@ def phases(server: Path, programs: Mapping[Target, Path]) -> Iterator[Phase]:
     # Clippy often has only one crate to check, so at the end of a run it would leave a core idle.
     yield Phase("clippy", CI, "make clippy", SPARE)
     # Some cases have time limits. Early in a run there is spare work for the cores that they leave idle.
-    if SHARED.is_dir():
-        yield outside("outside cases", CI, cases.MENDED, ALL_CORES, server)
+    yield outside("outside cases", CI, cases.MENDED, ALL_CORES, server)
     yield from rust_tests(programs, server)
     yield from scripts(server)
-    if SHARED.is_dir():
-        yield outside("slow outside cases", DRILLS, cases.SLOW, ALL_CORES, server)
-        # These draw their own ports, which may be another phase's.
-        for case in cases.find(SHARED / "faults", ROOT / ".ci"):
-            if case.group == cases.OPERATING:
-                yield outside(f"operating {case.name}", DRILLS, case.name, ALL_CORES, server)
+    yield outside("slow outside cases", DRILLS, cases.SLOW, ALL_CORES, server)
+    if not (SHARED / "faults").is_dir():
+        yield outside("operating cases", DRILLS, cases.OPERATING, ALL_CORES, server)
+    # These draw their own ports, which may be another phase's.
+    for case in cases.find(SHARED / "faults", ROOT / ".ci"):
+        if case.group == cases.OPERATING:
+            yield outside(f"operating {case.name}", DRILLS, case.name, ALL_CORES, server)

@@ -186,6 +186,8 @@ def main() -> int:
     parser.add_argument("--lists", type=Path, default=ROOT / ".ci", help="the folder of `waiting` and the other lists")
     options = parser.parse_args()
     folder = options.shared.resolve() / "faults"
+    if not folder.is_dir():
+        sys.exit(f"skipped: there is no folder {folder}; {cases.ORIGIN}")
     if missing := [release for release in RELEASES if not (folder / release).is_dir()]:
         sys.exit(f"there is no folder {folder / missing[0]}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)

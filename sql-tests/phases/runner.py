@@ -182,6 +182,8 @@ class Runner:
         for run in self.ended:
             for note in run.find(r"^note: .*") if run.has_passed else []:
                 print(f"== {run.phase.name}: {note}")
+        for skip in sorted({skip for run in self.ended for skip in run.skips}):
+            print(f"== {skip}")
         for run in sorted(self.ended, key=lambda run: not run.phase.is_advisory):
             if not run.has_passed:
                 print(f"== {run.phase.name} has failed{', which is only reported' if run.phase.is_advisory else ''}")

@@ -93,6 +93,14 @@ class Catalog(unittest.TestCase):
         for phase in listed:
             self.assertLessEqual({tiers[name] for name in phase.after}, {phase.tier}, phase.name)
 
+    def test_a_phase_without_its_outside_files_says_so(self):
+        with tempfile.TemporaryDirectory() as folder, mock.patch("catalog.SHARED", Path(folder)):
+            listed = [phase for phase in catalog.phases(Path("meridian"), {}) if "../shared" in phase.command]
+        self.assertEqual(len(listed), 5)
+        for phase in listed:
+            said = subprocess.check_output(["bash", "-ec", phase.command], text=True)
+            self.assertRegex(said, f"^skipped: {phase.name}, .*outside the repository")
+
     def test_no_test_lies_outside_the_programs(self):
         roots = {target.source.parent: target.source for target in cargo.targets()}
         for file in [*ROOT.glob("crates/**/*.rs"), *ROOT.glob("sql-tests/**/*.rs")]:
