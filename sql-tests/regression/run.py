@@ -58,8 +58,8 @@ def score(name: str, postgres: Server, meridian: Server, differences: TextIO) ->
     results = dict(verdicts(script, theirs, ours))
     for number in (number for number, is_same in results.items() if not is_same):
         line = text.count("\n", 0, script[number].tokens[0].start()) + 1
-        print(f"== {name}.sql:{line}", script[number].text, "-- PostgreSQL", *theirs[number], file=differences, sep="\n")
-        print("-- Meridian", *ours.get(number, ["(not reached)"]), "", file=differences, sep="\n", flush=True)
+        answers = ["-- PostgreSQL", *theirs[number], "-- Meridian", *ours.get(number, ["(not reached)"])]
+        print(f"== {name}.sql:{line}", script[number].text, *answers, "", file=differences, sep="\n", flush=True)
     return list(results.values())
 
 
@@ -69,7 +69,7 @@ def main() -> None:
     parser.add_argument("tree", type=Path, help="PostgreSQL's source tree, or any folder with scripts in sql/")
     parser.add_argument("scripts", nargs="*", help=f"only these, after {SETUP}; some need the tables of earlier ones")
     parser.add_argument("--published", action="store_true", help="only the scripts behind the manual's figure")
-    parser.add_argument("--differences", metavar="FILE", default=os.devnull, help="write both answers where they differ")
+    parser.add_argument("--differences", metavar="FILE", default=os.devnull, help="write the differing answers there")
     options = parser.parse_intermixed_args()
     folder = find_folder(options.tree.expanduser())
     names, results = choose(folder, options.scripts, options.published), []

@@ -79,7 +79,8 @@ class Choosing(unittest.TestCase):
             scripts.mkdir(parents=True)
             for name in "test_setup", "text", "boolean", "uuid":
                 (scripts / f"{name}.sql").touch()
-            scripts.with_name("parallel_schedule").write_text("test: test_setup\n# test: a\ntest: text uuid b boolean\n")
+            schedule = "test: test_setup\n# test: a\ntest: text uuid b boolean\n"
+            scripts.with_name("parallel_schedule").write_text(schedule)
             folder = run.find_folder(Path(tree))
             self.assertEqual(run.choose(folder, [], False), ["test_setup", "text", "uuid", "boolean"])
             self.assertEqual(run.choose(folder, [], True), ["test_setup", "text", "boolean"])
