@@ -1,4 +1,4 @@
-//! Keeps the relocations in a release, so that `deploy/layout` can move its functions (docs/decisions/0103).
+//! Keeps the relocations in a release, so that `tools/layout` can move its functions (docs/decisions/0103).
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

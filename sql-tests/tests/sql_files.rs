@@ -98,7 +98,9 @@ async fn sql_files_answer_as_postgresql() {
 #[tokio::test]
 async fn sqlite_select_files() {
     let Some(dir) = sqlite_corpus() else {
-        skip_outside_data("SQLite's corpus is not here (set SQLITE_CORPUS)");
+        skip_outside_data(
+            "SQLite's corpus is absent; set SQLITE_CORPUS to the folder `test` of https://sqlite.org/sqllogictest",
+        );
         return;
     };
     let cluster = Cluster::start(ClusterKind::Demo, "sqlite").await;
@@ -198,7 +200,10 @@ async fn isolation_anomalies_do_not_occur() {
     failures.extend(cluster.panics());
     let hermitage = corpus("isolation.tar.xz", "isolation/hermitage/postgres.md");
     let Some(document) = hermitage.map(|path| std::fs::read_to_string(path).unwrap()) else {
-        skip_outside_data("Hermitage's scripts are not here");
+        skip_outside_data(
+            "Hermitage's scripts are absent; pack postgres.md of https://github.com/ept/hermitage as \
+             isolation/hermitage/postgres.md in ../shared/corpora/isolation.tar.xz",
+        );
         return assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     };
     let scenarios = Spec::hermitage(&document);
@@ -234,7 +239,10 @@ async fn postgresql_specs(urls: &[String]) -> Vec<String> {
         "total-cash",
     ];
     let Some(folder) = corpus("postgres15.tar.xz", "postgres15/isolation/specs") else {
-        skip_outside_data("PostgreSQL's isolation specs are not here");
+        skip_outside_data(
+            "PostgreSQL's isolation specs are absent; pack src/test/isolation of PostgreSQL 15's source as \
+             postgres15/isolation in ../shared/corpora/postgres15.tar.xz",
+        );
         return Vec::new();
     };
     let mut failures = Vec::new();

@@ -117,7 +117,7 @@ impl Compiler {
     }
 }
 
-/// Cargo hides the output of build scripts, so `deploy/phase` names a pipe to the user in `MERIDIAN_BUILD_PROGRESS`.
+/// Cargo hides the output of build scripts, so `tools/phase` names a pipe to the user in `MERIDIAN_BUILD_PROGRESS`.
 fn show_progress(units: &[Unit], folder: &Path) {
     let Some(path) = env::var_os("MERIDIAN_BUILD_PROGRESS") else { return };
     let done = units.iter().filter(|unit| unit.object(folder).exists()).count();

@@ -47,7 +47,7 @@ pub enum Gate {
     Versions,
     /// Transactions on published tables write the change log, and streams read it.
     ChangeLog,
-    /// The additions of version 3 to locks and transactions. docs/upgrades.md lists them.
+    /// The additions of version 3 to locks and transactions. docs/internals/version-gates.md lists them.
     Transactions3,
     /// The additions of version 3 to the catalog: kinds of objects, types, and fields of descriptors.
     Catalog3,
