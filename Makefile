@@ -180,9 +180,10 @@ clippy: setup
 	$(CARGO) clippy --profile demo --locked --workspace --exclude meridian-sim-planted --exclude meridian-session \
 		--bin meridian --bench store -- -D warnings
 
-# The manual as a site in $(TARGET)/site, with its links checked. A=serve serves it.
+# The manual as a site in $(TARGET)/site, with its links checked, and the paths in docs and comments. A=serve serves it.
 docs:
 	@./tools/setup check
+	./tools/paths.py
 	./tools/site/build $(A)
 
 fmt:

@@ -102,6 +102,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield Phase("the runner of variants", QUICK, "python3 -B -m unittest discover -s sql-tests/variants", 0.2)
     own_tests = "PYTHONPATH=sql-tests/variants python3 -B -m unittest discover -s sql-tests/regression"
     yield Phase("the scorer of regression scripts", QUICK, own_tests, 0.2)
+    yield Phase("the checker of paths", QUICK, "python3 -B -m unittest discover -s tools", 0.2)
     yield simulate("a few seeds", QUICK, "--seed 1 --count 5 --quiet")
     yield simulate("fixed seeds", FULL, "--seed 6 --count 45 --quiet")
     yield replace(simulate("new seeds", FULL, "--for 10s"), reads=None, cores=1)
