@@ -79,7 +79,7 @@ spec:
         # Otherwise each start opens all data to the group, and the node closes it again with a warning.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # The drain gives pools 45 s and open transactions 45 s more. The stop itself takes at most 10 s.
+      # The drain gives pools 45 s and open transactions 45 s more. The stop itself takes at most 15 s.
       terminationGracePeriodSeconds: 120
       containers:
         - name: meridian
