@@ -81,13 +81,19 @@ def is_ordered(command: Command) -> bool:
     return " order by " in " ".join(sqltext.words(sqltext.outermost(command.tokens)))
 
 
+def has_open_limit(command: Command) -> bool:
+    """A subquery's LIMIT leaves the choice of rows open only if the statement sorts nowhere."""
+    tokens = sqltext.outermost(command.tokens) if " order by " in command.words else command.tokens
+    return bool(re.search(r" (limit|fetch first) ", " ".join(sqltext.words(tokens))))
+
+
 def is_same(command: Command, theirs: list[str], ours: list[str], cursors: Mapping[str, bool]) -> bool:
     """`cursors` tells for each cursor's name whether its query has an ORDER BY."""
     if is_ordered(command):
         return theirs == ours
     words = command.words.rstrip("; ").split()
     is_unordered_fetch = words[:1] == ["fetch"] and not cursors.get(words[-1], True)
-    if is_unordered_fetch or "limit" in words or " fetch first " in command.words:
+    if is_unordered_fetch or has_open_limit(command):
         # The server may choose the rows, so only their number and the messages are compared.
         return len(theirs) == len(ours) and [*filter(MESSAGE.match, theirs)] == [*filter(MESSAGE.match, ours)]
     return sorted(theirs) == sorted(ours)
