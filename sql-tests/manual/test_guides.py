@@ -45,6 +45,6 @@ class References(unittest.TestCase):
             self.assertEqual(psycopg.errors.lookup(name).sqlstate, sqlstate)
 
     def test_pages_that_alerts_and_code_name_exist(self):
-        search = ["git", "grep", "-ohIE", r"\bdocs/[a-z0-9/-]+\.md", "--", ":!*.md"]
+        search = ["git", "grep", "-ohIE", r"\bdocs/[a-z0-9/-]+\.md", "--", ":!*.md", ":!tools/test_paths.py"]
         named = set(subprocess.check_output(search, cwd=ROOT, text=True).split())
         self.assertEqual([page for page in named if not (ROOT / page).exists()], [])
