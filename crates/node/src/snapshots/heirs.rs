@@ -4,7 +4,8 @@
 //! for a quorum. That is not so in two cases:
 //!
 //! - The sender has no replica of it. A change of members has then come after the split, in which the receiver, still
-//!   behind the split, took no part.
+//!   behind the split, took no part. That proves nothing for an heir with a witness if only the left half has changed
+//!   (docs/internals/destruction.md).
 //! - It has applied an entry, and has no witness. A quorum of replicas with data has then stored that entry, and the
 //!   receiver was not among them.
 //!
