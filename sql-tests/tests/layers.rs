@@ -200,8 +200,8 @@ fn only_the_retry_loop_restarts_a_transaction() {
     for (name, allowed) in [
         ("retry_of", ""),
         ("run_again", "run/redo.rs"),
-        // The second only forwards the method.
-        ("begin_again", "run/redo.rs temporary/rows.rs"),
+        // The last two only implement the method, for transactions that they wrap.
+        ("begin_again", "run/redo.rs run/again/outdated.rs temporary/rows.rs"),
         ("redo_from", "run/mod.rs run/redo.rs run/statement.rs"),
         ("Execution", "run/running.rs"),
         // A rollback ends a transaction: at ROLLBACK, after an error, with the connection, or after a batch of a walk.
