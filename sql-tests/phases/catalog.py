@@ -1,6 +1,8 @@
 """The one list of phases, which start in this order. Each kind begins with its longest, so short ones fill the end."""
 
+import os
 import shlex
+import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -23,19 +25,32 @@ class Part(NamedTuple):
     tier: str
     cores: float
     threads: int = 2
+    # With more than one, each commit's CI runs only its share of the tests, so that a cold machine keeps the budget.
+    turns: int = 1
 
 
 # A program that is not listed runs whole in the quick tier, so no test can be left out.
 UNLISTED = [Part("", QUICK, 1)]
 PARTS = {
-    "sql-tests/tests": [Part("faults::", FULL, 1.2, threads=3), Part("", QUICK, 1, threads=3)],
+    "sql-tests/tests": [Part("faults::", FULL, 1.2, threads=3, turns=3), Part("", QUICK, 1, threads=3)],
     "session/tests": UNLISTED,
-    "sim-planted/tests": [Part("", FULL, SPARE)],
-    "sim-nodes/tests": [Part("", FULL, SPARE), Part("without_faults_everything_succeeds", QUICK, SPARE)],
-    "sim/tests": [Part("", FULL, SPARE)],
+    "sim-planted/tests": [Part("", FULL, SPARE, turns=8)],
+    "sim-nodes/tests": [Part("", FULL, SPARE, turns=3), Part("without_faults_everything_succeeds", QUICK, SPARE)],
+    "sim/tests": [Part("", FULL, SPARE, turns=3)],
 }
 # The other programs read only their own folder and `deploy`.
 READ_EVERYTHING = {"cli/src", "sql-tests/tests"}
+
+
+def dealt(program: Path, filters: list[str], turns: int) -> list[str]:
+    """Narrows the filters to the tests whose turn it is. Without MERIDIAN_DEAL, all tests run."""
+    deal = os.environ.get("MERIDIAN_DEAL")
+    if turns == 1 or deal is None:
+        return filters
+    lines = subprocess.check_output([program, "--list", "--format=terse", *filters], text=True).splitlines()
+    names = [line.removesuffix(": test") for line in lines]
+    assert len(names) >= turns, f"{program} has too few tests for {turns} turns"
+    return ["--exact", *names[int(deal) % turns :: turns]]
 
 
 def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]:
@@ -44,7 +59,7 @@ def rust_tests(programs: Mapping[Target, Path], server: Path) -> Iterator[Phase]
         parts = PARTS.get(target.label, UNLISTED)
         rest = [f"--skip={part.pattern}" for part in parts if part.pattern]
         for part in parts:
-            filters = [part.pattern] if part.pattern else rest
+            filters = dealt(programs[target], [part.pattern] if part.pattern else rest, part.turns)
             yield Phase(
                 f"{target.label} {part.pattern}".rstrip(" :"),
                 part.tier,

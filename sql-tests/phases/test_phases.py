@@ -86,6 +86,16 @@ class Catalog(unittest.TestCase):
         for parts in PARTS.values():
             self.assertEqual([part.pattern for part in parts].count(""), 1)
 
+    def test_each_dealt_test_has_one_turn(self):
+        def dealt(**variables):
+            listing = mock.patch("subprocess.check_output", return_value="".join(f"{name}: test\n" for name in "abcde"))
+            with listing, mock.patch.dict(os.environ, variables, clear=True):
+                return catalog.dealt(Path("program"), ["--skip=f"], 2)
+
+        self.assertEqual(dealt(), ["--skip=f"])
+        self.assertEqual(dealt(MERIDIAN_DEAL="40"), ["--exact", "a", "c", "e"])
+        self.assertEqual(dealt(MERIDIAN_DEAL="41"), ["--exact", "b", "d"])
+
     def test_each_phase_is_listed_once_and_in_the_tier_of_those_that_it_awaits(self):
         listed = list(catalog.phases(Path("meridian"), {}))
         tiers = {phase.name: phase.tier for phase in listed}
