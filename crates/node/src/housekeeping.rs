@@ -48,7 +48,7 @@ const COLLECT_EVERY: u64 = 20;
 const PARTNERS_EVERY: u64 = 100;
 
 tunable! {
-    /// What has to look at all replicas does so less often for each so many of them.
+    /// A task that visits all replicas runs less often for each multiple of this count.
     pub(crate) const REPLICAS_A_LOOK: usize = 1_000, small = 64;
 }
 

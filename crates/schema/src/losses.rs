@@ -1,4 +1,4 @@
-//! What the schema needs when the keys of lost shards are given up (docs/decisions/0057).
+//! The repairs of the schema after the keys of lost shards are given up (docs/decisions/0057).
 
 use std::sync::Arc;
 

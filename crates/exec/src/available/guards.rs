@@ -28,7 +28,7 @@ tunable! {
     const GUARDS_MAX: usize = 256, small = 1;
 }
 
-/// What an author does to a row at the write's turn.
+/// An author's action on a row at the write's turn.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Deed {
     /// It adds the row.

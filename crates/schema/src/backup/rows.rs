@@ -42,7 +42,7 @@ tunable! {
     /// Entries that are written together: files of one time do not overlap, those of different times do.
     const GATHERED_ENTRIES: usize = 1 << 18, small = 4;
     const GATHERED_BYTES: usize = 32 << 20, small = 256;
-    /// What was written is put in place whenever it is so much, since replicas keep it twice until then.
+    /// Written rows are put in place at this size, since replicas keep them twice until then.
     const SETTLED_BYTES: usize = 128 << 20, small = 512;
 }
 
