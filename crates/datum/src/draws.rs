@@ -33,7 +33,18 @@ impl Draws {
     /// Starts a statement again.
     pub fn repeat(&self, state: DrawState) {
         self.is_repeating.store(true, Ordering::Relaxed);
+        self.rewind(state);
+    }
+
+    /// The present state, for [`Draws::rewind`].
+    pub fn mark(&self) -> DrawState {
+        *self.state()
+    }
+
+    /// Takes back the draws and the `setseed` calls of work that runs again.
+    pub fn rewind(&self, state: DrawState) {
         *self.state() = state;
+        self.is_seeded.store(state.generator.is_some(), Ordering::Relaxed);
     }
 
     pub(crate) fn is_repeating(&self) -> bool {

@@ -274,8 +274,8 @@ impl Statement {
 
     /// Overrides the transaction's start time, which `now()` returns.
     #[must_use]
-    pub fn begun_at(mut self, time: i64) -> Self {
-        self.env.eval.transaction_timestamp = time;
+    pub fn begun_at(mut self, time: i64, salt: u64) -> Self {
+        (self.env.eval.transaction_timestamp, self.env.eval.session_salt) = (time, salt);
         self
     }
 

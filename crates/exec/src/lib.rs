@@ -111,7 +111,7 @@ pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};
 pub use notifications::{Notification, PendingNotifications, queue_is_full};
 pub use ops::Merged;
-pub use ops::sessions::{check_may_signal, sessions_behind};
+pub use ops::sessions::{check_may_signal, is_deadlocked, sessions_behind};
 pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use planted::Planted;

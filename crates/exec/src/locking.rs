@@ -1,7 +1,7 @@
-//! Locks of whole tables, for LOCK TABLE and for schema changes.
+//! Locks of whole tables: those of writers, and those of LOCK TABLE and schema changes.
 
 use async_trait::boxed;
-use meridian_catalog::TableDesc;
+use meridian_catalog::{ObjectId, TableDesc};
 use meridian_datum::Result;
 use meridian_kv_api::{KvError, KvTxn, Locking, ReadLock, ScanRequest};
 use meridian_types::Span;
@@ -9,6 +9,28 @@ use meridian_types::Span;
 use crate::context::Statement;
 use crate::ops::PAGE_ROWS;
 use crate::table::Prefix;
+
+impl Statement {
+    /// Locks the statement's targets for writing. It must precede the snapshot, the defaults and the triggers.
+    ///
+    /// # Errors
+    /// 55P03 after `lock_timeout`; a cancellation.
+    pub async fn lock_targets(&self) -> Result<()> {
+        for table in self.planned.targets() {
+            self.lock_for_writing(table.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits while another transaction has locked a table or a sequence, and makes later ones wait for this one.
+    pub(crate) async fn lock_for_writing(&self, object: ObjectId) -> Result<()> {
+        if object.is_temporary() || self.deferred.is_tentative() || self.session.try_lock_for_writing(object)
+        {
+            return Ok(());
+        }
+        self.session.lock_for_writing(object, self).await
+    }
+}
 
 /// Locks all rows of a table and every place between them: the store locks what a scan has passed over.
 #[boxed]

@@ -198,12 +198,22 @@ pub trait SessionView: SessionInfo + Send + Sync {
 
     /// Does something with an advisory lock, or with all of the session where none is named: whether it did. What it waits
     /// for ends with the statement.
-    async fn advisory(
-        &self,
-        call: AdvisoryCall,
-        key: Option<AdvisoryKey>,
-        cancel: &CancelHandle,
-    ) -> Result<bool>;
+    async fn advisory(&self, call: AdvisoryCall, key: Option<AdvisoryKey>, stmt: &Statement) -> Result<bool>;
+
+    /// Takes the lock that a transaction needs to write a table or a sequence. `false` if it would have to wait.
+    fn try_lock_for_writing(&self, _: ObjectId) -> bool {
+        true
+    }
+
+    /// Waits for that lock.
+    async fn lock_for_writing(&self, _: ObjectId, _: &Statement) -> Result<()> {
+        Ok(())
+    }
+
+    /// Notes that the transaction has given a sequence a new counter, and sets that to `position` if there is one.
+    async fn begin_counter(&self, _: &SequenceDesc, _position: Option<Counter>) -> Result<()> {
+        Ok(())
+    }
 
     /// Calls a function on sequences. What it draws is drawn whatever becomes of the transaction.
     async fn sequence(

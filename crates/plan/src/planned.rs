@@ -48,8 +48,6 @@ pub struct PlannedStatement {
     pub single_operation: bool,
     /// Something is read beside the statement's own writes, which it must not see: they wait until all is read.
     pub writes_apart: bool,
-    /// Running it takes or gives up advisory locks that belong to the session, whatever becomes of the transaction.
-    pub locks_for_session: bool,
     /// The tables whose commit timestamp columns it reads. They must have no pending values.
     pub commit_timestamps_read: Vec<meridian_catalog::TableId>,
     /// It has a clause such as FOR UPDATE.
@@ -191,7 +189,6 @@ impl PlannedStatement {
             is_costly: false,
             single_operation: false,
             writes_apart: false,
-            locks_for_session: false,
             commit_timestamps_read: Vec::new(),
             locks_rows: false,
             guarded: Vec::new(),
@@ -204,8 +201,17 @@ impl PlannedStatement {
         }
     }
 
-    /// The table that an INSERT, UPDATE, DELETE, MERGE or COPY names as its target.
-    pub fn target(&self) -> Option<meridian_catalog::TableId> {
+    /// The tables that an INSERT, UPDATE, DELETE, MERGE or COPY names as its target, also in WITH.
+    pub fn targets(&self) -> impl Iterator<Item = meridian_catalog::TableId> + Send {
+        let run = match &self.plan {
+            StatementPlan::Explain(explain) if explain.analyze => &explain.statement,
+            _ => self,
+        };
+        let ctes = if run.is_read_only { &[][..] } else { &run.ctes };
+        run.target().into_iter().chain((0..ctes.len()).filter_map(move |at| crate::writes::target(&ctes[at])))
+    }
+
+    fn target(&self) -> Option<meridian_catalog::TableId> {
         match &self.plan {
             _ if self.is_read_only => None,
             StatementPlan::Query(plan) => crate::writes::target(plan),

@@ -402,7 +402,6 @@ fn query_statement(
         is_read_only,
         single_operation,
         writes_apart,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -458,7 +457,6 @@ fn finish(
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
-    planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
     planned.cursors = effects.cursors;
@@ -487,7 +485,6 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         is_read_only: false,
         single_operation: false,
         writes_apart: false,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

@@ -70,6 +70,6 @@ impl PlannedStatement {
             },
             _ => false,
         };
-        takes && !self.writes_by_calls && !self.writes_apart && !self.locks_for_session
+        takes && !self.writes_by_calls && !self.writes_apart
     }
 }

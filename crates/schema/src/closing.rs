@@ -130,6 +130,11 @@ impl DdlServices {
     /// Waits until no transaction relies on the tables, and closes them. `txn` has the change's claims, and not yet the
     /// lock of the version.
     pub(crate) async fn close(&self, closing: &Closing, txn: &dyn KvTxn) -> Result<()> {
+        self.close_for(closing, txn.id()).await
+    }
+
+    /// Like [`Self::close`]. Without `txn`, only waits for the session itself count in a deadlock.
+    pub(crate) async fn close_for(&self, closing: &Closing, txn: Option<TxnId>) -> Result<()> {
         let Some(closure) = closing.open_closure() else { return Ok(()) };
         if closing.manner == Manner::GivesUp {
             return self.cancel.guard(closing.close_at_once()).await?;
@@ -148,7 +153,7 @@ impl DdlServices {
         Ok(())
     }
 
-    async fn await_gap(&self, closing: &Closing, closure: &dyn Closure, txn: &dyn KvTxn) -> Result<()> {
+    async fn await_gap(&self, closing: &Closing, closure: &dyn Closure, txn: Option<TxnId>) -> Result<()> {
         let (begun, mut heeded) = (Instant::now(), Heeded { fears_dynamic_sql: true, ..Heeded::default() });
         let (mut next_search, mut has_told, mut pause) = (Duration::ZERO, false, PAUSE_MIN);
         let mut suspects: Vec<i32> = Vec::new();
@@ -187,7 +192,7 @@ impl DdlServices {
             }
             if waited >= next_search {
                 next_search = waited + waited.min(SEARCH_EVERY);
-                let behind = self.sessions_behind(txn.id()).await?;
+                let behind = self.sessions_behind(txn).await?;
                 let deadlocked: Vec<i32> = pids.into_iter().filter(|pid| behind.contains(pid)).collect();
                 if closed_until.is_some() {
                     // The closure itself may be a part of the cycle.

@@ -514,7 +514,6 @@ fn placeholder() -> PlannedStatement {
         is_read_only: true,
         single_operation: false,
         writes_apart: false,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

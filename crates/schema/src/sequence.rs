@@ -1,7 +1,7 @@
 //! Sequences that come with columns, and ALTER SEQUENCE.
 //!
 //! A sequence that begins anew gets a new counter, which is in force together with its descriptor: at one timestamp, on all
-//! nodes, or never. Nobody has to wait for values that were taken before.
+//! nodes, or never. So does one that a block numbers differently. A block also locks the sequence until it ends.
 
 use std::sync::Arc;
 
@@ -74,35 +74,56 @@ impl DdlServices {
         sequence: &SequenceDesc,
         restart: Option<i64>,
     ) -> Result<CatalogChange> {
-        let mut next = sequence.clone();
-        match restart {
-            Some(first) => {
-                let counter = self.allocate_table(sequence.head.schema).await?;
-                (next.counter, next.first) = (Some(counter.into()), first);
-            }
-            None => {
-                let last = self.session.counter(sequence, &self.cancel).await?.last;
-                let refused = if last < next.min {
-                    format!("RESTART value ({last}) cannot be less than MINVALUE ({})", next.min)
-                } else if last > next.max {
-                    format!("RESTART value ({last}) cannot be greater than MAXVALUE ({})", next.max)
-                } else {
-                    return Ok(CatalogChange::ReplaceObject(Object::Sequence(Arc::new(next))));
-                };
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, refused));
-            }
+        let (mut next, id) = (sequence.clone(), sequence.head.id);
+        // A new type comes with a conversion of its column, which is to stop no writer.
+        let is_renumbered = self.may_lock_sequences()
+            && self
+                .catalog
+                .latest()
+                .sequence(id)
+                .is_some_and(|old| old.ty == next.ty && !counts_alike(old, &next));
+        let has_new_counter = restart.is_some() || is_renumbered;
+        if has_new_counter {
+            self.lock_sequences(vec![id]).await?;
+        }
+        let position = match restart {
+            Some(_) => None,
+            None => Some(self.session.counter(sequence, &self.cancel).await?),
+        };
+        position.as_ref().map_or(Ok(()), |position| check_bounds(&next, position.last))?;
+        if has_new_counter {
+            next.counter = Some(self.allocate_table(sequence.head.schema).await?.into());
+            next.first = restart.or(position.map(|position| position.last)).unwrap_or(next.first);
+            self.cancel.guard(self.session.begin_counter(&next, position)).await??;
         }
         Ok(CatalogChange::ReplaceObject(Object::Sequence(Arc::new(next))))
     }
 
     /// Sequences that begin with their first values again.
     pub(crate) async fn restart(&self, sequences: &[Arc<SequenceDesc>]) -> Result<Vec<CatalogChange>> {
+        self.lock_sequences(sequences.iter().map(|sequence| sequence.head.id).collect()).await?;
         let mut changes = Vec::with_capacity(sequences.len());
         for sequence in sequences {
             changes.push(self.alter_sequence(sequence, Some(sequence.start)).await?);
         }
         Ok(changes)
     }
+}
+
+fn counts_alike(old: &SequenceDesc, new: &SequenceDesc) -> bool {
+    let options = |of: &SequenceDesc| (of.start, of.increment, of.min, of.max, of.cache, of.cycle);
+    options(old) == options(new)
+}
+
+fn check_bounds(sequence: &SequenceDesc, last: i64) -> Result<()> {
+    let refused = if last < sequence.min {
+        format!("RESTART value ({last}) cannot be less than MINVALUE ({})", sequence.min)
+    } else if last > sequence.max {
+        format!("RESTART value ({last}) cannot be greater than MAXVALUE ({})", sequence.max)
+    } else {
+        return Ok(());
+    };
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, refused))
 }
 
 /// Makes a sequence.

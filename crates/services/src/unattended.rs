@@ -115,7 +115,6 @@ pub fn write_placeholder() -> PlannedStatement {
         is_read_only: false,
         single_operation: false,
         writes_apart: false,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

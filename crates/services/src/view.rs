@@ -1,9 +1,11 @@
 //! The session as its statements see it.
 
+mod waits;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -30,6 +32,8 @@ use crate::audit::AuditTrail;
 use crate::modes::read_only_violation;
 use crate::node::Services;
 use crate::notices::{Notices, severity};
+use crate::reliances::registry::Courtesy;
+use crate::reliances::write_locks::WriteLocks;
 use crate::sequences::SessionSequences;
 use crate::settings::{Setter, Settings};
 
@@ -44,6 +48,7 @@ pub struct View {
     pub settings: Arc<Mutex<Settings>>,
     pub info: Arc<Mutex<SessionInfo>>,
     pub locks: Arc<SessionLocks>,
+    pub write_locks: WriteLocks,
     pub notices: Arc<Notices>,
     pub sequences: Arc<SessionSequences>,
     /// How many row ids the session's temporary tables have taken.
@@ -52,17 +57,37 @@ pub struct View {
     pub send_home: OnceLock<Box<dyn Fn() -> SqlError + Send + Sync>>,
     pub trail: Arc<AuditTrail>,
     links: crate::links::Links,
-    /// The open transaction has consumed changes of a slot, or has used another server. A retry can't undo that.
-    has_outside_effects: AtomicBool,
+    /// How often the open transaction has consumed changes of a slot, or used another server.
+    outside_calls: AtomicU32,
     /// The session waits for another server.
     pub is_in_link: Arc<AtomicBool>,
 }
+
+crate::declare_parts!(View {
+    shared: (Unobservable, EndsVisit),
+    user: (Unchanged, Carried),
+    is_unlisted: (Unchanged, Carried),
+    database: (Unchanged, Carried),
+    settings: (Restored, Carried),
+    info: (Unobservable, Carried),
+    locks: (Repeated, EndsVisit),
+    write_locks: (Repeated, Unobservable),
+    notices: (Restored, Carried),
+    sequences: (Repeated, Carried),
+    temporary_rows: (Unobservable, EndsVisit),
+    send_home: (Unchanged, Unobservable),
+    trail: (Unobservable, EndsVisit),
+    links: (Forbids, EndsVisit),
+    outside_calls: (Forbids, EndsVisit),
+    is_in_link: (Forbids, EndsVisit),
+});
 
 impl View {
     pub fn new(shared: Arc<Services>, info: SessionInfo, is_unlisted: bool, settings: Settings) -> Self {
         let (user, database): (Arc<str>, Arc<str>) =
             (info.user.as_str().into(), info.database.as_str().into());
         let locks = SessionLocks::new(shared.locks.clone(), info.id, info.pid);
+        let write_locks = WriteLocks::new(shared.reliances.clone(), info.pid);
         let (sequences, notices) =
             (SessionSequences::new(shared.sequences.clone()), Notices::new(shared.server.memory.holding()));
         let (settings, info) = (Arc::new(Mutex::new(settings)), Arc::new(Mutex::new(info)));
@@ -80,12 +105,13 @@ impl View {
             settings,
             info,
             locks,
+            write_locks,
             sequences,
             notices,
             temporary_rows: AtomicU64::new(0),
             send_home: OnceLock::new(),
             links: Default::default(),
-            has_outside_effects: AtomicBool::new(false),
+            outside_calls: AtomicU32::new(0),
             is_in_link: Arc::default(),
         }
     }
@@ -95,18 +121,38 @@ impl View {
         self.send_home.get().map_or(Ok(()), |send_home| Err(send_home()))
     }
 
-    /// `true` if no part of the open transaction may run again.
+    /// Counts the open transaction's calls that have acted outside of it. Work that has made one does not run again.
     #[inline]
-    pub fn has_outside_effects(&self) -> bool {
-        self.has_outside_effects.load(Ordering::Relaxed)
+    pub fn outside_calls(&self) -> u32 {
+        self.outside_calls.load(Ordering::Relaxed)
     }
 
-    /// A transaction begins.
+    /// Forgets the state of the last transaction.
     #[inline]
-    pub fn forget_outside_effects(&self) {
-        self.has_outside_effects.store(false, Ordering::Relaxed);
+    pub fn begin_transaction(&self) {
+        self.outside_calls.store(0, Ordering::Relaxed);
         // A cancelled call has left it set.
         self.is_in_link.store(false, Ordering::Relaxed);
+        self.write_locks.begin();
+        self.sequences.begin_transaction();
+        self.trail.begin_transaction();
+    }
+
+    /// Replaces a sequence by its latest version if another transaction has given it a new counter, since the values of
+    /// the old one would come twice. Returns the catalog of that version.
+    fn follow_restart(
+        &self,
+        of: &mut Arc<SequenceDesc>,
+        catalog: &CatalogSnapshot,
+    ) -> Option<Arc<CatalogSnapshot>> {
+        let latest =
+            (self.shared.catalog.version() != catalog.version()).then(|| self.shared.catalog.latest())?;
+        let newest = latest.sequence(of.head.id)?.clone();
+        if newest.counter_id() == of.counter_id() || self.sequences.is_own_counter(of.counter_id()) {
+            return None;
+        }
+        *of = newest;
+        Some(latest)
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
@@ -348,7 +394,7 @@ impl SessionView for View {
         &self,
         call: AdvisoryCall,
         key: Option<AdvisoryKey>,
-        cancel: &CancelHandle,
+        stmt: &Statement,
     ) -> Result<bool, SqlError> {
         self.stay()?;
         let is_exclusive = !call.is_shared;
@@ -366,7 +412,23 @@ impl SessionView for View {
         meridian_exec::refuse_on_standby(&*self.shared.kv, "advisory locks")?;
         let patience = self.settings.lock().effective().lock_timeout;
         let wanted = Wanted { key, is_exclusive, is_of_transaction: call.is_of_transaction };
-        self.locks.lock(wanted, waits, patience, cancel).await
+        self.locks.lock(wanted, waits, patience, stmt).await
+    }
+
+    fn try_lock_for_writing(&self, object: ObjectId) -> bool {
+        self.write_locks.try_lock(object, Courtesy::Closures).is_ok()
+    }
+
+    async fn lock_for_writing(&self, object: ObjectId, stmt: &Statement) -> Result<(), SqlError> {
+        let try_lock = |courtesy| self.write_locks.try_lock(object, courtesy).err();
+        let behind = || meridian_exec::sessions_behind(stmt, stmt.txn.id());
+        self.await_opening(&stmt.cancel, true, try_lock, behind).await?;
+        // The lock's holder may have given a sequence a new counter.
+        stmt.cancel.guard(self.shared.catalog.settle()).await
+    }
+
+    async fn begin_counter(&self, of: &SequenceDesc, position: Option<Counter>) -> Result<(), SqlError> {
+        self.sequences.begin_counter(&self.shared.catalog.latest(), of, position).await
     }
 
     async fn await_releases(&self) {
@@ -375,7 +437,7 @@ impl SessionView for View {
 
     async fn sequence(
         &self,
-        call: SequenceCall,
+        mut call: SequenceCall,
         catalog: &CatalogSnapshot,
         cancel: &CancelHandle,
     ) -> Result<i64, SqlError> {
@@ -395,7 +457,14 @@ impl SessionView for View {
             // No transaction covers it, so a second run could set the sequence back.
             self.stay()?;
         }
-        cancel.guard(self.sequences.call(call, catalog)).await?
+        let latest = match &mut call {
+            SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } => self.follow_restart(of, catalog),
+            SequenceCall::Hidden { .. } | SequenceCall::Current(_) | SequenceCall::Last => None,
+        };
+        if matches!(&call, SequenceCall::Next { of, .. } if self.sequences.lacks_value(of)) {
+            self.stay()?;
+        }
+        cancel.guard(self.sequences.call(call, latest.as_deref().unwrap_or(catalog))).await?
     }
 
     fn has_planted(&self, bug: meridian_exec::Planted) -> bool {
@@ -525,13 +594,13 @@ impl SessionView for View {
     ) -> Result<Vec<meridian_stream::StreamMessage>, SqlError> {
         self.stay()?;
         let reader = crate::replication::plugin::slot_reader(&self.shared, &self.info.lock());
-        self.has_outside_effects.fetch_or(read.consumes, Ordering::Relaxed);
+        self.outside_calls.fetch_add(read.consumes.into(), Ordering::Relaxed);
         crate::replication::functions::read_slot(&self.shared, stmt, reader, read).await
     }
 
     async fn link(&self, request: LinkRequest, memory: &MemoryAccount) -> Result<LinkAnswer, SqlError> {
         self.stay()?;
-        self.has_outside_effects.store(true, Ordering::Relaxed);
+        self.outside_calls.fetch_add(1, Ordering::Relaxed);
         self.is_in_link.store(true, Ordering::Relaxed);
         let answer = self.links.serve(request, memory).await;
         self.is_in_link.store(false, Ordering::Relaxed);

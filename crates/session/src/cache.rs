@@ -232,7 +232,6 @@ impl CachedPlan {
             is_read_only: true,
             single_operation: false,
             writes_apart: false,
-            locks_for_session: false,
             commit_timestamps_read: Vec::new(),
             locks_rows: false,
             guarded: Vec::new(),

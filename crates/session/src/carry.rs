@@ -72,7 +72,7 @@ pub(crate) fn end_statement(client: &mut Client, txn: &mut Txn) -> bool {
         return true;
     }
     // The tables are listed before the clock is read. A change that takes effect later therefore finds them.
-    writers::try_list(client, t, None, Courtesy::None);
+    writers::try_list(client, t, &[], Courtesy::None);
     let Some(lease) = &t.attempt.lease else { return true };
     let (catalog, carry) = (lease.committed(), &mut t.attempt.carry);
     let count = t.attempt.deferred.footprint(|footprint| footprint.written().len());

@@ -58,6 +58,28 @@ pub(crate) struct Client {
     pub(crate) again: Option<Arc<Again>>,
 }
 
+meridian_services::declare_parts!(Client {
+    shared: (Unobservable, EndsVisit),
+    factory: (Unchanged, Unobservable),
+    origin: (Unchanged, EndsVisit),
+    visit: (Unchanged, Unobservable),
+    identity: (Unchanged, Carried),
+    database: (Unchanged, Carried),
+    settings: (Restored, Carried),
+    view: (ByParts, ByParts),
+    info: (Unobservable, Carried),
+    locks: (Repeated, EndsVisit),
+    sequences: (Repeated, Carried),
+    cancel: (Unchanged, Carried),
+    memory: (Unobservable, Unobservable),
+    clock: (Repeated, Unobservable),
+    volatile: (Repeated, EndsVisit),
+    last_timestamps: (Unchanged, Carried),
+    last_tag: (Restored, Unobservable),
+    is_replication: (Unchanged, EndsVisit),
+    again: (Unobservable, Unobservable),
+});
+
 /// The source of a session's statements.
 pub enum Origin {
     Client,
@@ -139,7 +161,6 @@ impl Client {
         self.clock.watched_run = None;
         self.last_tag = None;
         crate::trips::begin_request(self);
-        self.locks.begin_statement();
         self.view.notices.clear();
         self.view.notices.alarm.clear();
         self.sequences.begin(Vec::new());

@@ -59,6 +59,21 @@ pub struct Session {
     pub(crate) replication: Replication,
 }
 
+meridian_services::declare_parts!(Session {
+    client: (ByParts, ByParts),
+    txn: (ByParts, ByParts),
+    temporary: (Restored, EndsVisit),
+    statements: (Forbids, EndsVisit),
+    portals: (Restored, EndsVisit),
+    plans: (Unobservable, Unobservable),
+    copy: (Repeated, EndsVisit),
+    script: (Restored, Unobservable),
+    sync_follows: (Unchanged, Unobservable),
+    past: (Restored, EndsVisit),
+    listening: (Restored, EndsVisit),
+    replication: (Unchanged, EndsVisit),
+});
+
 impl Session {
     pub(crate) fn new(
         factory: SessionFactory,

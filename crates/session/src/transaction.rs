@@ -129,6 +129,7 @@ impl Session {
         let gid = self.txn.prepares_as.as_deref();
         self.client.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
         self.txn.end();
+        self.client.view.write_locks.release();
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
         }
@@ -168,6 +169,7 @@ impl Session {
         if let Some(kv) = self.txn.attempt.kv.take() {
             kv.rollback().await;
         }
+        self.client.view.write_locks.release();
         // A commit that has failed holds the catalog's version until the store's rollback.
         self.txn.undo_scaffolds().await;
         if let Some(start) = self.txn.start.take() {
@@ -215,6 +217,7 @@ impl Session {
                 }
                 if is_over {
                     (t.attempt.carry, t.writes, t.guards) = Default::default();
+                    self.client.view.write_locks.release();
                     t.undo_scaffolds().await;
                     self.client.close_portals(&self.txn, &mut self.portals, false);
                     self.client.end_id().await;
@@ -239,19 +242,27 @@ impl Client {
         let started = self.clock.told.take().unwrap_or(self.clock.started);
         (txn.modes, txn.started) = (Modes::new(&self.settings.effective()), started);
         txn.start = Some(self.checkpoint(txn, temporary, portals));
+        txn.lasting = Some(self.mark_lasting());
         txn.pass(Transition::Open);
         let mut info = self.info.lock();
         (info.transaction_id, info.has_id, info.snapshot) = (None, false, None);
         (info.modes, info.transaction_started) = (Some(txn.modes.clone()), Some(started));
-        self.view.forget_outside_effects();
-        self.view.trail.begin_transaction();
+        drop(info);
+        self.view.begin_transaction();
+        self.volatile.begin_transaction();
     }
 
     /// Makes the open transaction a block, from whose present state a retry starts.
     pub(crate) fn open_block(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals) {
         txn.begin_block();
-        txn.first_step = Some(Box::new(self.checkpoint(txn, temporary, portals)));
+        self.mark_first_step(txn, temporary, portals);
         self.note_modes(txn);
+    }
+
+    /// Makes a retry start from the present state.
+    pub(crate) fn mark_first_step(&self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals) {
+        txn.first_step = Some(Box::new(self.checkpoint(txn, temporary, portals)));
+        txn.lasting = Some(self.mark_lasting());
     }
 
     /// Publishes the transaction's modes, for `current_setting` and its like.

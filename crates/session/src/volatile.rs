@@ -9,6 +9,9 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+/// The salt is added to a time, so no small multiple of its step may be near a difference of two times.
+const SALT_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
+
 /// The inputs of one statement's volatile functions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Seed {
@@ -45,6 +48,11 @@ impl VolatileSources {
         let salt: u64 = rng.random();
         let row_ids = Arc::new(salt.into());
         VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, salt, draws: Arc::default(), clock }
+    }
+
+    /// Tells the next transaction from the last one. All transactions of a query string have the same `now()`.
+    pub(crate) fn begin_transaction(&mut self) {
+        self.salt = self.salt.wrapping_add(SALT_STEP);
     }
 
     pub(crate) fn new_seed(&self, now: i64) -> Seed {

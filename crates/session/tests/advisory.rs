@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{AdvisoryLock, Holder, LockOwner, LockRequest, encode_lease};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, KvWrite, ReadWriteOptions};
-use meridian_services::advisory::Wanted;
+use meridian_kv_api::{Kv, KvError, KvWrite, ReadWriteOptions, RetryReason};
 use meridian_types::{Key, NodeId, Timestamp};
 
-use super::{World, run_block};
+use super::{TextSink, World, run_block};
 use meridian_session::Session;
 
 async fn run(session: &mut Session, sql: &str) -> String {
@@ -116,44 +115,90 @@ async fn a_lock_of_a_transaction_ends_with_it() {
 async fn a_statement_that_is_run_again_has_its_locks_once() {
     let world = World::new().await;
     let (mut a, mut b) = (world.session().await, world.session().await);
-    // The same is asked for again, and found to be done.
-    run(&mut a, "select pg_advisory_lock(6)").await;
-    let key = lock_named(&world, 6).await;
-    a.view().locks.run_again();
-    let wanted = Wanted { key, is_exclusive: true, is_of_transaction: false };
-    let cancel = a.cancel_handle();
-    assert!(a.view().locks.lock(wanted, false, None, &cancel).await.unwrap());
-    a.view().locks.end_transaction().await;
-    assert!(!does(&mut b, "pg_try_advisory_lock(6)").await);
-    assert!(does(&mut a, "pg_advisory_unlock(6)").await);
-    // Given up is given up, also for the attempt that comes after it.
-    a.view().locks.run_again();
-    assert!(a.view().locks.unlock(key, true, &a.view().notices).await.unwrap());
-    a.view().locks.end_transaction().await;
-    assert!(does(&mut b, "pg_try_advisory_lock(6)").await, "it was locked once");
-    // What the last attempt did not ask for any more is given up.
-    run(&mut a, "select pg_advisory_lock(8)").await;
-    a.view().locks.run_again();
-    a.view().locks.end_transaction().await;
-    assert!(does(&mut b, "pg_try_advisory_lock(8)").await);
+    run(&mut a, "create table t (a int primary key, b int); insert into t values (1, 6), (2, 0)").await;
+    // An older transaction takes the row away while the statement waits for another lock.
+    let waits = "select pg_advisory_lock(9), pg_advisory_unlock(9)";
+    for (held, free) in [(6, 7), (7, 6)] {
+        let change = &format!("update t set b = {held} where a = 1; commit");
+        run(&mut b, "select pg_advisory_lock(9)").await;
+        run(&mut b, "begin; update t set b = 0 where a = 2").await;
+        let sql = format!(
+            "do $$ declare n int; begin update t set b = b where a = 1 returning b into n;
+            perform pg_advisory_lock(n); execute '{waits}'; end $$"
+        );
+        let rival = async {
+            while !shown(&mut b).await.contains("ExclusiveLock | f") {
+                tokio::task::yield_now().await;
+            }
+            run(&mut b, change).await;
+            run(&mut b, "select pg_advisory_unlock(9)").await;
+        };
+        tokio::join!(run(&mut a, &sql), rival);
+        assert!(does(&mut b, &format!("pg_try_advisory_xact_lock({free})")).await, "{change}");
+        assert!(does(&mut a, &format!("pg_advisory_unlock({held})")).await, "{change}");
+        assert!(does(&mut b, &format!("pg_try_advisory_xact_lock({held})")).await, "it was locked once");
+    }
 }
 
 #[tokio::test]
-async fn blocks_that_are_run_again_keep_the_locks_of_their_transaction() {
+async fn blocks_that_are_run_again_keep_their_locks() {
     let world = World::new().await;
     let (mut a, mut b) = (world.session().await, world.session().await);
     run(&mut a, "create table t (a int primary key)").await;
-    for (call, is_hidden) in [("pg_advisory_xact_lock(1)", true), ("pg_advisory_lock(1)", false)] {
-        run(&mut a, &format!("begin; select {call}")).await;
+    for (call, unlocks) in [
+        ("select pg_advisory_xact_lock(1)", 0),
+        ("select pg_advisory_lock(1)", 1),
+        ("do 'begin perform pg_advisory_lock(1), pg_try_advisory_lock(1); end'", 2),
+        ("select pg_advisory_lock(1); select pg_advisory_unlock_all(); select pg_advisory_lock(1)", 1),
+    ] {
+        run(&mut a, &format!("begin; {call}")).await;
         run(&mut a, "insert into t values (1)").await;
         assert!(world.kv.wound(a.attempt_id().unwrap()));
-        let out = run_block(&mut a, "insert into t values (2)").await;
-        assert_eq!(!out.contains("40001"), is_hidden, "{out}");
-        assert!(!does(&mut b, "pg_try_advisory_lock(1)").await, "{call}");
+        run(&mut a, "insert into t values (2)").await;
+        assert!(!does(&mut b, "pg_try_advisory_xact_lock(1)").await, "{call}");
         run(&mut a, "rollback").await;
-        assert_eq!(does(&mut b, "pg_try_advisory_lock(1)").await, is_hidden, "{call}");
-        run(&mut b, "select pg_advisory_unlock_all()").await;
+        for _ in 0..unlocks {
+            assert!(does(&mut a, "pg_advisory_unlock(1)").await, "{call}");
+        }
+        assert!(does(&mut b, "pg_try_advisory_xact_lock(1)").await, "{call}");
     }
+}
+
+#[tokio::test]
+async fn after_a_failed_replay_a_session_has_the_locks_that_it_was_told_of() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "create table t (a int primary key)").await;
+    run(&mut b, "select pg_advisory_lock(1)").await;
+    run(&mut a, "begin; insert into t values (1)").await;
+    assert!(!does(&mut a, "pg_try_advisory_lock(1)").await);
+    assert!(does(&mut a, "pg_try_advisory_lock(2)").await);
+    assert!(world.kv.wound(a.attempt_id().unwrap()));
+    run(&mut b, "select pg_advisory_unlock(1)").await;
+    assert!(run_block(&mut a, "commit").await.contains("40001"));
+    assert!(does(&mut b, "pg_try_advisory_lock(1)").await);
+    assert!(!does(&mut b, "pg_try_advisory_lock(2)").await);
+    assert!(does(&mut a, "pg_advisory_unlock(2)").await);
+}
+
+#[tokio::test]
+async fn work_under_a_lock_that_is_released_since_does_not_run_again() {
+    let world = World::new().await;
+    let mut a = world.session().await;
+    run(&mut a, "create table t (a int primary key)").await;
+    let work = "do 'begin insert into t values (1); perform pg_advisory_unlock(1); end'";
+    run(&mut a, "select pg_advisory_lock(1)").await;
+    run(&mut a, &format!("begin; {work}")).await;
+    assert!(world.kv.wound(a.attempt_id().unwrap()));
+    assert!(run_block(&mut a, "commit").await.contains("has released an advisory lock"));
+
+    run(&mut a, "select pg_advisory_lock(1)").await;
+    let mut kv = Some(world.kv.clone());
+    let fail = move || {
+        kv.take().iter().for_each(|kv| kv.fail_next_commit(KvError::Retry { reason: RetryReason::LocksLost }))
+    };
+    let mut sink = TextSink { on_complete: Some(Box::new(fail)), ..TextSink::default() };
+    assert_eq!(a.simple_query(work, &mut sink).await.unwrap_err().state.code(), "40001");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 mod pairs;
 mod reliance;
+mod table_locks;
 mod writers;
 
 use std::time::Duration;

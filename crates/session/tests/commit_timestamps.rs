@@ -58,3 +58,18 @@ async fn the_type_waits_for_version_5() {
     world.factory.services().open_gate(Gate::Sql5).await.unwrap();
     run(&mut session, TABLE).await;
 }
+
+#[tokio::test]
+async fn only_a_real_read_of_a_pending_value_is_refused() {
+    let mut session = World::at(Gate::Sql5).await.session().await;
+    run(&mut session, TABLE).await;
+    let objects = "CREATE VIEW v AS TABLE t; CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN NEW.n := length('a new row'); /* not old */ RETURN NEW; END $$;
+        CREATE TRIGGER keep BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION keep();
+        CREATE TRIGGER keep INSTEAD OF INSERT ON v FOR EACH ROW EXECUTE FUNCTION keep()";
+    run(&mut session, objects).await;
+    let written = run(&mut session, "INSERT INTO t VALUES (1) RETURNING xmin::text").await;
+    assert_eq!(run(&mut session, "SELECT xmin::text FROM t").await.lines().nth(1), written.lines().nth(1));
+    let sql = "INSERT INTO v VALUES (1, spanner.pending_commit_timestamp()) RETURNING at";
+    assert!(run_block(&mut session, sql).await.contains("ERROR 0A000: cannot read a pending"));
+}

@@ -68,6 +68,7 @@ mod replace;
 mod replay;
 mod results;
 mod retry;
+mod retry_state;
 mod rights;
 mod routine_work;
 mod row_limits;

@@ -69,7 +69,8 @@ impl<'p> Returning<'p> {
         if self.batch.is_empty() {
             return Ok(None);
         }
-        if ctx.stmt.deferred.has_pending() {
+        // The row of a view has its placeholder even if no table has got one.
+        if ctx.stmt.catalog.may_have_commit_timestamps() {
             crate::commit_timestamp::check_batch(self.exprs, &self.batch)?;
         }
         project(ctx, self.exprs, &self.batch).await.map(Some)

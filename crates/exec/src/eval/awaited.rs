@@ -261,6 +261,10 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
     {
         stmt.before_sequence_read(of()?.head.id).await?;
     }
+    if matches!(function, F::NextValue | F::SetValue) {
+        let sequence = of()?.head.id;
+        stmt.lock_for_writing(sequence).await?;
+    }
     let call = match function {
         F::NextValue => SequenceCall::Next { of: of()?, series: stmt.next_in_series(), basis: stmt.basis() },
         F::CurrentValue => SequenceCall::Current(of()?),

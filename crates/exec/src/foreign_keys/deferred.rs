@@ -44,15 +44,25 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Log {
     now: LogState,
-    before_statement: LogState,
-    /// The descriptors before the statement, if it has used any.
-    descriptors_before: Option<Descriptors>,
-    /// The same for the cursors of routines.
-    cursors_before: Option<Cursors>,
     tracker: Tracker,
-    moves_before: Step,
-    /// The number of pending tables before the statement, if it has added one.
-    pending_before: Option<usize>,
+    before_statement: BeforeStatement,
+}
+
+/// The state to which a statement returns that runs again. It has the lengths of the long lists, because a
+/// [`DeferredMark`] for each statement would copy them.
+#[derive(Debug, Default)]
+struct BeforeStatement {
+    log: LogState,
+    moves: Step,
+    calls: usize,
+    /// The number of portions, for each constraint.
+    suspects: Vec<usize>,
+    notifications: PendingNotifications,
+    pending: usize,
+    statistics: usize,
+    /// These two are copied at their first use in the statement.
+    descriptors: Option<Descriptors>,
+    cursors: Option<Cursors>,
 }
 
 impl Default for Deferred {
@@ -161,7 +171,7 @@ impl Deferred {
     /// Looks at the cursors that functions have opened, or changes them.
     pub fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
         let mut state = self.0.state.lock();
-        self.0.log.lock().cursors_before.get_or_insert_with(|| state.cursors.clone());
+        self.0.log.lock().before_statement.cursors.get_or_insert_with(|| state.cursors.clone());
         change(&mut Arc::make_mut(&mut state).cursors)
     }
 
@@ -188,7 +198,7 @@ impl Deferred {
     /// Looks at the descriptors of open large objects, or changes them.
     pub(crate) fn descriptors<T>(&self, change: impl FnOnce(&mut Descriptors) -> T) -> T {
         let mut state = self.0.state.lock();
-        self.0.log.lock().descriptors_before.get_or_insert_with(|| state.descriptors.clone());
+        self.0.log.lock().before_statement.descriptors.get_or_insert_with(|| state.descriptors.clone());
         change(&mut Arc::make_mut(&mut state).descriptors)
     }
 
@@ -303,7 +313,6 @@ impl Deferred {
             return Err(crate::pending_with_schema_change());
         }
         if !state.pending.contains(&table) {
-            self.0.log.lock().pending_before.get_or_insert(state.pending.len());
             Arc::make_mut(&mut state).pending.push(table);
         }
         Ok(())
@@ -333,31 +342,62 @@ impl Deferred {
         self.0.log.lock().now.clone()
     }
 
-    /// Marks the change log for [`Deferred::restart_statement`].
+    /// Marks the state for [`Deferred::undo_statement`].
     pub fn begin_statement(&self) {
+        let state = self.0.state.lock();
         let log = &mut *self.0.log.lock();
-        log.before_statement.clone_from(&log.now);
-        (log.descriptors_before, log.cursors_before, log.pending_before) = (None, None, None);
-        log.moves_before = log.tracker.moves.mark();
+        log.before_statement = BeforeStatement {
+            log: log.now.clone(),
+            moves: log.tracker.moves.mark(),
+            calls: state.calls.len(),
+            suspects: state.suspects.iter().map(|(_, portions, _)| portions.len()).collect(),
+            notifications: state.notifications.clone(),
+            pending: state.pending.len(),
+            statistics: state.statistics.len(),
+            descriptors: None,
+            cursors: None,
+        };
     }
 
-    /// Drops the records of a statement that runs again within its transaction.
-    pub fn restart_statement(&self) {
-        let before = self.0.log.lock().pending_before.take();
-        if let Some(before) = before {
-            Arc::make_mut(&mut self.0.state.lock()).pending.truncate(before);
+    /// Drops all that the running statement has deferred, because it runs again within its transaction.
+    pub fn undo_statement(&self) {
+        let mut state = self.0.state.lock();
+        let Log { now, tracker, before_statement: before } = &mut *self.0.log.lock();
+        let State {
+            calls,
+            call_bytes,
+            suspects,
+            notifications,
+            cursors,
+            descriptors,
+            pending,
+            statistics,
+            // Only commands change these, and no statement runs again after one.
+            all: _,
+            some: _,
+            firing: _,
+            refuses_pending: _,
+            // A key or a table too many costs only a check.
+            keys: _,
+            written: _,
+        } = Arc::make_mut(&mut state);
+        *call_bytes -= calls.drain(before.calls.min(calls.len())..).map(|(_, bytes)| bytes).sum::<usize>();
+        suspects.truncate(before.suspects.len());
+        suspects
+            .iter_mut()
+            .zip(&before.suspects)
+            .for_each(|((_, portions, _), count)| portions.truncate(*count));
+        notifications.clone_from(&before.notifications);
+        pending.truncate(before.pending);
+        statistics.truncate(before.statistics);
+        if let Some(before) = before.descriptors.take() {
+            *descriptors = before;
         }
-        let before = self.0.log.lock().descriptors_before.take();
-        if let Some(before) = before {
-            Arc::make_mut(&mut self.0.state.lock()).descriptors = before;
+        if let Some(before) = before.cursors.take() {
+            *cursors = before;
         }
-        let before = self.0.log.lock().cursors_before.take();
-        if let Some(before) = before {
-            Arc::make_mut(&mut self.0.state.lock()).cursors = before;
-        }
-        let log = &mut *self.0.log.lock();
-        log.now.clone_from(&log.before_statement);
-        log.tracker.moves.roll_back_to(log.moves_before);
+        now.clone_from(&before.log);
+        tracker.moves.roll_back_to(before.moves);
     }
 
     /// Notes objects that the plan of the client's statement may not name.

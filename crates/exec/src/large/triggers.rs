@@ -19,13 +19,54 @@ fn is_of_name(c: char) -> bool {
 }
 
 /// The fields of NEW and OLD that a function's body names. `None` if it may use a row otherwise than in `NEW.field` or
-/// `RETURN NEW`. Comments and strings count as code, which can only add to the answer.
+/// `RETURN NEW`.
 fn named_fields(body: &str) -> Option<Vec<String>> {
     Some([named_fields_of("new", body)?, named_fields_of("old", body)?].concat())
 }
 
-/// The same for one of the two rows.
+/// The length of the string or the comment at the start of `text`, which is 0 if it starts with neither. `None` if its
+/// end is in doubt.
+fn prose_at(text: &str) -> Option<usize> {
+    if text.starts_with("--") {
+        return Some(text.find(['\n', '\r']).unwrap_or(text.len()));
+    }
+    if let Some(rest) = text.strip_prefix("/*") {
+        return rest.find("*/").filter(|end| !rest[..=*end].contains("/*")).map(|end| end + 4);
+    }
+    if let Some(rest) = text.strip_prefix('\'') {
+        // The meaning of a backslash depends on a prefix and on a setting.
+        return rest.find('\'').filter(|end| !rest[..*end].ends_with('\\')).map(|end| end + 2);
+    }
+    let tag = text.strip_prefix('$').and_then(|rest| rest.split_once('$')).map(|(tag, _)| tag);
+    match tag.filter(|tag| tag.chars().all(is_of_name) && !tag.starts_with(|c: char| c.is_ascii_digit())) {
+        Some(tag) => {
+            let (quote, rest) = text.split_at(tag.len() + 2);
+            rest.find(quote).map(|end| end + 2 * quote.len())
+        }
+        None => Some(0),
+    }
+}
+
+/// A body with a space for each string and comment, since those cannot name a variable. From a doubtful one on, all
+/// counts as code.
+fn code_of(body: &str) -> String {
+    let (mut code, mut rest) = (String::with_capacity(body.len()), body);
+    while let Some((first, prose)) = rest.chars().next().zip(prose_at(rest)) {
+        let token = match first {
+            _ if prose > 0 => prose,
+            '"' => rest[1..].find('"').map_or(rest.len(), |end| end + 2),
+            _ if is_of_name(first) => rest.find(|c: char| !is_of_name(c) && c != '$').unwrap_or(rest.len()),
+            _ => 1,
+        };
+        code.push_str(if prose > 0 { " " } else { &rest[..token] });
+        rest = &rest[token..];
+    }
+    code + rest
+}
+
+/// Like [`named_fields`], for one of the two rows.
 pub(crate) fn named_fields_of(row: &str, body: &str) -> Option<Vec<String>> {
+    let body = &code_of(body);
     let lower = body.to_ascii_lowercase();
     // Escapes can spell any name, and numbered variables are other names of the rows.
     if lower.contains("u&")
@@ -113,6 +154,15 @@ pub(crate) fn load_changed<'a>(
 #[cfg(test)]
 mod tests {
     use super::named_fields;
+
+    #[test]
+    fn strings_and_comments_name_no_row() {
+        let body = "NEW.a := 'it''s new' || $x$ old $1 $x$; -- a new one\n /* old */ RETURN NEW;";
+        assert_eq!(named_fields(body).unwrap(), ["a"]);
+        for body in ["x := E'\\'' || new || '';", "/* /* */ ' */ r := new; -- '", "a$b$ := new; a$b$ := 1;"] {
+            assert_eq!(named_fields(body), None, "{body}");
+        }
+    }
 
     #[test]
     fn any_use_of_a_whole_row_is_noticed() {

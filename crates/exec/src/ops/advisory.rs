@@ -33,7 +33,7 @@ pub(crate) async fn call(stmt: &Statement, call: AdvisoryCall, args: &[Datum]) -
             Some(AdvisoryKey { database: DescriptorId::new(u64::from(database.id.0)), id })
         }
     };
-    let done = stmt.session.advisory(call, key, &stmt.cancel).await?;
+    let done = stmt.session.advisory(call, key, stmt).await?;
     Ok(match call.action {
         AdvisoryAction::TryLock | AdvisoryAction::Unlock => Datum::Bool(done),
         AdvisoryAction::Lock | AdvisoryAction::UnlockAll => Datum::from(""),

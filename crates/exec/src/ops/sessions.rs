@@ -83,6 +83,24 @@ impl Locks {
             .collect()
     }
 
+    /// A session's own pid, and those of the sessions that wait for it or for `txn`, directly or through others.
+    fn behind(&self, pid: i32, txn: Option<TxnId>, all: &[SessionStatus]) -> BTreeSet<i32> {
+        let txn = txn.map(txn_name);
+        let waits_for_txn = |session: &&SessionStatus| {
+            let pair = session.txn.as_deref().zip(txn.as_deref());
+            pair.is_some_and(|(waiter, holder)| self.in_the_way_of(waiter).contains(holder))
+        };
+        let mut behind: BTreeSet<i32> = all.iter().filter(waits_for_txn).map(|session| session.pid).collect();
+        // An adopted job has no session. Its pid is 0, which among blockers stands for a prepared transaction.
+        behind.extend(Some(pid).filter(|pid| *pid != 0));
+        let mut others: Vec<_> =
+            all.iter().map(|session| (session.pid, self.blocking(session, all))).collect();
+        while let Some(at) = others.iter().position(|(_, blockers)| !blockers.is_disjoint(&behind)) {
+            behind.insert(others.swap_remove(at).0);
+        }
+        behind
+    }
+
     /// What a session waits for, as `pg_stat_activity` names it.
     fn awaited(&self, session: &SessionStatus) -> Option<&'static str> {
         let waits = |lock: &LockInfo| !lock.granted && Some(&lock.txn) == session.txn.as_ref();
@@ -143,19 +161,20 @@ pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStat
 /// The nodes cannot be asked, or the statement is cancelled.
 #[boxed]
 pub async fn sessions_behind(stmt: &Statement, txn: Option<TxnId>) -> Result<BTreeSet<i32>> {
-    let (all, locks, txn) = (sessions(stmt).await?, Locks::read(stmt).await?, txn.map(txn_name));
-    let waits_for_txn = |session: &&SessionStatus| {
-        let pair = session.txn.as_deref().zip(txn.as_deref());
-        pair.is_some_and(|(waiter, holder)| locks.in_the_way_of(waiter).contains(holder))
-    };
-    let mut behind: BTreeSet<i32> = all.iter().filter(waits_for_txn).map(|session| session.pid).collect();
-    // An adopted job has no session. Its pid is 0, which among blockers stands for a prepared transaction.
-    behind.extend(Some(stmt.session.backend_pid()).filter(|pid| *pid != 0));
-    let mut others: Vec<_> = all.iter().map(|session| (session.pid, locks.blocking(session, &all))).collect();
-    while let Some(at) = others.iter().position(|(_, blockers)| !blockers.is_disjoint(&behind)) {
-        behind.insert(others.swap_remove(at).0);
-    }
-    Ok(behind)
+    let (all, locks) = (sessions(stmt).await?, Locks::read(stmt).await?);
+    Ok(locks.behind(stmt.session.backend_pid(), txn, &all))
+}
+
+/// `true` if the statement's session waits for one that waits for it, through locks of rows or tables or advisory ones.
+/// The nodes are asked one by one, so only a second search confirms a deadlock.
+///
+/// # Errors
+/// The nodes cannot be asked, or the statement is cancelled.
+#[boxed]
+pub async fn is_deadlocked(stmt: &Statement) -> Result<bool> {
+    let (all, locks, pid) = (sessions(stmt).await?, Locks::read(stmt).await?, stmt.session.backend_pid());
+    let Some(own) = all.iter().find(|session| session.pid == pid && pid != 0) else { return Ok(false) };
+    Ok(!locks.blocking(own, &all).is_disjoint(&locks.behind(pid, stmt.txn.id(), &all)))
 }
 
 /// Which session has which transaction open.

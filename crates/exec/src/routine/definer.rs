@@ -216,9 +216,25 @@ impl SessionView for AsOwner {
         &self,
         call: AdvisoryCall,
         key: Option<AdvisoryKey>,
-        cancel: &CancelHandle,
+        stmt: &crate::Statement,
     ) -> Result<bool> {
-        self.session.advisory(call, key, cancel).await
+        self.session.advisory(call, key, stmt).await
+    }
+
+    fn try_lock_for_writing(&self, object: meridian_catalog::ObjectId) -> bool {
+        self.session.try_lock_for_writing(object)
+    }
+
+    async fn lock_for_writing(
+        &self,
+        object: meridian_catalog::ObjectId,
+        stmt: &crate::Statement,
+    ) -> Result<()> {
+        self.session.lock_for_writing(object, stmt).await
+    }
+
+    async fn begin_counter(&self, of: &SequenceDesc, position: Option<Counter>) -> Result<()> {
+        self.session.begin_counter(of, position).await
     }
 
     async fn sequence(

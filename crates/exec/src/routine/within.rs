@@ -220,6 +220,7 @@ impl Host for Within<'_> {
         if self.only_reads {
             return run_statement(statement, query, wanted).await;
         }
+        statement.lock_targets().await?;
         // At READ COMMITTED each statement of a volatile function has its own snapshot, as in PostgreSQL. A function
         // that takes a lock and then reads must see the writes of the lock's last holder.
         let callers = stmt.txn.swap_snapshot(None);

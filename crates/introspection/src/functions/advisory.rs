@@ -47,9 +47,4 @@ impl AdvisoryCall {
         };
         Some(AdvisoryCall { action, is_shared, is_of_transaction })
     }
-
-    /// Whether something of it outlives the transaction.
-    pub fn is_of_session(self) -> bool {
-        !self.is_of_transaction
-    }
 }

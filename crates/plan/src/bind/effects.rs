@@ -28,8 +28,6 @@ pub(crate) struct Effects {
     pub(crate) is_costly: bool,
     /// A literal depends on the time of binding (`'now'::timestamptz`), so the plan must not be cached.
     pub(crate) time_dependent: bool,
-    /// The statement calls a function on session-level advisory locks.
-    pub(crate) locks_for_session: bool,
     /// The statement has a clause such as FOR UPDATE.
     pub(crate) locks_rows: bool,
     /// Relations whose writers PostgreSQL stops even if the statement changes nothing, as ADD COLUMN IF NOT EXISTS.
@@ -88,7 +86,6 @@ impl Effects {
         self.has_commit_timestamps |= inner.has_commit_timestamps;
         self.is_costly |= inner.is_costly;
         self.time_dependent |= inner.time_dependent;
-        self.locks_for_session |= inner.locks_for_session;
         self.locks_rows |= inner.locks_rows;
         self.has_effects |= inner.has_effects;
         self.calls_routine |= inner.calls_routine;

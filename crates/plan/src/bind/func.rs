@@ -6,7 +6,7 @@ use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
     TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
 };
-use meridian_introspection::{AdvisoryCall, lookup_catalog_function};
+use meridian_introspection::lookup_catalog_function;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
@@ -312,8 +312,6 @@ impl Binder<'_> {
             }
             let function = self.on_large_objects(function, &cast);
             self.effects.has_effects |= function.is_volatile();
-            self.effects.locks_for_session |=
-                AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()
             {

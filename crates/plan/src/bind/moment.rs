@@ -144,7 +144,6 @@ impl Binder<'_> {
         self.effects.time_dependent |= effects.time_dependent;
         self.effects.has_effects |= effects.has_effects;
         self.effects.runs_routines |= effects.runs_routines;
-        self.effects.locks_for_session |= effects.locks_for_session;
         bound
     }
 

@@ -167,11 +167,19 @@ impl Binder<'_> {
                 ctid_function(self.ctx.snapshot, desc)
             }
             "xmin" => {
+                let mark = mark_of(table)?;
+                // A commit timestamp may still be pending. The mark of such a row names its writer anyway.
+                let counts = |at: &usize| mark.is_none() || !desc.columns[*at].ty.is_commit_timestamp();
                 // The stamps of a row change when its write is committed, although its values stay.
-                let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
-                args.extend(values.map(|(c, _)| c.expr.clone()));
+                let values = (0..desc.columns.len().min(table.columns.len()))
+                    .filter(|at| !desc.columns[*at].is_stamps());
+                let hashed = desc.key_ordinals().into_iter().chain(values).filter(counts);
+                args = hashed.map(|at| table.columns[at].expr.clone()).collect();
                 self.draft.xmins.note_named();
-                let Some(mark) = mark_of(table)? else { return call(ROW_VERSION, args).map(Some) };
+                let Some(mark) = mark else { return call(ROW_VERSION, args).map(Some) };
+                if args.is_empty() {
+                    args.push(mark.clone());
+                }
                 args = vec![call(ROW_VERSION, args)?, mark];
                 MARKED_VERSION
             }

@@ -8,9 +8,9 @@
 //! Each acquisition and each release is a small transaction on the lock's row. Sessions wait by looking at the row; who
 //! gives a lock up grants it to the next one in the same transaction, and wakes the sessions of its own node.
 //!
-//! Statements that are run again unnoticed have their locks once: what an attempt did by session is set down, and the next
-//! one finds it done. A block that has done such a thing is not run again. Locks of a transaction are kept while its block
-//! is run again, and counted twice, which its end makes good.
+//! Work that runs again has its locks once. A retry keeps the locks, and sets only their counts back. The next attempt
+//! finds its calls done, and the transaction's end releases the locks that it has not asked for again. Locks of a
+//! transaction are counted twice, which its end makes good.
 //!
 //! Invariants: nothing that a session's transactions commit while it has a lock takes effect after its holder's lease; a
 //! holder's lease is extended only by a transaction that commits before its end, so that nobody sees it end and grow again.
@@ -20,4 +20,4 @@ pub mod node;
 mod session;
 
 pub use node::NodeLocks;
-pub use session::{SessionLocks, Wanted};
+pub use session::{LockCounts, SessionLocks, Wanted};

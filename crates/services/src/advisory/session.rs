@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meridian_catalog::advisory::{LockOwner, LockRequest};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::{CancelHandle, sql_error};
+use meridian_exec::{Statement, is_deadlocked, sql_error};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::KvError;
 use meridian_types::Timestamp;
@@ -37,33 +37,23 @@ struct Held {
     by_transaction: u64,
 }
 
-/// For each session-level lock, the times it was taken less the times it was released. Zeros are not stored.
-#[derive(Default)]
-struct LockChanges(BTreeMap<Place, i64>);
+/// How often the running attempt has each session-level lock, as its statements see it. Zeros are not stored.
+///
+/// A count differs from the real one only while a retry has yet to repeat a call of an earlier attempt.
+#[derive(Clone, Default)]
+pub struct LockCounts(Arc<BTreeMap<Place, u64>>);
 
-impl LockChanges {
-    fn add(&mut self, place: Place, n: i64) {
-        let count = self.0.entry(place).or_default();
-        *count += n;
-        if *count == 0 {
-            self.0.remove(&place);
-        }
+impl LockCounts {
+    fn of(&self, place: Place) -> u64 {
+        self.0.get(&place).copied().unwrap_or(0)
     }
 
-    /// Moves all changes of `other` here.
-    fn absorb(&mut self, other: &mut LockChanges) {
-        while let Some((place, n)) = other.0.pop_first() {
-            self.add(place, n);
-        }
-    }
-
-    /// Takes one of those in the direction of `n` out, if there is one.
-    fn take(&mut self, place: Place, n: i64) -> bool {
-        let found = self.0.get(&place).is_some_and(|count| count.signum() == n.signum());
-        if found {
-            self.add(place, -n);
-        }
-        found
+    fn set(&mut self, place: Place, count: u64) {
+        let counts = Arc::make_mut(&mut self.0);
+        match count {
+            0 => counts.remove(&place),
+            _ => counts.insert(place, count),
+        };
     }
 }
 
@@ -77,12 +67,14 @@ struct State {
     doubt: Timestamp,
     /// Counts requests.
     number: u64,
-    /// The changes of the running statement.
-    changes: LockChanges,
-    /// The changes of earlier statements of the same request, such as those of a routine.
-    finished: LockChanges,
-    /// The changes of a failed attempt that the current attempt has not repeated yet.
-    earlier: LockChanges,
+    counts: LockCounts,
+}
+
+impl State {
+    /// How often the session really has a lock for itself.
+    fn by_session(&self, place: Place) -> u64 {
+        self.held.get(&place).map_or(0, |held| held.by_session)
+    }
 }
 
 /// The advisory locks of a session.
@@ -115,7 +107,7 @@ fn lost() -> SqlError {
 #[cold]
 fn deadlock() -> SqlError {
     SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
-        .with_detail("The session and others wait for each other's advisory locks.")
+        .with_detail("The session and others wait for each other's locks.")
 }
 
 #[cold]
@@ -201,21 +193,15 @@ impl SessionLocks {
         wanted: Wanted,
         waits: bool,
         patience: Option<Duration>,
-        cancel: &CancelHandle,
+        stmt: &Statement,
     ) -> Result<bool, SqlError> {
         self.bound()?;
+        let cancel = &stmt.cancel;
         let place = (wanted.key, wanted.is_exclusive);
         {
             let mut state = self.state.lock();
-            if !wanted.is_of_transaction && state.earlier.take(place, 1) {
-                state.changes.add(place, 1);
-                return Ok(true);
-            }
-            if let Some(held) = state.held.get_mut(&place) {
-                self.count(held, wanted);
-                if !wanted.is_of_transaction {
-                    state.changes.add(place, 1);
-                }
+            if state.held.contains_key(&place) {
+                self.count(&mut state, wanted);
                 return Ok(true);
             }
             if state.held.len() >= LOCKS_MAX {
@@ -236,7 +222,7 @@ impl SessionLocks {
             state.asked = Some((wanted.key, request));
             request
         };
-        let got = cancel.guard(self.wait(wanted.key, request, &incarnation, waits, patience)).await;
+        let got = cancel.guard(self.wait(wanted.key, request, &incarnation, waits, patience, stmt)).await;
         let got = got.and_then(|got| got);
         // A request that was refused may have been written all the same.
         if got.is_err() || waits && !matches!(got, Ok(true)) {
@@ -249,12 +235,8 @@ impl SessionLocks {
         let mut state = self.state.lock();
         state.asked = None;
         if let Ok(true) = got {
-            let mut held = Held { request, by_session: 0, by_transaction: 0 };
-            self.count(&mut held, wanted);
-            state.held.insert(place, held);
-            if !wanted.is_of_transaction {
-                state.changes.add(place, 1);
-            }
+            state.held.insert(place, Held { request, by_session: 0, by_transaction: 0 });
+            self.count(&mut state, wanted);
         } else if state.held.is_empty() {
             state.incarnation = None;
         }
@@ -276,12 +258,17 @@ impl SessionLocks {
         self.node.give_up(left, doubt).await;
     }
 
-    fn count(&self, held: &mut Held, wanted: Wanted) {
+    /// Counts a call that asks for a lock which is held.
+    fn count(&self, state: &mut State, wanted: Wanted) {
+        let place = (wanted.key, wanted.is_exclusive);
+        let held = state.held.get_mut(&place).expect("the lock is held");
         if wanted.is_of_transaction {
             held.by_transaction += 1;
             self.has_end.store(true, Ordering::SeqCst);
         } else {
-            held.by_session += 1;
+            let count = state.counts.of(place);
+            held.by_session += u64::from(count >= held.by_session);
+            state.counts.set(place, count + 1);
         }
     }
 
@@ -307,8 +294,11 @@ impl SessionLocks {
         incarnation: &Incarnation,
         waits: bool,
         patience: Option<Duration>,
+        stmt: &Statement,
     ) -> Result<bool, SqlError> {
-        let begun = Instant::now();
+        let (begun, mut is_suspect) = (Instant::now(), false);
+        // In a cycle with other kinds of lock, some session holds one of those while it waits for an advisory lock.
+        let holds_others = stmt.deferred.footprint(|own| own.may_hold_locks || own.table_locks > 0);
         loop {
             match self.node.request(key, request, waits, incarnation.lease_end()).await {
                 Ok(is_granted) if is_granted || !waits => return Ok(is_granted),
@@ -338,6 +328,10 @@ impl SessionLocks {
             if matches!(self.node.must_give_up(request.owner).await, Ok(true)) {
                 return Err(deadlock());
             }
+            let is_in_cycle = holds_others && !is_granted && matches!(is_deadlocked(stmt).await, Ok(true));
+            if std::mem::replace(&mut is_suspect, is_in_cycle) && is_in_cycle {
+                return Err(deadlock());
+            }
         }
     }
 
@@ -352,17 +346,17 @@ impl SessionLocks {
         let place = (key, is_exclusive);
         let gone = {
             let mut state = self.state.lock();
-            if state.earlier.take(place, -1) {
-                state.changes.add(place, -1);
-                return Ok(true);
-            }
-            let Some(held) = state.held.get_mut(&place).filter(|held| held.by_session > 0) else {
+            let count = state.counts.of(place);
+            if count == 0 {
                 drop(state);
                 notices.warn(not_owned(is_exclusive));
                 return Ok(false);
-            };
-            held.by_session -= 1;
-            state.changes.add(place, -1);
+            }
+            state.counts.set(place, count - 1);
+            // An earlier attempt may have made this release.
+            if let Some(held) = state.held.get_mut(&place).filter(|held| held.by_session >= count) {
+                held.by_session -= 1;
+            }
             take_unused(&mut state)
         };
         self.give_up(gone).await;
@@ -374,46 +368,34 @@ impl SessionLocks {
         let gone = {
             let mut state = self.state.lock();
             state.held.values_mut().for_each(|held| held.by_session = 0);
-            (state.changes, state.finished, state.earlier) = Default::default();
+            state.counts = LockCounts::default();
             take_unused(&mut state)
         };
         self.give_up(gone).await;
     }
 
-    /// A new request of the client begins.
+    /// The present counts, for [`Self::rewind`].
     #[inline]
-    pub fn begin_statement(&self) {
+    pub fn mark(&self) -> LockCounts {
+        self.state.lock().counts.clone()
+    }
+
+    /// Sets the counts back for work that runs again. The locks stay.
+    pub fn rewind(&self, mark: &LockCounts) {
         let mut state = self.state.lock();
-        if !state.changes.0.is_empty() || !state.finished.0.is_empty() {
-            (state.changes, state.finished) = Default::default();
+        if !Arc::ptr_eq(&state.counts.0, &mark.0) {
+            state.counts = mark.clone();
+            self.has_end.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Prepares a retry of the whole request. Session-level locks survive the rollback, so the retry takes them over.
-    pub fn run_again(&self) {
-        let mut state = self.state.lock();
-        assert!(
-            state.earlier.0.is_empty(),
-            "the transaction's end has dealt with what the attempt before left"
-        );
-        state.earlier = std::mem::take(&mut state.finished);
-        drop(state);
-        self.restart_statement();
-    }
-
-    /// A statement begins that may be restarted alone. Its restart leaves the locks of earlier statements as they are.
+    /// `true` if a lock that the session had at the mark is free now. Work from before its release cannot run again,
+    /// because it would lack the lock.
     #[inline]
-    pub fn begin_restartable(&self) {
-        let state = &mut *self.state.lock();
-        state.finished.absorb(&mut state.changes);
-    }
-
-    /// Prepares a restart of the running statement within its transaction.
-    pub fn restart_statement(&self) {
-        let state = &mut *self.state.lock();
-        state.earlier.absorb(&mut state.changes);
-        if !state.earlier.0.is_empty() {
-            self.has_end.store(true, Ordering::SeqCst);
+    pub fn has_released(&self, mark: &LockCounts) -> bool {
+        !mark.0.is_empty() && {
+            let state = self.state.lock();
+            !Arc::ptr_eq(&state.counts.0, &mark.0) && mark.0.keys().any(|place| state.by_session(*place) == 0)
         }
     }
 
@@ -426,12 +408,12 @@ impl SessionLocks {
         let gone = {
             let mut state = self.state.lock();
             self.has_end.store(false, Ordering::SeqCst);
-            state.held.values_mut().for_each(|held| held.by_transaction = 0);
-            for (place, n) in std::mem::take(&mut state.earlier).0 {
-                if let Some(held) = state.held.get_mut(&place).filter(|_| n > 0) {
-                    held.by_session = held.by_session.saturating_sub(n.unsigned_abs());
-                }
+            let State { held, counts, .. } = &mut *state;
+            for (place, held) in held.iter_mut() {
+                (held.by_session, held.by_transaction) = (held.by_session.min(counts.of(*place)), 0);
             }
+            let kept = held.iter().map(|(place, held)| (*place, held.by_session));
+            *counts = LockCounts(Arc::new(kept.filter(|(_, count)| *count > 0).collect()));
             take_unused(&mut state)
         };
         // Apart, so that the future of every other commit stays small.

@@ -52,6 +52,9 @@ pub struct Errand {
     pub may_write: bool,
     #[prost(message, optional, tag = "11")]
     pub state: Option<State>,
+    /// The visit must draw from sequences with a cache only the values that the state has.
+    #[prost(bool, tag = "12")]
+    pub draws_only_spare: bool,
 }
 
 /// The contents of a portal.
@@ -95,6 +98,16 @@ pub struct State {
     pub current_values: BTreeMap<u32, i64>,
     #[prost(uint32, optional, tag = "4")]
     pub last_sequence: Option<u32>,
+    /// The values that the session has drawn ahead, by counter. Older nodes get none.
+    #[prost(btree_map = "uint32, message", tag = "5")]
+    pub spare_values: BTreeMap<u32, SpareValues>,
+}
+
+/// Values of a sequence, in the order in which the session gives them.
+#[derive(Clone, PartialEq, Message)]
+pub struct SpareValues {
+    #[prost(sint64, repeated, tag = "1")]
+    pub values: Vec<i64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -2,3 +2,4 @@
 
 pub mod closure;
 pub mod registry;
+pub mod write_locks;

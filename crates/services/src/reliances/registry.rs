@@ -19,6 +19,8 @@ use crate::planted::{Bug, has};
 
 /// The longest time for which new reliances wait while a closure waits for old ones.
 pub(super) const DRAIN_MAX: Duration = Duration::from_millis(100);
+/// A waiting reliance looks so often whether a closure has expired.
+pub const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A closure whose change has gone silent ends after this time. An activation beside a dead node takes less.
 const CLOSURE_LASTS: Duration = Duration::from_secs(5);
 /// The longest time for which a session that was in a change's way lets it go first.
@@ -103,6 +105,50 @@ impl Drop for Reliance {
     }
 }
 
+/// The place of one session's [write locks](super::write_locks).
+pub(super) struct Slot {
+    pub(super) pid: i32,
+    pub(super) written: Mutex<Written>,
+}
+
+#[derive(Default)]
+pub(super) struct Written {
+    pub(super) is_in_transaction: bool,
+    pub(super) objects: Vec<ObjectId>,
+    /// Takes the place of a reliance's number: [`Registry::last_closed`] at the transaction's first write.
+    number: u64,
+}
+
+impl Written {
+    pub(super) fn add(&mut self, object: ObjectId, registry: &Registry) {
+        if self.objects.is_empty() {
+            self.number = registry.last_closed.load(Ordering::SeqCst);
+        }
+        if !has(Bug::WritersAreNotListed) {
+            self.objects.push(object);
+        }
+    }
+}
+
+impl Slot {
+    /// `true` if a lock must wait for a write of a transaction whose number is below `end`.
+    fn holds_off(&self, change: &Request, end: u64) -> bool {
+        let written = self.written.lock();
+        self.pid != change.pid && written.number < end && written.objects.iter().any(|id| change.locks(*id))
+    }
+}
+
+impl Request {
+    /// `true` if it is for a lock of the whole object.
+    fn locks(&self, object: ObjectId) -> bool {
+        self.impacts.get(&object.0).is_some_and(|bits| Impact(*bits).meets(Impact::LOCK))
+    }
+
+    fn is_for_locks(&self) -> bool {
+        self.impacts.values().any(|bits| Impact(*bits).meets(Impact::LOCK))
+    }
+}
+
 /// One attempt at a schema change, as this node knows it. It stays after its end, so that a late request finds it ended.
 struct Known {
     /// Its latest request.
@@ -117,6 +163,7 @@ struct Known {
 #[derive(Default)]
 struct State {
     listed: BTreeMap<u64, Arc<Need>>,
+    slots: BTreeMap<u64, Arc<Slot>>,
     next_number: u64,
     closures: Vec<Known>,
 }
@@ -127,7 +174,12 @@ impl State {
         let listed = self.listed.range(..end).map(|(_, need)| need);
         let heeded = listed.filter(|need| !change.ignored.contains(&need.pid));
         let in_the_way = heeded.filter(|need| need.holds_off(change, change.fears_dynamic_sql, catalog));
-        in_the_way.map(|need| need.pid).collect()
+        let mut pids: BTreeSet<i32> = in_the_way.map(|need| need.pid).collect();
+        if change.is_for_locks() {
+            let writers = self.slots.values().filter(|slot| slot.holds_off(change, end));
+            pids.extend(writers.map(|slot| slot.pid).filter(|pid| !change.ignored.contains(pid)));
+        }
+        pids
     }
 
     /// `true` if the change waits for a session already, which must then not wait for the change.
@@ -170,6 +222,10 @@ pub struct Registry {
     state: Mutex<State>,
     /// Signals that a reliance has ended, or that tables were opened.
     pub changed: Notify,
+    /// A lock of a whole table or sequence may be closed to writers.
+    pub(super) has_locks: AtomicBool,
+    /// The greatest [`Known::first_later`].
+    last_closed: AtomicU64,
     /// Counts the closures that this node has begun.
     pub(super) attempts: AtomicU64,
 }
@@ -202,7 +258,7 @@ impl Registry {
         Ok(state.list(self, need.clone()))
     }
 
-    /// Adds objects to a writer's reliance, or returns the pid of a change or a table lock that has closed one of them.
+    /// Adds objects to a writer's reliance, or returns the pid of a change that has closed one of them.
     pub fn try_list_writer(
         self: &Arc<Self>,
         reliance: &mut Option<Reliance>,
@@ -230,6 +286,48 @@ impl Registry {
         Ok(())
     }
 
+    pub(super) fn add_slot(&self, slot: Arc<Slot>) -> u64 {
+        let mut state = self.state.lock();
+        let number = state.slots.last_key_value().map_or(0, |(last, _)| last + 1);
+        state.slots.insert(number, slot);
+        number
+    }
+
+    pub(super) fn remove_slot(&self, number: u64) {
+        self.state.lock().slots.remove(&number);
+    }
+
+    /// Adds an object to a writer's slot, or returns the pid of a session that has locked it.
+    pub(super) fn try_list_in_slot(
+        &self,
+        slot: &Slot,
+        object: ObjectId,
+        courtesy: Courtesy,
+    ) -> Result<(), i32> {
+        let mut state = self.state.lock();
+        state.forget_expired();
+        self.note_locks(&state);
+        let requests = state.closures.iter().map(|known| &known.request);
+        let mut locks = requests.filter(|lock| lock.step() == Step::Close && lock.locks(object));
+        // The holder of a lock writes without listing itself, so the next lock waits for it only at the rows.
+        if locks.clone().any(|lock| lock.pid == slot.pid) {
+            return Ok(());
+        }
+        if courtesy != Courtesy::None
+            && !has(Bug::ClosureStopsNobody)
+            && let Some(first) = locks.find(|lock| !slot.holds_off(lock, u64::MAX))
+        {
+            return Err(first.pid);
+        }
+        slot.written.lock().add(object, self);
+        Ok(())
+    }
+
+    fn note_locks(&self, state: &State) {
+        let is_lock = |known: &Known| known.request.step() == Step::Close && known.request.is_for_locks();
+        self.has_locks.store(state.closures.iter().any(is_lock), Ordering::SeqCst);
+    }
+
     /// Takes a change's request in. Returns `false` if its attempt has ended.
     pub(super) fn note(&self, change: &Request) -> bool {
         let mut state = self.state.lock();
@@ -240,6 +338,7 @@ impl Registry {
             Some(known) => (known.request, known.expires) = (request, expires),
             None => state.closures.push(Known { request, expires, slow: BTreeSet::new(), first_later: 0 }),
         }
+        self.note_locks(&state);
         self.changed.notify_waiters();
         change.step() != Step::End
     }
@@ -260,12 +359,14 @@ impl Registry {
                     let (end, slow) = (known.first_later, known.slow.clone());
                     return state.in_the_way_of(change, end, catalog).intersection(&slow).copied().collect();
                 }
-                let (end, pids) = (state.next_number, state.in_the_way_of(change, u64::MAX, catalog));
+                let (end, pids) = (state.next_number + 1, state.in_the_way_of(change, u64::MAX, catalog));
                 if let Some(known) =
                     state.find(change).filter(|_| pids.is_empty() || Instant::now() >= deadline)
                 {
                     known.slow.extend(&pids);
                     known.first_later = end;
+                    state.next_number = end;
+                    self.last_closed.store(end, Ordering::SeqCst);
                     return pids.into_iter().collect();
                 }
             }

@@ -33,5 +33,5 @@ pub use message::Request as SequenceRequest;
 pub use node::NodeSequences;
 pub use retry::Drawn;
 pub use row_ids::NodeRowIds;
-pub use session::SessionSequences;
+pub use session::{CurrentValues, SessionSequences};
 pub(crate) use warm::Warming;

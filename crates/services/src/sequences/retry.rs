@@ -14,8 +14,13 @@ use meridian_types::Timestamp;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Drawn {
     pub(super) of: ObjectId,
+    /// The counter that has given it. A retry of RESTART makes another.
+    pub(super) counter: ObjectId,
+    /// The number of times that the session had set the sequence.
+    pub(super) epoch: u32,
     pub(super) value: i64,
-    pub(super) is_set: bool,
+    /// `is_called` of a `setval`; `None` for a draw.
+    pub(super) set: Option<bool>,
     /// The answer of its statement can still be withdrawn, so another value costs the client no error.
     pub(super) is_unseen: bool,
     /// A time before the draw. A transaction with a later value commits above it.
@@ -51,6 +56,10 @@ struct Trail {
     replaced: Option<RangeInclusive<Timestamp>>,
     /// The greatest [`Drawn::since`].
     latest: Timestamp,
+    /// Counts the session's calls of `setval` that have changed the counter.
+    epoch: u32,
+    /// A replay has set the counter differently, which has voided the calls of all earlier epochs.
+    valid_from: u32,
 }
 
 #[derive(Default)]
@@ -70,6 +79,25 @@ impl Trails {
         trail.latest = trail.latest.max(drawn.since);
     }
 
+    pub(super) fn epoch(&self, of: ObjectId) -> u32 {
+        self.all.get(&of).map_or(0, |trail| trail.epoch)
+    }
+
+    /// Notes a `setval` that has changed the counter. In a replay, all later calls must then be made anew.
+    pub(super) fn note_set(&mut self, of: ObjectId, is_replaying: bool) {
+        let trail = self.all.entry(of).or_default();
+        trail.epoch += 1;
+        if is_replaying {
+            trail.valid_from = trail.epoch;
+        }
+    }
+
+    /// `true` if the counter no longer reflects a call of an earlier attempt.
+    pub(super) fn is_void(&self, drawn: &Drawn, of: &SequenceDesc) -> bool {
+        drawn.counter != of.counter_id()
+            || self.all.get(&drawn.of).is_some_and(|trail| drawn.epoch < trail.valid_from)
+    }
+
     /// Called when work runs again.
     pub(super) fn forget_confirmations(&mut self) {
         self.all.values_mut().for_each(|trail| trail.confirmed = None);
@@ -78,6 +106,10 @@ impl Trails {
     /// Judges an earlier value at the place of its draw, where the retry has taken the locks of `basis` again.
     pub(super) fn judge(&self, drawn: &Drawn, basis: Basis) -> Verdict {
         let Some(trail) = self.all.get(&drawn.of) else { return Verdict::Keep };
+        // The counter has been set since, so a new value would come from the wrong range.
+        if drawn.epoch < trail.epoch {
+            return Verdict::Keep;
+        }
         if trail.replaced.as_ref().is_some_and(|times| times.contains(&drawn.since)) {
             return Verdict::DrawAnew;
         }

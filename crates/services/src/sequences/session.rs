@@ -13,10 +13,14 @@ use super::grants::exhausted;
 use super::node::NodeSequences;
 use super::pool::Want;
 use super::retry::{Drawn, Trails, Verdict};
+use crate::peers::message::SpareValues;
 use crate::planted::{self, Bug};
 
 /// Values that a statement remembers for a retry. Beyond them a retry draws new values, which may change its answer.
 const REMEMBERED_MAX: usize = 1 << 16;
+
+/// So many values of a sequence with a cache travel with a visit. A request that draws more stays at its client's node.
+const SPARE_VALUES: usize = 32;
 
 /// The last draw from a counter in the current [`Series`].
 struct LastDraw {
@@ -28,12 +32,36 @@ struct LastDraw {
     since: Timestamp,
 }
 
-#[derive(Default)]
-struct State {
-    /// The values of `currval`.
-    current: HashMap<ObjectId, i64>,
+/// The values of `currval` and `lastval`. A copy shares them until the next draw.
+#[derive(Clone, Default)]
+pub struct CurrentValues {
+    by_sequence: Arc<HashMap<ObjectId, i64>>,
     /// The sequence of `lastval`.
     last: Option<ObjectId>,
+}
+
+impl CurrentValues {
+    fn of(&self, sequence: ObjectId) -> Option<i64> {
+        self.by_sequence.get(&sequence).copied()
+    }
+
+    fn set(&mut self, sequence: ObjectId, value: i64) {
+        Arc::make_mut(&mut self.by_sequence).insert(sequence, value);
+    }
+}
+
+#[derive(Default)]
+struct State {
+    current: CurrentValues,
+    /// Values that were drawn ahead for visits, by counter. The session gives them before any other, so its values
+    /// ascend although each node has its own batch.
+    spare: BTreeMap<u32, SpareValues>,
+    /// The session is a visit that must not draw from its node's batches.
+    draws_only_spare: bool,
+    /// The counters that the open transaction has made.
+    own_counters: Vec<ObjectId>,
+    /// The steps of a journal are running again.
+    is_replaying: bool,
     /// The values that the current statement has drawn or set.
     drawn: Vec<Drawn>,
     /// Values of an earlier attempt that this one has not reused yet.
@@ -67,31 +95,48 @@ impl State {
     }
 
     fn note(&mut self, drawn: Drawn) {
-        self.current.insert(drawn.of, drawn.value);
-        if !drawn.is_set {
-            self.last = Some(drawn.of);
+        if drawn.set.is_none() {
+            self.current.set(drawn.of, drawn.value);
+            self.current.last = Some(drawn.of);
         }
         if self.drawn.len() < REMEMBERED_MAX {
             self.drawn.push(drawn);
         }
     }
 
-    /// The next reserved value, if the earlier attempt made the same call here. Otherwise all reserved values are
-    /// dropped.
-    fn reuse(&mut self, of: ObjectId, set: Option<i64>) -> Option<Drawn> {
+    /// The next of the spare values. The bounds may have changed since their draw.
+    fn next_spare(&mut self, of: &SequenceDesc) -> Option<i64> {
+        let values = &mut self.spare.get_mut(&of.counter_id().0)?.values;
+        values.retain(|value| (of.min..=of.max).contains(value));
+        (!values.is_empty()).then(|| values.remove(0))
+    }
+
+    /// A call that has just reached the counter.
+    fn new_call(&self, of: &SequenceDesc, value: i64, set: Option<bool>, since: Timestamp) -> Drawn {
+        let (counter, epoch) = (of.counter_id(), self.trails.epoch(of.head.id));
+        Drawn { of: of.head.id, counter, epoch, value, set, is_unseen: true, since }
+    }
+
+    /// The next reserved value, if the earlier attempt made the same call here, and the counter still reflects it. After
+    /// another call all reserved values are dropped. `set` has the arguments of `setval`.
+    fn reuse(&mut self, of: &SequenceDesc, set: Option<(i64, bool)>) -> Option<Drawn> {
         let next = self.reserved.pop_front()?;
-        let is_same =
-            next.of == of && next.is_set == set.is_some() && set.is_none_or(|value| value == next.value);
+        let is_same = next.of == of.head.id && next.set.map(|is_called| (next.value, is_called)) == set;
         if !is_same {
             self.reserved.clear();
         }
-        is_same.then_some(next)
+        (is_same && !self.trails.is_void(&next, of)).then_some(next)
     }
 }
 
 pub struct SessionSequences {
     node: Arc<NodeSequences>,
     state: Mutex<State>,
+}
+
+/// `true` if the values ascend only within each node's batch.
+fn has_batches(of: &SequenceDesc) -> bool {
+    !of.asks_for_order() && of.reversal.is_none()
 }
 
 #[cold]
@@ -148,22 +193,93 @@ impl SessionSequences {
     /// The values of `currval` by the oids of their sequences, and the sequence of `lastval`.
     pub fn current_values(&self) -> (BTreeMap<u32, i64>, Option<u32>) {
         let state = self.state.lock();
-        (state.current.iter().map(|(id, value)| (id.0, *value)).collect(), state.last.map(|id| id.0))
+        let CurrentValues { by_sequence, last } = &state.current;
+        (by_sequence.iter().map(|(id, value)| (id.0, *value)).collect(), last.map(|id| id.0))
     }
 
     /// Takes over the [`Self::current_values`] of another session.
     pub fn adopt(&self, current: &BTreeMap<u32, i64>, last: Option<u32>) {
-        let mut state = self.state.lock();
-        state.current = current.iter().map(|(id, value)| (ObjectId(*id), *value)).collect();
-        state.last = last.map(ObjectId);
+        let by_sequence = Arc::new(current.iter().map(|(id, value)| (ObjectId(*id), *value)).collect());
+        self.rewind(&CurrentValues { by_sequence, last: last.map(ObjectId) });
+    }
+
+    /// The present values, for [`Self::rewind`].
+    #[inline]
+    pub fn mark(&self) -> CurrentValues {
+        self.state.lock().current.clone()
+    }
+
+    /// Sets `currval` and `lastval` back for work that runs again.
+    pub fn rewind(&self, mark: &CurrentValues) {
+        self.state.lock().current = mark.clone();
+    }
+
+    /// Says whether the steps of a journal are running again.
+    pub fn set_replaying(&self, is_replaying: bool) {
+        self.state.lock().is_replaying = is_replaying;
     }
 
     /// `DISCARD SEQUENCES`
     pub fn discard(&self) {
         let mut state = self.state.lock();
-        state.current.clear();
-        state.last = None;
-        state.trails = Trails::default();
+        (state.current, state.spare) = Default::default();
+    }
+
+    /// Draws spare values for a visit from those of the sequences that have a cache. An error is left to the visit's
+    /// own draw, which finds no value and ends the visit.
+    pub async fn draw_ahead(&self, catalog: &CatalogSnapshot, sequences: &[ObjectId]) {
+        for id in sequences {
+            let Some(of) = catalog.sequence(*id).filter(|of| has_batches(of)) else { continue };
+            let counter = of.counter_id().0;
+            let known = self.state.lock().spare.get(&counter).map_or(0, |spare| spare.values.len());
+            for _ in known..SPARE_VALUES {
+                let Ok((value, _)) = self.draw(catalog, of, 0).await else { break };
+                self.state.lock().spare.entry(counter).or_default().values.push(value);
+            }
+        }
+    }
+
+    /// The spare values, by counter.
+    pub fn spare_values(&self) -> BTreeMap<u32, SpareValues> {
+        self.state.lock().spare.clone()
+    }
+
+    /// Replaces the spare values. With `is_all`, a draw that finds none ends the visit.
+    pub fn set_spare_values(&self, spare: BTreeMap<u32, SpareValues>, is_all: bool) {
+        let mut state = self.state.lock();
+        (state.spare, state.draws_only_spare) = (spare, is_all);
+    }
+
+    /// `true` if a visit could draw the next value only out of its session's order.
+    pub(crate) fn lacks_value(&self, of: &SequenceDesc) -> bool {
+        has_batches(of) && {
+            let state = self.state.lock();
+            let is_valid = |value: &i64| (of.min..=of.max).contains(value);
+            let spare = state.spare.get(&of.counter_id().0);
+            state.draws_only_spare && !spare.is_some_and(|spare| spare.values.iter().any(is_valid))
+        }
+    }
+
+    #[inline]
+    pub(crate) fn begin_transaction(&self) {
+        self.state.lock().own_counters.clear();
+    }
+
+    /// Notes a counter that the transaction has made, and sets it to `position` if there is one.
+    pub(crate) async fn begin_counter(
+        &self,
+        catalog: &CatalogSnapshot,
+        of: &SequenceDesc,
+        position: Option<Counter>,
+    ) -> Result<(), SqlError> {
+        self.state.lock().own_counters.push(of.counter_id());
+        let Some(Counter { last, is_called: true, .. }) = position else { return Ok(()) };
+        self.node.pools.set(catalog, of, last, true, None).await
+    }
+
+    /// `true` if the open transaction has made this counter.
+    pub(crate) fn is_own_counter(&self, counter: ObjectId) -> bool {
+        self.state.lock().own_counters.contains(&counter)
     }
 
     /// Drops the counters of temporary sequences.
@@ -177,13 +293,13 @@ impl SessionSequences {
             SequenceCall::Next { of, series, basis } => self.next(catalog, &of, series, basis).await,
             SequenceCall::Hidden { of, more } => Ok(self.draw(catalog, &of, more).await?.0),
             SequenceCall::Current(of) => {
-                let current = self.state.lock().current.get(&of.head.id).copied();
+                let current = self.state.lock().current.of(of.head.id);
                 current.ok_or_else(|| not_yet(&format!("currval of sequence \"{}\"", of.head.name)))
             }
             SequenceCall::Last => {
                 let state = self.state.lock();
-                let last = state.last.filter(|id| catalog.sequence(*id).is_some());
-                last.and_then(|id| state.current.get(&id).copied()).ok_or_else(|| not_yet("lastval"))
+                let last = state.current.last.filter(|id| catalog.sequence(*id).is_some());
+                last.and_then(|id| state.current.of(id)).ok_or_else(|| not_yet("lastval"))
             }
             SequenceCall::Set { of, value, is_called } => self.set(catalog, &of, value, is_called).await,
         }
@@ -202,7 +318,7 @@ impl SessionSequences {
             if !series.continues && !planted::has(Bug::RunOutlastsWait) {
                 state.series.clear();
             }
-            state.reuse(id, None)
+            state.reuse(of, None)
         };
         if let Some(drawn) = reserved
             && Box::pin(self.may_keep(catalog, of, drawn, basis)).await?
@@ -210,13 +326,16 @@ impl SessionSequences {
             self.state.lock().note(drawn);
             return Ok(drawn.value);
         }
-        let (value, since) = if id.is_temporary() {
+        let spare = if has_batches(of) { self.state.lock().next_spare(of) } else { None };
+        let (value, since) = if let Some(value) = spare {
+            (value, Timestamp::ZERO)
+        } else if id.is_temporary() {
             (self.state.lock().next_temporary(of)?, Timestamp::ZERO)
         } else {
             self.draw(catalog, of, series.more).await?
         };
-        let (drawn, mut state) =
-            (Drawn { of: id, value, is_set: false, is_unseen: true, since }, self.state.lock());
+        let mut state = self.state.lock();
+        let drawn = state.new_call(of, value, None, since);
         state.trails.note(of, &drawn);
         state.note(drawn);
         Ok(value)
@@ -292,27 +411,26 @@ impl SessionSequences {
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
         let id = of.head.id;
-        let known = self.state.lock().current.get(&id).copied();
+        let known = self.state.lock().current.of(id);
         // `setval` names a number of the counter, and `currval` a value.
         let reversed = |number| if of.reversal.is_some() { Reversal::reverse(number) } else { number };
         // A retry must not repeat `setval`: other sessions may have drawn values since.
-        let reserved = self.state.lock().reuse(id, Some(value));
-        if id.is_temporary() {
-            let counter = Counter { last: value, is_called, ..of.untouched() };
-            self.state.lock().temporary.insert(of.counter_id(), counter);
-        } else if reserved.is_none() {
+        let reserved = self.state.lock().reuse(of, Some((value, is_called)));
+        if reserved.is_none() && !id.is_temporary() {
             self.node.pools.set(catalog, of, value, is_called, known.map(reversed)).await?;
         }
-        let mut state = self.state.lock();
-        state.note(Drawn { of: id, value, is_set: true, is_unseen: true, since: Timestamp::ZERO });
-        if is_called {
-            state.current.insert(id, reversed(value));
-        } else {
-            // With `is_called` false, `setval` leaves `currval` unchanged.
-            match known {
-                Some(known) => drop(state.current.insert(id, known)),
-                None => drop(state.current.remove(&id)),
+        let state = &mut *self.state.lock();
+        if reserved.is_none() {
+            if id.is_temporary() {
+                state.temporary.insert(of.counter_id(), Counter { last: value, is_called, ..of.untouched() });
             }
+            state.spare.remove(&of.counter_id().0);
+            state.trails.note_set(id, state.is_replaying);
+        }
+        state.note(reserved.unwrap_or_else(|| state.new_call(of, value, Some(is_called), Timestamp::ZERO)));
+        // With `is_called` false, `setval` leaves `currval` unchanged.
+        if is_called {
+            state.current.set(id, reversed(value));
         }
         Ok(value)
     }

@@ -7,7 +7,6 @@
 //! A statement's reliance ends with the statement, and a portal's with the portal.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::boxed;
 use meridian_catalog::{CatalogSnapshot, Impact, Object, ObjectId, TableId};
@@ -18,7 +17,7 @@ use meridian_plan::ddl::Ddl;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use meridian_services::planted::{Bug, has};
-use meridian_services::reliances::registry::{Code, Courtesy, Need, Reliance};
+use meridian_services::reliances::registry::{Code, Courtesy, LOOK_EVERY, Need, Reliance};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -31,9 +30,6 @@ use crate::txn::Txn;
 use crate::txn::carry::{Reading, spoils};
 use crate::txn::journal::Call;
 use crate::txn::redo::Effect;
-
-/// A waiting reliance looks so often whether a closure has expired.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Lists a reliance on `objects`, once the changes that go first are in force.
 pub(super) async fn rely(
@@ -109,7 +105,7 @@ pub(crate) fn exposure_of_statement(
 ) -> Option<Impact> {
     let planned = &call.plan.planned;
     let t = txn.open().filter(|t| t.may_be_carried() && !t.calls.takes_late_locks)?;
-    let cannot_run_again = || client.view.has_outside_effects() || !t.can_be_marked();
+    let cannot_run_again = || client.view.outside_calls() > 0 || !t.can_be_marked();
     let with_code = |otherwise| {
         let catalog = snapshot();
         if planned.uses.iter().any(|id| runs_code(&catalog, *id)) { Impact::ALL } else { otherwise }
@@ -260,14 +256,14 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
 
 async fn refuse_if_overtaken(client: &mut Client, t: &mut Txn, reliance: &Reliance) -> Result<()> {
     let Some(newest) = newest_catalog(client).await else { return Ok(()) };
-    let has_outside_effects = client.view.has_outside_effects();
+    let has_called_outside = client.view.outside_calls() > 0;
     let may_retry = client.settings.effective().transparent_retries;
     let snapshot = t.snapshot_timestamp();
     let Some(lease) = &mut t.attempt.lease else { return Ok(()) };
     let (old, new) = (lease.committed().clone(), newest.snapshot());
     let mut changed = reliance.need.reach(&old).0;
     changed.retain(|id| !old.means_the_same(new, *id) && old.can_carry(new, *id, false));
-    if changed.is_empty() || has_outside_effects || snapshot.is_some_and(|at| at <= lease.guard().limit()) {
+    if changed.is_empty() || has_called_outside || snapshot.is_some_and(|at| at <= lease.guard().limit()) {
         return Ok(());
     }
     lease.note_used(&changed);

@@ -5,111 +5,78 @@
 //!   after it             list the tables of its triggers, cascades and row locks; if one is closed, wait, and run again
 //!   before its answer    note the barriers that its writes must not cross
 //! ```
-//! A lone statement lists nothing: it runs again from the start, which its client cannot notice.
-
-use std::time::Duration;
+//! A lone statement takes only its targets' write locks. A schema change does not wait for it: it runs again from the
+//! start, which its client cannot notice.
 
 use async_trait::boxed;
 use meridian_catalog::{Impact, Object, ObjectId, TableId};
 use meridian_datum::Result;
 use meridian_exec::{outdated_plan, sql_error};
-use meridian_kv_api::{KvError, Reads};
+use meridian_kv_api::Reads;
 use meridian_plan::PlannedStatement;
 use meridian_schema::DdlServices;
-use meridian_services::reliances::registry::{Courtesy, Reliance};
+use meridian_services::reliances::registry::Courtesy;
 use meridian_types::Gate;
 use smallvec::SmallVec;
-use tokio::time::Instant;
 
-use super::reliance::{LOOK_EVERY, is_past_limit};
+use super::reliance::is_past_limit;
 use crate::client::Client;
 use crate::txn::Txn;
 
-/// A waiting writer searches for a deadlock after this time, and then at intervals that double up to the longest.
-const FIRST_SEARCH: Duration = Duration::from_millis(50);
-const SEARCH_EVERY: Duration = Duration::from_secs(2);
-
-/// The table that a statement must list before it begins.
-pub(crate) fn target(t: &mut Txn, planned: &PlannedStatement) -> Option<TableId> {
-    let target = (t.may_be_carried() && t.can_rely()).then(|| planned.target())??;
-    let catalog = t.attempt.lease.as_ref()?.committed();
-    for id in planned.uses.iter().filter(|id| matches!(catalog.object(**id), Some(Object::View(_)))) {
-        if !t.writes.views.contains(id) {
-            t.writes.views.push(*id);
+/// The tables that a statement must list before it begins.
+pub(crate) fn targets(t: &mut Txn, planned: &PlannedStatement) -> SmallVec<[TableId; 2]> {
+    let may_write = !planned.is_read_only && !t.modes.read_only && t.can_rely();
+    let Some(lease) = t.attempt.lease.as_ref().filter(|_| may_write) else { return SmallVec::new() };
+    let catalog = lease.committed();
+    let mut targets: SmallVec<[TableId; 2]> = planned.targets().collect();
+    if t.may_be_carried() && !targets.is_empty() {
+        for id in planned.uses.iter().filter(|id| matches!(catalog.object(**id), Some(Object::View(_)))) {
+            if !t.writes.views.contains(id) {
+                t.writes.views.push(*id);
+            }
         }
     }
-    catalog.table(target).map(|table| table.id)
+    targets.retain(|id| catalog.table(*id).is_some());
+    targets
 }
 
-/// Lists `target` and all that the transaction has written or locked. Returns the pid of a session that goes first.
-pub(crate) fn try_list(
-    client: &Client,
-    t: &mut Txn,
-    target: Option<TableId>,
-    courtesy: Courtesy,
-) -> Option<i32> {
-    let catalog = t.attempt.lease.as_ref().filter(|_| target.is_some() || t.attempt.carry.is_on)?.committed();
-    let lists = |reliance: &Option<Reliance>, id| {
-        reliance.as_ref().is_some_and(|r| r.need.objects.lock().contains(&id))
-    };
-    let (mut open, mut held) = (SmallVec::<[ObjectId; 4]>::new(), SmallVec::<[ObjectId; 4]>::new());
-    t.attempt.deferred.footprint(|footprint| {
-        for id in
-            footprint.written()[t.attempt.carry.listed..].iter().copied().chain(target).map(ObjectId::from)
-        {
-            if t.guards.has_locked(id) { &mut held } else { &mut open }.push(id);
-        }
-        held.extend(footprint.locked().iter().chain(&t.writes.views).copied());
+/// Lists `targets` and all that the transaction has written or locked. Returns the pid of a session that goes first.
+pub(crate) fn try_list(client: &Client, t: &mut Txn, targets: &[TableId], courtesy: Courtesy) -> Option<i32> {
+    let catalog =
+        t.attempt.lease.as_ref().filter(|_| !targets.is_empty() || t.attempt.carry.is_on)?.committed();
+    let mut objects = SmallVec::<[ObjectId; 4]>::new();
+    let written = t.attempt.deferred.footprint(|footprint| {
+        let tables = footprint.written()[t.attempt.carry.listed..].iter().chain(targets);
+        objects.extend(tables.map(|id| ObjectId::from(*id)));
+        let written = objects.len();
+        objects.extend(footprint.locked().iter().chain(&t.writes.views).copied());
+        written
     });
-    open.retain(|id| !lists(&t.writes.open, *id));
-    held.retain(|id| !lists(&t.writes.held, *id));
-    let lists = [
-        (&mut t.writes.open, Impact::WRITES | Impact::LOCK, open),
-        (&mut t.writes.held, Impact::WRITES, held),
-    ];
-    lists.into_iter().filter(|(.., objects)| !objects.is_empty()).find_map(|(reliance, impact, objects)| {
-        let pid = client.info.lock().pid;
-        client.shared.reliances.try_list_writer(reliance, (pid, impact), &objects, courtesy, catalog).err()
-    })
+    let holder =
+        objects[..written].iter().find_map(|id| client.view.write_locks.try_lock(*id, courtesy).err());
+    if holder.is_some() || !t.may_be_carried() {
+        return holder;
+    }
+    let listed = &mut t.writes.listed;
+    objects.retain(|id| !listed.as_ref().is_some_and(|known| known.need.objects.lock().contains(id)));
+    if objects.is_empty() {
+        return None;
+    }
+    let writer = (client.info.lock().pid, Impact::WRITES);
+    client.shared.reliances.try_list_writer(listed, writer, &objects, courtesy, catalog).err()
 }
 
-/// Waits until [`try_list`] succeeds. A session that goes first, and waits for this one, lets it in.
+/// Waits until [`try_list`] succeeds.
 #[boxed]
 pub(crate) async fn await_opening(
     services: DdlServices,
-    client: &mut Client,
+    client: &Client,
     txn: &mut Txn,
-    target: Option<TableId>,
+    targets: &[TableId],
 ) -> Result<()> {
-    let (begun, mut next_search, mut courtesy) = (Instant::now(), FIRST_SEARCH, Courtesy::Closures);
-    let (reliances, info) = (client.shared.reliances.clone(), client.info.clone());
-    let listed = services.cancel.guard(async {
-        loop {
-            let changed = reliances.changed.notified();
-            let Some(first) = try_list(client, txn, target, courtesy) else { return Ok(()) };
-            info.lock().waits_for = vec![first];
-            let waited = begun.elapsed();
-            if services.lock_timeout.is_some_and(|timeout| waited >= timeout) {
-                return Err(sql_error(KvError::LockTimeout));
-            }
-            // A transaction that has run nothing holds advisory locks at most, so its search can wait.
-            if waited >= next_search && (txn.attempt.has_run || waited >= SEARCH_EVERY) {
-                next_search = waited + waited.min(SEARCH_EVERY);
-                if services
-                    .sessions_behind(txn.attempt.kv.as_ref().and_then(|kv| kv.id()))
-                    .await?
-                    .contains(&first)
-                {
-                    courtesy = Courtesy::None;
-                    continue;
-                }
-            }
-            let _unsignalled = tokio::time::timeout(LOOK_EVERY, changed).await;
-        }
-    });
-    let listed = listed.await;
-    info.lock().waits_for.clear();
-    listed?
+    let (has_run, id) = (txn.attempt.has_run, txn.attempt.kv.as_ref().and_then(|kv| kv.id()));
+    let list = |courtesy| try_list(client, txn, targets, courtesy);
+    client.view.await_opening(&client.cancel, has_run, list, || services.sessions_behind(id)).await
 }
 
 /// Precedes a statement's answer. Returns `false` if it needs [`confirm_late`].

@@ -1,6 +1,7 @@
 //! Session commands, which need no executor: transaction control, SET, SHOW, DISCARD and others.
 
 mod batches;
+mod lock_table;
 mod prepared;
 mod savepoints;
 mod two_phase;
@@ -10,7 +11,6 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, SqlError, SqlState};
 use meridian_exec::Deferred;
-use meridian_kv_api::{LockWait, Locking, Newer, ReadLock};
 use meridian_plan::session::{Discard, Listening, SessionStatement, TransactionModes};
 use meridian_services::modes::{Modes, isolation_name, isolation_of};
 use meridian_types::Timestamp;
@@ -169,7 +169,7 @@ impl Session {
                 tag
             }
             SessionStatement::LockTable { tables, exclusive, awaits_writers, nowait } => {
-                self.lock_tables(tables, *exclusive, *awaits_writers, *nowait).await?
+                Box::pin(self.lock_tables(tables, *exclusive, *awaits_writers, *nowait)).await?
             }
             SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {
@@ -335,47 +335,6 @@ impl Session {
                 "DISCARD TEMP"
             }
         })
-    }
-
-    async fn lock_tables(
-        &mut self,
-        tables: &[meridian_catalog::TableRef],
-        exclusive: bool,
-        awaits_writers: bool,
-        nowait: bool,
-    ) -> Result<&'static str, SqlError> {
-        let t = &self.txn;
-        if !t.is_block() {
-            return Err(only_in_block("LOCK TABLE"));
-        }
-        let locking = Locking {
-            ignores_value: false,
-            lock: if exclusive { ReadLock::Exclusive } else { ReadLock::Shared },
-            wait: if nowait { LockWait::NoWait } else { LockWait::Wait },
-            newer: Newer::Fits,
-            is_deferrable: false,
-            is_child_locked: false,
-        };
-        let planned = Arc::new(meridian_services::unattended::write_placeholder());
-        let statement = self.statement(&planned, Vec::new())?;
-        meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;
-        let services = self.ddl_services();
-        let awaited = tables.iter().filter(|_| awaits_writers).map(|table| table.id).collect();
-        let drained =
-            self.txn.guards.share_with(services).drain(awaited, &*statement.txn, locking.wait).await?;
-        for table in tables {
-            meridian_exec::lock_table(&statement, table, locking).await?;
-        }
-        drained.locked();
-        crate::carry::keep_in_place(
-            &mut self.client,
-            &mut self.txn,
-            tables.iter().map(|table| table.id.into()).collect(),
-        )
-        .await?;
-        self.txn.guards.note_lock_table(tables);
-        statement.deferred.footprint(|footprint| footprint.table_locks += tables.len() as u64);
-        Ok("LOCK TABLE")
     }
 }
 

@@ -164,6 +164,9 @@ impl Session {
             self.portals.insert(name, portal);
             return Err(cannot_be_run(name));
         }
+        if self.txn.calls.is_nested() {
+            portal.before_routine_moves();
+        }
         // In the extended protocol, Bind chooses the formats.
         let rows = rows
             .filter(|_| !(describes && portal.is_binary()))

@@ -18,6 +18,7 @@ use meridian_services::notices::{Notices, severity};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed};
+use crate::run::portal::Portal;
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::redo::Effect;
@@ -259,13 +260,18 @@ impl Host for TopLevel<'_> {
             });
         }
         session.client.view.stay()?;
-        // What has reached another server lasts like a commit.
-        let has_committed =
-            t.effects.has(Effect::Commit) || commits || session.client.view.has_outside_effects();
+        // These effects last like a commit, because the next transaction no longer knows of them.
+        let has_committed = commits
+            || t.effects.has(Effect::Commit)
+            || t.effects.has(Effect::Session)
+            || session.client.view.outside_calls() > 0
+            || session.portals.any(Portal::is_moved_by_routine);
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
         let routine = t.attempt.carry.routine.clone();
         session.txn.attempt.carry.mark = None;
+        // After a ROLLBACK, a retry starts the whole routine again.
+        let lasting = session.txn.lasting.take_if(|_| !commits);
         if commits {
             Box::pin(session.commit()).await?;
         } else {
@@ -279,6 +285,7 @@ impl Host for TopLevel<'_> {
             t.effects.add(Effect::Commit);
         }
         t.continue_routine(age, retries);
+        t.lasting = lasting.or(t.lasting.take());
         t.attempt.carry.routine = routine;
         if let Some(modes) = modes {
             t.modes = modes;
@@ -287,7 +294,8 @@ impl Host for TopLevel<'_> {
         session.lease().await?;
         Box::pin(crate::carry::continue_routine(session)).await?;
         let next = session.routine_statement()?;
-        self.statement = next.drawing_from(&self.statement).begun_at(now);
+        let salt = next.eval.session_salt;
+        self.statement = next.drawing_from(&self.statement).begun_at(now, salt);
         self.has_just_begun = true;
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! The checks before a statement, in their one order: a failed block, memory, region, rights of a command, open cursors,
-//! access mode, rights.
+//! access mode, rights, locks of the written tables.
 
 use std::sync::Arc;
 
@@ -101,6 +101,9 @@ impl Session {
         let seed = if self.txn.calls.is_nested() { volatile.inner_seed(now) } else { volatile.seed(now) };
         let begun =
             Begun(Arc::new(Statement::new(planned.clone(), self.environment(planned, params, seed)?)));
+        if !planned.is_read_only && !self.txn.available.is_at_base() {
+            begun.lock_targets().await?;
+        }
         Ok(match &self.txn.calls.command {
             Some(command) => begun.map(|statement| statement.in_place_of(command)),
             None => begun,

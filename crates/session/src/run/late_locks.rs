@@ -36,7 +36,6 @@ fn is_plain_insert(planned: &PlannedStatement) -> bool {
         && insert.table.notes.triggers.is_empty()
         && insert.table.partition.is_none()
         && insert.routing.is_none()
-        && !planned.locks_for_session
 }
 
 impl Txn {
@@ -70,7 +69,6 @@ impl Txn {
             && !planned.is_read_only
             && !planned.locks_rows
             && !effective.enforces_home_region
-            && !planned.locks_for_session
             && (self.commits_next() || planned.columns.is_none() || planned.writes_by_calls);
         let far = match &self.attempt.lease {
             Some(lease) if guesses && FAR_GUESSES.is_allowed() => {

@@ -39,7 +39,7 @@ use crate::session::Session;
 use crate::txn::Txn;
 use crate::txn::digest::{Digesting, digest_of};
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
-use crate::txn::redo::Cause;
+use crate::txn::redo::{Cause, Effect};
 use crate::volatile::Seed;
 use redo::Resume;
 
@@ -96,6 +96,7 @@ impl Session {
             };
             let answer = digest.map(|digest| digest.finish(&result));
             self.client.volatile.pinned = None;
+            self.client.heed_released_locks(&mut self.txn);
             match result {
                 Err(conflict) if is_retry(&conflict) && part != Part::Apart => {
                     let resume = resume
@@ -177,9 +178,7 @@ impl Session {
                 Kind::Step
             }
             Request::Run(call) => self.kind(&call.plan),
-            Request::Fetch { portal, .. } => {
-                self.portals.get(portal).filter(|portal| portal.reads()).map_or(Kind::NoStep, Portal::kind)
-            }
+            Request::Fetch { portal, .. } => self.portals.get(portal).map_or(Kind::NoStep, Portal::kind),
             Request::CopyData(_) | Request::CopyDone => Kind::Step,
             Request::Script { begins: true, .. } | Request::Login => return Part::Whole,
             Request::Script { .. } => Kind::NoStep,
@@ -242,8 +241,7 @@ impl Session {
             }
             // No journal has the commands that precede a lone statement, so its retry starts from what they have left.
             _ if t.is_implicit() && !t.attempt.has_run && t.journal.lost() == Some(Lost::NoBlock) => {
-                self.txn.first_step =
-                    Some(Box::new(self.client.checkpoint(&self.txn, &self.temporary, &self.portals)))
+                self.client.mark_first_step(&mut self.txn, &self.temporary, &self.portals)
             }
             _ => {}
         }
@@ -261,7 +259,7 @@ impl Session {
         step.answer = step.answer.or_else(buffered);
         // A schema change that has run online has left the transaction untouched.
         let is_step = matches!(&step.request, Request::Run(call) if self.txn.attempt.has_run && self.kind(&call.plan) == Kind::Step);
-        if is_step && step.answer.is_some() && step.seed.is_some() {
+        if is_step && step.answer.is_some() && step.seed.is_some() && !self.txn.effects.has(Effect::Session) {
             self.txn.journal = Journal::default();
             self.client.push_step(&mut self.txn, step);
         }
@@ -287,9 +285,10 @@ impl Client {
         if txn.attempt.kv_read_only && txn.is_explicit() {
             txn.journal.lose(Lost::Snapshot);
         }
-        if self.view.has_outside_effects() {
+        if self.view.outside_calls() > 0 {
             txn.journal.lose(Lost::Outside);
         }
+        self.heed_released_locks(txn);
         txn.journal.push(step, self.settings.effective().transparent_retry_limit);
     }
 }

@@ -10,9 +10,9 @@ use meridian_plan::StatementPlan;
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::protocol::statements::Prepared;
-use crate::run::running::Running;
+use crate::run::running::{Position, Running};
 use crate::run::step_kind::Kind;
-use crate::txn::journal::Call;
+use crate::txn::journal::{Call, Lost};
 
 pub(crate) struct Portal {
     pub(crate) prepared: Arc<Prepared>,
@@ -22,6 +22,8 @@ pub(crate) struct Portal {
     pub(crate) rows: Option<Arc<RowDescription>>,
     pub(crate) state: PortalState,
     hold: Hold,
+    /// For a held cursor that a routine has moved in the open transaction, the position to which a retry returns.
+    unmoved: Option<Box<Position>>,
     /// Creation order within the session, from 1. It is 0 until the portal is first stored.
     pub(crate) serial: u64,
 }
@@ -54,7 +56,16 @@ impl Portal {
         params: Vec<Datum>,
         rows: Option<Arc<RowDescription>>,
     ) -> Self {
-        Portal { prepared, plan, params, rows, state: PortalState::New, hold: Hold::Transaction, serial: 0 }
+        Portal {
+            prepared,
+            plan,
+            params,
+            rows,
+            state: PortalState::New,
+            hold: Hold::Transaction,
+            unmoved: None,
+            serial: 0,
+        }
     }
 
     /// A portal whose statement has begun.
@@ -66,7 +77,7 @@ impl Portal {
     ) -> Self {
         let rows = plan.rows.clone();
         let state = PortalState::Running(Box::new(running));
-        Portal { prepared, plan, params: Vec::new(), rows, state, hold, serial: 0 }
+        Portal { prepared, plan, params: Vec::new(), rows, state, hold, unmoved: None, serial: 0 }
     }
 
     /// Gives its parameters to the call that starts it. A `max_rows` of 0 means no limit.
@@ -157,6 +168,7 @@ impl Portal {
 
     /// Applies the end of the transaction. Returns `true` if the portal stays open.
     pub(crate) fn survives(&mut self, committed: bool) -> bool {
+        self.unmoved = None;
         if committed && self.hold == Hold::IfCommitted {
             self.hold = Hold::Session;
         }
@@ -175,14 +187,34 @@ impl Portal {
         self.hold == Hold::Session
     }
 
-    /// `true` if the answer to the next fetch depends on the open transaction.
-    pub(crate) fn reads(&self) -> bool {
-        !self.is_held_over() && !matches!(self.state, PortalState::Done(_) | PortalState::Failed)
+    /// How the journal treats a fetch by the client.
+    pub(crate) fn kind(&self) -> Kind {
+        match self.state {
+            // A retry would move the cursor back over rows that the client has got.
+            _ if self.is_moved_by_routine() => Kind::Once(Lost::SessionState),
+            // The answer does not depend on the open transaction.
+            _ if self.is_held_over() => Kind::NoStep,
+            PortalState::Done(_) | PortalState::Failed => Kind::NoStep,
+            PortalState::New | PortalState::Running(_) => Kind::of(&self.plan.planned),
+        }
     }
 
-    /// How the journal treats the portal's statement.
-    pub(crate) fn kind(&self) -> Kind {
-        Kind::of(&self.plan.planned)
+    /// Precedes a routine's fetch. A retry declares other cursors again, but must move a held one back.
+    pub(crate) fn before_routine_moves(&mut self) {
+        if let (PortalState::Running(running), Hold::Session) = (&self.state, self.hold) {
+            self.unmoved.get_or_insert_with(|| Box::new(running.mark()));
+        }
+    }
+
+    pub(crate) fn is_moved_by_routine(&self) -> bool {
+        self.unmoved.is_some()
+    }
+
+    /// Takes back the moves of routines.
+    pub(crate) fn rewind(&mut self) {
+        if let (Some(position), PortalState::Running(running)) = (self.unmoved.take(), &mut self.state) {
+            running.rewind(*position);
+        }
     }
 
     /// `true` if the portal has started in the open transaction and has not finished.

@@ -68,6 +68,11 @@ impl Portals {
         self.named.retain(|_, portal| keep(portal));
     }
 
+    /// Takes back the routines' moves of held cursors, for a retry.
+    pub(crate) fn rewind(&mut self) {
+        self.named.values_mut().for_each(Portal::rewind);
+    }
+
     /// Removes and returns the portals for which `stays` is `false`.
     pub(crate) fn split_off(&mut self, stays: impl Fn(&Portal) -> bool) -> Vec<(String, Portal)> {
         let unnamed = self.unnamed.take_if(|portal| !stays(portal)).map(|portal| (String::new(), portal));

@@ -23,6 +23,7 @@ use crate::session::Session;
 use crate::txn::checkpoint::Undo;
 use crate::txn::digest::Digesting;
 use crate::txn::journal::{Ending, Lost, Request, Step};
+use crate::txn::lasting::{Lasting, StatementMark};
 use crate::txn::redo::{Cause, Decision, Effect, Output, decide};
 use crate::txn::retry::backoff;
 use crate::txn::state::Transition;
@@ -32,8 +33,10 @@ use crate::txn::state::Transition;
 pub(super) struct Resume {
     /// The position of its answer, if that must be withdrawn.
     output: Option<u64>,
-    /// The number of sequence values that earlier statements have drawn, and that must not be handed out again.
-    drawn: usize,
+    /// `Some` for a statement that may run again within its attempt.
+    statement: Option<StatementMark>,
+    /// The state that the client was told of, once a replay has begun.
+    told: Option<Lasting>,
     /// The transaction has done nothing before this point.
     is_first: bool,
     /// The statement whose statistics count a retry.
@@ -42,8 +45,8 @@ pub(super) struct Resume {
 }
 
 impl Resume {
-    pub(super) fn of_statement(output: Option<u64>, drawn: usize) -> Resume {
-        Resume { output, drawn, ..Resume::default() }
+    pub(super) fn of_statement(output: Option<u64>, statement: StatementMark) -> Resume {
+        Resume { output, statement: Some(statement), ..Resume::default() }
     }
 
     pub(super) fn of_request(request: &Request, part: Part, start: u64, meter: Option<&Meter>) -> Resume {
@@ -74,7 +77,21 @@ impl Session {
         conflict: Option<&SqlError>,
         sink: &mut dyn ResultSink,
     ) -> Result<bool, SqlError> {
-        let mut conflict = conflict.cloned().unwrap_or_else(outdated_plan);
+        let outcome = self.redo(resume, cause, conflict.cloned().unwrap_or_else(outdated_plan), sink).await;
+        // After 40001 the client still holds the advisory locks that it was told of, and no others.
+        if let (Some(told), Err(_)) = (resume.told.take(), &outcome) {
+            self.client.rewind_lasting(&told);
+        }
+        outcome
+    }
+
+    async fn redo(
+        &mut self,
+        resume: &mut Resume,
+        cause: Cause,
+        mut conflict: SqlError,
+        sink: &mut dyn ResultSink,
+    ) -> Result<bool, SqlError> {
         loop {
             let outcome = match self.withdraw_for(resume, cause, sink) {
                 Decision::Keep => return Ok(false),
@@ -84,17 +101,16 @@ impl Session {
                     return Err(why.explain(conflict));
                 }
                 decision @ (Decision::Statement | Decision::Carry) => {
-                    self.client.view.notices.clear();
-                    self.client.locks.restart_statement();
-                    self.client.sequences.run_again(resume.drawn);
+                    self.client.rewind_statement(resume.statement.as_ref().expect("a statement has a mark"));
                     match decision {
                         Decision::Carry => crate::carry::undo(self).await?,
-                        _ => self.txn.attempt.deferred.restart_statement(),
+                        _ => self.txn.attempt.deferred.undo_statement(),
                     }
                     return Ok(true);
                 }
                 Decision::Restart => return self.restart(resume, &conflict, sink).await.map(|()| true),
                 Decision::Replay => {
+                    resume.told.get_or_insert_with(|| self.client.mark_lasting());
                     self.end_attempt(resume, Decision::Replay, &conflict).await?;
                     self.replay(sink).await
                 }
@@ -125,7 +141,7 @@ impl Session {
     /// Decides, and withdraws the output that will come again. Only the sink knows whether that has left.
     fn withdraw_for(&mut self, resume: &Resume, cause: Cause, sink: &mut dyn ResultSink) -> Decision {
         let mut effects = self.txn.effects;
-        if self.client.view.has_outside_effects() {
+        if self.client.view.outside_calls() > resume.statement.as_ref().map_or(0, |mark| mark.outside_calls) {
             effects.add(Effect::Outside);
         }
         // The commit of a lone statement takes its answer along, unless those of other messages lie behind it.
@@ -170,6 +186,7 @@ impl Session {
             t.excuse_retry();
             // No graph shows this wait, so the change must not wait for the transaction in turn.
             t.writes.unlist();
+            self.client.view.write_locks.release();
             if self.client.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
                 may_go_on = Err(sql_error(KvError::LockTimeout));
             }
@@ -192,10 +209,11 @@ impl Session {
         // A replay keeps its advisory locks, because the client has been told that it holds them.
         if decision == Decision::Restart {
             self.client.locks.end_transaction().await;
-            self.client.locks.run_again();
             self.client.forget_lapsed_id();
             t.forget_statements(self.client.clock.started);
         }
+        t.lasting.iter().for_each(|lasting| self.client.rewind_lasting(lasting));
+        self.portals.rewind();
         let (first_step, start) = (t.first_step.take(), t.start.take());
         if let Some(checkpoint) = first_step.as_deref().or(start.as_ref()) {
             self.client.restore(
@@ -258,7 +276,9 @@ impl Session {
         // These values belong to the request that met the conflict. Each step has its own.
         let reserved = self.client.sequences.take_reserved();
 
+        self.client.sequences.set_replaying(true);
         let outcome = self.compare_steps(journal.steps(), sink).await;
+        self.client.sequences.set_replaying(false);
 
         assert!(self.txn.journal.steps().is_empty(), "a replay records no steps");
         (self.txn.journal, self.txn.has_more, self.client.last_tag) = (journal, has_more, last_tag);

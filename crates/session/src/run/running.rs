@@ -49,6 +49,12 @@ pub(crate) struct Running {
     pub(crate) reliance: Option<Arc<Reliance>>,
 }
 
+/// A position among rows that are all on the tape.
+pub(crate) struct Position {
+    at: u64,
+    place: CursorPlace,
+}
+
 impl Running {
     fn new(statement: Arc<Statement>, place: CursorPlace, scroll: Option<bool>) -> Self {
         let columns = statement.planned.columns.as_deref().unwrap_or_default();
@@ -116,6 +122,14 @@ impl Running {
     /// The number of the current row.
     pub(crate) fn position(&self) -> u64 {
         self.at
+    }
+
+    pub(crate) fn mark(&self) -> Position {
+        Position { at: self.at, place: self.place() }
+    }
+
+    pub(crate) fn rewind(&mut self, Position { at, place }: Position) {
+        (self.at, self.place) = (at, place);
     }
 
     pub(crate) fn is_at_start(&self) -> bool {

@@ -15,10 +15,10 @@ use super::begin::Begun;
 use super::redo::Resume;
 use crate::api::{Flow, ResultSink};
 use crate::carry::{self, writers};
-use crate::client::Client;
 use crate::commands::routines::is_routine;
 use crate::session::Session;
 use crate::txn::journal::Call;
+use crate::txn::lasting::StatementMark;
 use crate::txn::redo::Cause;
 
 /// A statement, and where its rows go.
@@ -45,10 +45,11 @@ impl Session {
         let start = sink.position();
         let outcome = loop {
             let routine = |call: &Call| is_routine(&call.plan.planned).then(|| call.plan.clone());
-            if let target @ Some(_) = writers::target(&mut self.txn, &call.plan.planned)
-                && writers::try_list(&self.client, &mut self.txn, target, Courtesy::Closures).is_some()
+            let targets = writers::targets(&mut self.txn, &call.plan.planned);
+            if !targets.is_empty()
+                && writers::try_list(&self.client, &mut self.txn, &targets, Courtesy::Closures).is_some()
             {
-                writers::await_opening(self.ddl_services(), &mut self.client, &mut self.txn, target).await?;
+                writers::await_opening(self.ddl_services(), &self.client, &mut self.txn, &targets).await?;
                 Box::pin(carry::catch_up(self)).await?;
                 call.refresh(self)?;
                 continue;
@@ -63,12 +64,10 @@ impl Session {
             self.client.note_commits_apart(&self.txn, &call.plan.planned);
             // A replay runs inside the COMMIT that has met its conflict.
             let is_outermost = self.txn.begin_late_locks();
-            let mut drawn = 0;
+            let mut mark = None;
             if is_outermost {
                 self.txn.attempt.carry.routine = routine(call);
-                if self.txn.asks_for_mark(call) {
-                    drawn = self.client.begin_restartable();
-                }
+                mark = self.txn.asks_for_mark(call).then(|| self.client.mark_statement());
             }
             let mut outcome = contained(pin!(self.run_task(Task::Call(call), sink))).await;
             if !is_outermost {
@@ -83,9 +82,9 @@ impl Session {
                 outcome = Err(error);
             }
             if matches!(outcome, Ok(Flow::Done))
-                && writers::try_list(&self.client, &mut self.txn, None, Courtesy::Closures).is_some()
+                && writers::try_list(&self.client, &mut self.txn, &[], Courtesy::Closures).is_some()
                 && let Err(error) =
-                    writers::await_opening(self.ddl_services(), &mut self.client, &mut self.txn, None).await
+                    writers::await_opening(self.ddl_services(), &self.client, &mut self.txn, &[]).await
             {
                 self.client.withdraw_tag(sink);
                 outcome = Err(error);
@@ -94,9 +93,8 @@ impl Session {
                 && let Some(overtaken) =
                     carry::overtaken(&mut self.client, &mut self.txn, outcome.as_ref().err()).await
             {
-                if self
-                    .redo_from(&mut Resume::of_statement(Some(start), drawn), Cause::Activation, None, sink)
-                    .await?
+                if let Some(mark) = mark
+                    && self.redo_statement(Some(start), mark, Cause::Activation, sink).await?
                 {
                     call.refresh(self)?;
                     continue;
@@ -135,7 +133,7 @@ impl Session {
             Task::Query { .. } => (true, None),
         };
         loop {
-            let drawn = if restarts { self.client.begin_restartable() } else { 0 };
+            let mark = restarts.then(|| self.client.mark_statement());
             let outcome = match &mut task {
                 Task::Call(call) => {
                     self.admit(&call.plan.planned, sink)?;
@@ -153,15 +151,23 @@ impl Session {
                     done.map(|done| **outcome = done).map(|()| Flow::Done)
                 }
             };
-            let is_conflict = restarts && outcome.as_ref().is_err_and(is_retry);
-            if !is_conflict
-                || !self
-                    .redo_from(&mut Resume::of_statement(start, drawn), Cause::NewerRow, None, sink)
-                    .await?
-            {
+            let Some(mark) = mark.filter(|_| outcome.as_ref().is_err_and(is_retry)) else { return outcome };
+            if !self.redo_statement(start, mark, Cause::NewerRow, sink).await? {
                 return outcome;
             }
         }
+    }
+
+    /// Undoes a statement whose answer began at `output`. Returns `false` if its outcome stands.
+    #[boxed]
+    async fn redo_statement(
+        &mut self,
+        output: Option<u64>,
+        mark: StatementMark,
+        cause: Cause,
+        sink: &mut dyn ResultSink,
+    ) -> Result<bool, SqlError> {
+        self.redo_from(&mut Resume::of_statement(output, mark), cause, None, sink).await
     }
 
     async fn run_point(&mut self, call: &Call, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
@@ -252,13 +258,5 @@ impl Session {
         };
         call.describe(sink);
         crate::trips::send_lines(&lines, &rows, outer.present_eval(), sink)
-    }
-}
-
-impl Client {
-    /// Marks the start of a statement that may be restarted alone. Returns the number of sequence values drawn so far.
-    fn begin_restartable(&self) -> usize {
-        self.locks.begin_restartable();
-        self.sequences.drawn_count()
     }
 }

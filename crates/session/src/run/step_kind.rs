@@ -1,7 +1,7 @@
 //! Decides which statements become steps of the journal.
 
 use meridian_plan::ddl::CopyDirection;
-use meridian_plan::session::{ArgumentCalls, SessionStatement};
+use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
@@ -26,7 +26,6 @@ impl Kind {
     pub(crate) fn of(planned: &PlannedStatement) -> Kind {
         match &planned.plan {
             StatementPlan::Query(_) if planned.changes_cluster() => Kind::Once(Lost::ClusterChange),
-            _ if planned.locks_for_session => Kind::Once(Lost::SessionLock),
             StatementPlan::Query(_)
             | StatementPlan::PointSelect(_)
             | StatementPlan::PointUpdate(_)
@@ -41,9 +40,6 @@ impl Kind {
 
     fn of_control(statement: &SessionStatement) -> Kind {
         match statement {
-            SessionStatement::Declare { query, .. } if query.locks_for_session => {
-                Kind::Once(Lost::SessionLock)
-            }
             // A replay of the prepared statement would leave out the functions' reads and writes.
             SessionStatement::Execute { calls: ArgumentCalls::Read | ArgumentCalls::Write, .. } => {
                 Kind::Once(Lost::Arguments)
@@ -62,6 +58,7 @@ impl Kind {
             | SessionStatement::Declare { .. }
             | SessionStatement::Fetch { .. }
             | SessionStatement::Close(_)
+            | SessionStatement::Discard(Discard::Sequences | Discard::Temp)
             | SessionStatement::Copy(_)
             | SessionStatement::Do { .. }
             | SessionStatement::Call { .. }
@@ -84,7 +81,7 @@ impl Kind {
             | SessionStatement::Prepare { .. }
             | SessionStatement::Execute { .. }
             | SessionStatement::Deallocate(_)
-            | SessionStatement::Discard(_)
+            | SessionStatement::Discard(Discard::All | Discard::Plans)
             | SessionStatement::Maintenance { .. }
             | SessionStatement::Job { .. } => Kind::NoStep,
         }
@@ -102,15 +99,30 @@ impl Session {
                 SessionStatement::Begin(_) if self.txn.is_explicit() => Kind::Step,
                 // In the client's own block, a batch is a savepoint.
                 SessionStatement::Batch(_) if self.txn.is_explicit() && !self.txn.is_batch => Kind::Step,
-                // A cursor that is held from an earlier transaction has its rows already, and no retry moves it back.
                 SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name))
                     if self.portals.get(name).is_some_and(Portal::is_held_over) =>
                 {
-                    Kind::NoStep
+                    self.portals.get(name).map_or(Kind::NoStep, Portal::kind)
                 }
                 _ => Kind::of(&plan.planned),
             },
             _ => Kind::of(&plan.planned),
+        }
+    }
+
+    /// `true` for a routine's command whose effect no retry takes back. The client's own commands of this kind are no
+    /// steps, but a routine's would run again with the statement that has called it.
+    pub(crate) fn is_irrevocable(&self, planned: &PlannedStatement) -> bool {
+        let StatementPlan::Session(command) = &planned.plan else { return false };
+        match &**command {
+            SessionStatement::Close(Some(name)) => self.portals.get(name).is_some_and(Portal::is_held_over),
+            SessionStatement::Close(None) => self.portals.any(Portal::is_held_over),
+            // These only run other statements, or may happen twice.
+            SessionStatement::Empty
+            | SessionStatement::Execute { .. }
+            | SessionStatement::Discard(Discard::Plans)
+            | SessionStatement::Maintenance { .. } => false,
+            other => Kind::of_control(other) != Kind::Step,
         }
     }
 }

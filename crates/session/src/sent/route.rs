@@ -360,6 +360,7 @@ fn choose(
         may_write,
         is_block,
         plans,
+        sequences: None,
     })
 }
 

@@ -50,12 +50,14 @@ pub(crate) struct Request {
     /// It begins with BEGIN and ends with COMMIT.
     pub(super) is_block: bool,
     pub(super) plans: Vec<Arc<CachedPlan>>,
+    /// The sequences that it may draw from. With `None`, the visit may draw from its own node's batches.
+    pub(super) sequences: Option<Arc<[ObjectId]>>,
 }
 
 pub(super) fn state_of(client: &Client) -> State {
     let (defaults, settings) = client.settings.lock().layers();
     let (current_values, last_sequence) = client.sequences.current_values();
-    State { defaults, settings, current_values, last_sequence }
+    State { defaults, settings, current_values, last_sequence, spare_values: client.sequences.spare_values() }
 }
 
 /// The calls of one visit.
@@ -192,6 +194,7 @@ impl Request {
             catalog_version: self.catalog_version,
             may_write: self.may_write,
             state: Some(state_of(client)),
+            draws_only_spare: self.sequences.is_some(),
         }
     }
 
@@ -206,6 +209,10 @@ impl Request {
     ) -> BoxFuture<'a, Result<bool, SqlError>> {
         Box::pin(async move {
             let shared = session.client.shared.clone();
+            if let Some(sequences) = &self.sequences {
+                let (catalog, client) = (session.snapshot(), &session.client);
+                client.cancel.guard(client.sequences.draw_ahead(&catalog, sequences)).await?;
+            }
             let (Ok(now), Ok(_)) = (shared.kv.now(), session.client.locks.bound()) else { return Ok(false) };
             let (sent, number) =
                 (now.earliest(), session.client.factory.sent.requests.fetch_add(1, Ordering::Relaxed));
@@ -218,6 +225,8 @@ impl Request {
             session.client.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
             let (begun, start, errand) =
                 (session.client.clock.begin_run(), sink.position(), self.errand(&session.client));
+            // Only the visit's ending tells which of the values are left.
+            session.client.sequences.set_spare_values(Default::default(), false);
             let followed = line.follow(session, errand, sink).await;
             let ending = self.conclude(&mut session.client, &line, followed, sink).await;
             let ending = ending.unwrap_or_else(|error| Ending {
@@ -290,6 +299,7 @@ impl Request {
         if let Some(state) = &ending.state {
             client.settings.lock().adopt_layers(&state.defaults, &state.settings);
             client.sequences.adopt(&state.current_values, state.last_sequence);
+            client.sequences.set_spare_values(state.spare_values.clone(), false);
         }
         let last = &mut client.last_timestamps;
         last.read = ending.read_ts.map(Timestamp::from_nanos).or(last.read);

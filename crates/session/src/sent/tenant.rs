@@ -4,7 +4,7 @@
 //! have needed, which of their values spell it, and how many calls they took. A wrong choice costs trips, and changes no
 //! result.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, Locality, Object, ObjectId, TableId, TableRef};
@@ -14,7 +14,7 @@ use meridian_kv_api::trips;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{Literal, PlannedStatement, StatementPlan, Template};
 use meridian_tuning::tunable;
-use meridian_types::{FamilyKey, Key};
+use meridian_types::{FamilyKey, Gate, Key};
 use parking_lot::Mutex;
 
 use super::answers::Shelf;
@@ -66,6 +66,10 @@ impl Run {
         let kind = kind_of(std::slice::from_ref(plan), catalog);
         let params = params.iter().take(VALUES_MAX.cap(params.len())).cloned().collect();
         Run { kind, text: text.clone(), plan: plan.clone(), params }
+    }
+
+    fn may_write(&self) -> bool {
+        !self.plan.planned.is_read_only || command(&self.plan.planned).is_some()
     }
 
     /// Its parameters, or else its literals.
@@ -161,6 +165,8 @@ impl Spelling {
 
 struct Habit {
     spelling: Arc<Spelling>,
+    /// See [`Request::sequences`].
+    sequences: Arc<[ObjectId]>,
     costly_runs: u32,
     requests: u32,
 }
@@ -171,16 +177,16 @@ pub(super) struct Habits(Mutex<HashMap<u64, Habit>>);
 
 impl Habits {
     /// Counts a request. Returns `None` if it is to stay and be watched.
-    fn next(&self, kind: u64) -> Option<Arc<Spelling>> {
+    fn next(&self, kind: u64) -> Option<(Arc<Spelling>, Arc<[ObjectId]>)> {
         let mut habits = self.0.lock();
         let habit = habits.get_mut(&kind).filter(|habit| RUNS_MIN.is_reached_by(habit.costly_runs))?;
         habit.requests = if STAYS_EVERY.is_reached_by(habit.requests + 1) { 0 } else { habit.requests + 1 };
-        (habit.requests > 0).then(|| habit.spelling.clone())
+        (habit.requests > 0).then(|| (habit.spelling.clone(), habit.sequences.clone()))
     }
 
-    fn note(&self, kind: u64, seen: Option<Spelling>) {
+    fn note(&self, kind: u64, seen: Option<(Spelling, Arc<[ObjectId]>)>) {
         let mut habits = self.0.lock();
-        let (earlier, Some(seen)) = (habits.remove(&kind), seen) else { return };
+        let (earlier, Some((seen, sequences))) = (habits.remove(&kind), seen) else { return };
         let continued = earlier.and_then(|habit| {
             Some((seen.shared_with(&habit.spelling)?, habit.costly_runs.saturating_add(1)))
         });
@@ -188,16 +194,17 @@ impl Habits {
         if HABITS_MAX.is_reached_by(habits.len()) {
             habits.clear();
         }
-        habits.insert(kind, Habit { spelling: Arc::new(spelling), costly_runs, requests: 0 });
+        habits.insert(kind, Habit { spelling: Arc::new(spelling), sequences, costly_runs, requests: 0 });
     }
 }
 
 /// The request for the tenant's leader, if that is known to be another node of this region.
 pub(super) fn choose(client: &mut Client, catalog: &CatalogSnapshot, run: Run) -> Option<Request> {
     let (sent, geography) = (&client.factory.sent, client.shared.kv.geography());
-    let directory =
-        sent.tenants.next(run.kind).and_then(|spelling| spelling.directory(catalog, &run.values()));
-    let Some(directory) = directory else {
+    let habit = sent.tenants.next(run.kind);
+    let found = habit
+        .and_then(|(spelling, sequences)| Some((spelling.directory(catalog, &run.values())?, sequences)));
+    let Some((directory, sequences)) = found else {
         trips::watch_directories();
         client.clock.watched_run = Some(Box::new(run));
         return None;
@@ -214,11 +221,12 @@ pub(super) fn choose(client: &mut Client, catalog: &CatalogSnapshot, run: Run) -
         shelf: Shelf::Directory(directory),
         catalog_version: catalog.version(),
         kind: run.kind,
+        may_write: run.may_write(),
         text: run.text,
         portal: None,
-        may_write: !run.plan.planned.is_read_only || command(&run.plan.planned).is_some(),
         is_block: false,
         plans: vec![run.plan],
+        sequences: catalog.has(Gate::Replication6).then_some(sequences),
     })
 }
 
@@ -248,7 +256,17 @@ pub(super) fn learn(
     let spelling = costly.and_then(|(directory, _)| {
         Spelling::find(catalog, table_of_family(catalog, used)?, &run.values(), &directory)
     });
-    client.factory.sent.tenants.note(run.kind, spelling);
+    let sequences = || if run.may_write() { sequences_of(catalog, used) } else { Arc::default() };
+    client.factory.sent.tenants.note(run.kind, spelling.map(|spelling| (spelling, sequences())));
+}
+
+/// The sequences that work on these objects names, or reaches through the defaults of tables.
+fn sequences_of(catalog: &CatalogSnapshot, used: &[ObjectId]) -> Arc<[ObjectId]> {
+    let reach = catalog.reach_of_work(used, "");
+    let references = reach.tables().filter_map(|id| catalog.table(id)).flat_map(|table| table.references());
+    let objects: BTreeSet<ObjectId> =
+        references.map(|reference| reference.to.0).chain(used.iter().copied()).collect();
+    objects.into_iter().filter(|id| catalog.sequence(*id).is_some()).collect()
 }
 
 #[cfg(test)]

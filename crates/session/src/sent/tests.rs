@@ -63,6 +63,7 @@ impl Sender {
             may_write: true,
             is_block: false,
             plans: Vec::new(),
+            sequences: None,
         };
         self.requests += 1;
         let at = self.world.kv.now().unwrap().earliest();
@@ -162,12 +163,32 @@ async fn a_visit_declines_without_an_effect_where_it_needs_the_session() {
         "PERFORM count(*) FROM pg_prepared_statements",
         "CREATE TEMPORARY TABLE mine (a int)",
         "LISTEN news",
+        "EXECUTE 'EXECUTE prepared_at_home'",
+        "PERFORM setseed(0.25)",
+        "PERFORM setseed(0.25), 1 / (n - 1) FROM t",
         "COMMIT",
         "BEGIN PERFORM pg_advisory_lock(1); EXCEPTION WHEN OTHERS THEN NULL; END",
     ] {
         let (output, ending) = sender.visit(&format!("DO $$BEGIN UPDATE t SET n = 1; {action}; END$$")).await;
         assert_eq!((&*output, ending.verdict()), ("", Verdict::NeedsSession), "{action}");
         assert!(!sender.is_incremented().await, "{action}");
+    }
+}
+
+#[tokio::test]
+async fn a_visit_draws_the_cached_values_of_its_sender() {
+    let mut sender = Sender::new(None).await;
+    sender.run("CREATE SEQUENCE cached CACHE 500").await;
+    let catalog = sender.session.snapshot();
+    let all: Vec<_> = catalog.objects().map(|object| object.id()).collect();
+    sender.session.client.sequences.draw_ahead(&catalog, &all).await;
+    for (count, expected) in [(2, ("[max]\n2\nSELECT 1\n", Verdict::Ran)), (99, ("", Verdict::NeedsSession))]
+    {
+        let mut sent =
+            sender.send(&format!("SELECT max(nextval('cached')) FROM generate_series(1, {count})"));
+        sent.errand.draws_only_spare = true;
+        let (output, ending) = sender.deliver(&sent).await;
+        assert_eq!((&*output, ending.verdict()), expected);
     }
 }
 

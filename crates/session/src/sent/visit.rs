@@ -104,6 +104,11 @@ impl Visit {
         if is_portable(planned) { Ok(()) } else { Err(self.needs_session()) }
     }
 
+    /// Declines a request that has called `setseed`, because the generator does not travel.
+    fn heed_seed(&self, client: &Client) -> Result<(), SqlError> {
+        if client.volatile.draws.is_seeded() { Err(self.needs_session()) } else { Ok(()) }
+    }
+
     pub(crate) fn note_trips(&self, trips: &Trips) {
         let each = trips.counts().iter().flat_map(|(trip, count)| std::iter::repeat_n(trip, *count as usize));
         let further = each.filter(|trip| trip.cause != trips::Cause::Statement);
@@ -133,6 +138,7 @@ impl Visit {
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             client.cancel.check()?;
+            self.heed_seed(client)?;
             txn.gather_used();
             let used =
                 txn.attempt.lease.iter().flat_map(|lease| lease.used_objects()).map(|id| id.0).collect();
@@ -173,7 +179,8 @@ impl Visit {
 
     /// The ending of a request that has succeeded.
     fn ending(&self, client: &Client) -> Ending {
-        let state = Some(state_of(client)).filter(|state| *state != self.given);
+        let state =
+            Some(state_of(client)).filter(|state| *state != self.given || !state.spare_values.is_empty());
         let progress = self.progress.lock();
         Ending {
             state,
@@ -243,7 +250,7 @@ pub(super) fn is_portable(planned: &PlannedStatement) -> bool {
                 | S::Begin(_)
                 | S::Commit { chain: false }
         ),
-        _ => !planned.locks_for_session && !planned.changes_cluster(),
+        _ => !planned.changes_cluster(),
     }
 }
 
@@ -301,6 +308,7 @@ fn begin(
     // The sender counts and logs the statement.
     session.client.origin = Origin::Node;
     session.client.sequences.adopt(&given.current_values, given.last_sequence);
+    session.client.sequences.set_spare_values(given.spare_values.clone(), errand.draws_only_spare);
     {
         let mut info = session.client.info.lock();
         info.tally.reset_at = Some(info.started);
@@ -356,6 +364,8 @@ fn attend(mut session: Session, errand: Errand, mut sink: VisitSink) -> BoxFutur
             let work = pin!(run(&mut session, &errand, &visit, &mut sink));
             supervisor.request(work).await
         };
+        // A seed outlasts an error too.
+        let result = result.or_else(|error| visit.heed_seed(&session.client).and(Err(error)));
         let ending = visit.ending_after(&result, &session.client, &session.txn);
         session.terminate().await;
         drop(session);

@@ -142,9 +142,11 @@ impl Txn {
             && !self.available.is_at_base()
     }
 
-    /// `true` if schema changes may be made to wait for the transaction. One that only reads keeps its catalog anyway.
+    /// `true` if schema changes may be made to wait for the transaction. One with a single snapshot keeps its catalog.
     pub(crate) fn can_rely(&self) -> bool {
-        let only_reads = self.attempt.kv_read_only || self.modes.read_only || self.modes.as_of.is_some();
+        let only_reads = self.attempt.kv_read_only
+            || (self.modes.read_only && self.attempt.kv.is_none())
+            || self.modes.as_of.is_some();
         !only_reads && !self.is_failed() && self.allows_carry()
     }
 

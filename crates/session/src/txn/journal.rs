@@ -133,8 +133,10 @@ pub(crate) enum Lost {
     SchemaChange,
     /// A statement has changed the cluster, which a rollback does not undo.
     ClusterChange,
-    /// A statement has taken or released session-level advisory locks, which a rollback does not undo.
+    /// A statement has released an advisory lock from before the transaction.
     SessionLock,
+    /// A routine has changed prepared statements or held cursors in a way that no retry takes back.
+    SessionState,
     /// The arguments of an EXECUTE have called a user-defined function, which is not recorded.
     Arguments,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
@@ -170,8 +172,9 @@ impl Lost {
             }
             Lost::ClusterChange => "It changes the cluster and is therefore not run again unnoticed.",
             Lost::SessionLock => {
-                "It has changed advisory locks of the session and is therefore not run again unnoticed."
+                "It has released an advisory lock of the session and is therefore not run again unnoticed."
             }
+            Lost::SessionState => "A routine has changed the session beyond what a retry can take back.",
             Lost::Arguments => {
                 "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }

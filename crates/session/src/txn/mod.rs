@@ -8,6 +8,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod digest;
 pub(crate) mod guards;
 pub(crate) mod journal;
+pub(crate) mod lasting;
 pub(crate) mod redo;
 pub(crate) mod retry;
 mod scaffolds;
@@ -34,6 +35,7 @@ use crate::txn::carry::CarryState;
 use crate::txn::checkpoint::Checkpoint;
 use crate::txn::guards::Guards;
 use crate::txn::journal::{Journal, Lost};
+use crate::txn::lasting::Lasting;
 use crate::txn::redo::{Effect, Effects};
 use crate::txn::state::{State, Transition};
 use crate::txn::store::Outlook;
@@ -50,6 +52,8 @@ pub(crate) struct Txn {
     pub(crate) start: Option<Checkpoint>,
     /// The state from which a retry starts, if commands such as SET have preceded the journal's first step.
     pub(crate) first_step: Option<Box<Checkpoint>>,
+    /// The rest of the state from which a retry starts; `None` while the transaction is idle.
+    pub(crate) lasting: Option<Lasting>,
     /// The transaction began with a query string of several statements.
     pub(crate) is_implicit_block: bool,
     /// START BATCH has begun the block.
@@ -82,6 +86,35 @@ pub(crate) struct Txn {
     /// The number of attempts that have reached a commit with pending commit timestamps.
     pub(crate) stamped_commits: u32,
 }
+
+// Only an idle session sends a request, and a visit runs a whole transaction.
+meridian_services::declare_parts!(Txn {
+    state: (Restored, Carried),
+    attempt: (Restored, Unobservable),
+    journal: (Unobservable, Unobservable),
+    effects: (Forbids, Unobservable),
+    start: (Unchanged, Unobservable),
+    first_step: (Unchanged, Unobservable),
+    lasting: (Unchanged, Unobservable),
+    is_implicit_block: (Unchanged, Unobservable),
+    is_batch: (Unchanged, EndsVisit),
+    has_more: (Restored, Unobservable),
+    modes: (Restored, Unobservable),
+    outlook: (Unobservable, Unobservable),
+    available: (Restored, EndsVisit),
+    started: (Repeated, Unobservable),
+    timer: (Unchanged, EndsVisit),
+    calls: (Restored, Unobservable),
+    guards: (Repeated, Unobservable),
+    writes: (Repeated, Unobservable),
+    scaffolds: (Repeated, EndsVisit),
+    prepares_as: (Unchanged, EndsVisit),
+    retry_of: (Unobservable, Unobservable),
+    turn: (Unobservable, Unobservable),
+    retries: (Unobservable, Unobservable),
+    was_large: (Unobservable, Unobservable),
+    stamped_commits: (Unobservable, Unobservable),
+});
 
 /// All that a retry discards. Each attempt has its own transaction in the store.
 #[derive(Default)]
@@ -124,6 +157,7 @@ impl Txn {
             effects: Effects::default(),
             start: None,
             first_step: None,
+            lasting: None,
             is_implicit_block: false,
             is_batch: false,
             has_more: false,

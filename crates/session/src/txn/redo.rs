@@ -11,11 +11,11 @@ pub(crate) enum Effect {
     RoutineCommand = 2,
     /// The client's statement has sent a part of its answer.
     Output = 4,
-    /// A statement of the query string, such as PREPARE, has changed the session.
+    /// A statement such as PREPARE has changed the session for good.
     Session = 8,
     /// The running statement has already committed a transaction.
     Commit = 16,
-    /// The transaction has used another server, or consumed changes of a slot.
+    /// The work has used another server, or consumed changes of a slot.
     Outside = 32,
 }
 

@@ -83,7 +83,12 @@ impl Txn {
         let as_of = planned.as_of.or(self.modes.as_of);
         let stays_read_only =
             self.modes.read_only && self.attempt.savepoints.iter().all(|(_, mark)| mark.modes.read_only);
-        let stays_read_only = stays_read_only && self.modes.pinned.is_none();
+        // Only a read-write transaction has a snapshot for each statement, and follows schema changes between them.
+        let reads_committed = self.is_explicit()
+            && self.modes.reads(cluster.weakest_isolation()) == Reads::Statement
+            && staleness == Staleness::Strong
+            && past.or(self.frontier()).is_none();
+        let stays_read_only = stays_read_only && self.modes.pinned.is_none() && !reads_committed;
         let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
         let kv = if only_reads {
             let bound = match past.or(self.frontier()) {

@@ -12,10 +12,8 @@ use smallvec::SmallVec;
 /// write barriers.
 #[derive(Default)]
 pub(crate) struct Writes {
-    /// The written tables. Changes and table locks wait for it.
-    pub(crate) open: Option<Reliance>,
-    /// Written views, tables with locked rows, and written ones that the transaction has locked. Only changes wait.
-    pub(crate) held: Option<Reliance>,
+    /// Written tables and views, and tables with locked rows. Schema changes wait for it.
+    pub(crate) listed: Option<Reliance>,
     /// The views of statements that write.
     pub(crate) views: Vec<ObjectId>,
     answered: SmallVec<[(ObjectId, u64); 2]>,
@@ -42,6 +40,6 @@ impl Writes {
 
     /// Lets changes go on that wait for the transaction.
     pub(crate) fn unlist(&mut self) {
-        (self.open, self.held) = (None, None);
+        self.listed = None;
     }
 }

@@ -144,7 +144,7 @@ impl SessionView for Detached {
         absent()
     }
 
-    async fn advisory(&self, _: AdvisoryCall, _: Option<AdvisoryKey>, _: &CancelHandle) -> Result<bool> {
+    async fn advisory(&self, _: AdvisoryCall, _: Option<AdvisoryKey>, _: &crate::Statement) -> Result<bool> {
         absent()
     }
 

@@ -103,6 +103,8 @@ impl Client {
             // See `Txn::mark_earlier_savepoints`.
             (Some(_), None) => {
                 txn.roll_back_kv().await;
+                txn.guards.release_tables();
+                self.view.write_locks.release();
                 Ok(())
             }
             (None, _) => Ok(()),

@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::run::statement::Task;
 use crate::session::Session;
 use crate::txn::checkpoint::Undo;
-use crate::txn::journal::Call;
+use crate::txn::journal::{Call, Lost};
 use crate::txn::redo::Effect;
 
 /// Where in routines the transaction's current statement runs.
@@ -184,6 +184,8 @@ impl Session {
         let mut outcome = Outcome::default();
         if let StatementPlan::Session(statement) = &planned.plan {
             refuse(statement)?;
+            // A visit has none of the statements and cursors that are looked up here.
+            self.client.visit.as_ref().map_or(Ok(()), |visit| visit.admit(planned))?;
             if let SessionStatement::Fetch { name, is_move: false, .. } = &**statement {
                 outcome.prepared = self.cursor_query(name)?;
             }
@@ -205,9 +207,14 @@ impl Session {
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
         calls.is_in_utility |= is_atomic || !is_routine(planned);
         let call = Call::new(plan.clone(), params, plan.rows.clone());
+        let is_irrevocable = self.is_irrevocable(planned);
         let done = meridian_exec::contained(self.run_nested(Task::Call(&call), &mut answer)).await;
         if let Some(t) = self.txn.open_mut() {
             (t.calls.is_in_utility, t.calls.params) = outer;
+            if is_irrevocable && done.is_ok() {
+                t.effects.add(Effect::Session);
+                t.journal.lose(Lost::SessionState);
+            }
         }
         done.map(|_| answer.outcome)
     }

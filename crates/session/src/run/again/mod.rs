@@ -128,7 +128,7 @@ impl Session {
             && !t.is_idle()
             && !t.is_failed()
             && !t.available.is_at_base()
-            && !self.client.view.has_outside_effects();
+            && self.client.view.outside_calls() == 0;
         if !is_due || !is_ordinary {
             return false;
         }

@@ -14,7 +14,7 @@ mod store;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, ObjectId, TableDesc, TableId, TableRef};
+use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, TableDesc, TableId, TableRef};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::lock_span;
 use meridian_keys as keys;
@@ -51,6 +51,14 @@ pub(crate) struct Guards {
     named: Vec<TableId>,
     /// The tables whose writers it has waited for, and then locked out.
     pub(crate) table_locks: Option<Arc<TableLocks>>,
+    /// Holds the rows' locks of LOCK TABLE for a transaction on a snapshot, which cannot lock.
+    pub(crate) lock_holder: Option<Arc<dyn KvTxn>>,
+}
+
+impl Drop for Guards {
+    fn drop(&mut self) {
+        self.release_tables();
+    }
 }
 
 /// The claims and table locks of failed attempts. A retry takes them before anything else.
@@ -201,9 +209,9 @@ impl Guards {
         services
     }
 
-    /// `true` if the table's other writers are locked out.
-    pub(crate) fn has_locked(&self, table: ObjectId) -> bool {
-        self.table_locks.as_ref().is_some_and(|locks| locks.has(table))
+    /// Lets writers in, because the locks of the rows are gone for good.
+    pub(crate) fn release_tables(&self) {
+        self.table_locks.iter().for_each(|locks| locks.release());
     }
 
     /// The guarded tables.

@@ -1,0 +1,63 @@
+//! The state that outlasts a ROLLBACK, but not a retry: `currval`, the counts of advisory locks, and the seed.
+
+use meridian_datum::DrawState;
+use meridian_services::advisory::LockCounts;
+use meridian_services::sequences::CurrentValues;
+use meridian_services::settings::SettingsMark;
+
+use super::Txn;
+use super::journal::Lost;
+use super::redo::Effect;
+use crate::client::Client;
+
+/// A moment of that state. Taking one copies only pointers.
+pub(crate) struct Lasting {
+    values: CurrentValues,
+    locks: LockCounts,
+    draws: DrawState,
+}
+
+/// The session's state before a statement that may run again within its transaction.
+pub(crate) struct StatementMark {
+    lasting: Lasting,
+    settings: SettingsMark,
+    /// The number of sequence values that earlier statements have drawn, and that must not be handed out again.
+    drawn: usize,
+    pub(crate) outside_calls: u32,
+}
+
+impl Client {
+    pub(crate) fn mark_lasting(&self) -> Lasting {
+        Lasting { values: self.sequences.mark(), locks: self.locks.mark(), draws: self.volatile.draws.mark() }
+    }
+
+    pub(crate) fn rewind_lasting(&self, Lasting { values, locks, draws }: &Lasting) {
+        self.sequences.rewind(values);
+        self.locks.rewind(locks);
+        self.volatile.draws.rewind(*draws);
+    }
+
+    pub(crate) fn mark_statement(&self) -> StatementMark {
+        let settings = self.settings.lock().mark();
+        let (drawn, outside_calls) = (self.sequences.drawn_count(), self.view.outside_calls());
+        StatementMark { lasting: self.mark_lasting(), settings, drawn, outside_calls }
+    }
+
+    pub(crate) fn rewind_statement(&mut self, mark: &StatementMark) {
+        self.rewind_lasting(&mark.lasting);
+        self.settings.lock().restore(&mark.settings);
+        self.note_superuser();
+        self.sequences.run_again(mark.drawn);
+        self.view.notices.clear();
+    }
+
+    /// Forbids a retry once the transaction has released an advisory lock from before it, under which it has worked.
+    pub(crate) fn heed_released_locks(&self, txn: &mut Txn) {
+        if txn.lasting.as_ref().is_some_and(|lasting| self.locks.has_released(&lasting.locks)) {
+            txn.journal.lose(Lost::SessionLock);
+            if txn.attempt.deferred.footprint(|footprint| footprint.may_hold_locks) {
+                txn.effects.add(Effect::Session);
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The session's state is the same with and without a hidden retry.
+
+use meridian_kv_api::{KvError, RetryReason};
+
+use super::walks::run;
+use super::{TextSink, World, run_block};
+
+const SCHEMA: &str =
+    "create table t (id serial primary key, n bigint); create sequence s; create sequence other;
+    create function step(c refcursor) returns void language plpgsql
+        as 'declare got int; begin fetch c into got; insert into t (n) values (got); end'";
+const BEFORE: &str =
+    "select nextval('s'), setseed(0.5); declare held cursor with hold for select generate_series(1, 9)";
+const STATE: &str =
+    "table t; select lastval(); select currval('s'), nextval('s'), nextval('t_id_seq'), random(); fetch held";
+
+/// Each is the work of one transaction.
+const WORKS: &[&[&str]] = &[
+    &["insert into t (n) values (currval('s'))", "insert into t (n) values (nextval('s'))"],
+    &["insert into t (n) values (lastval())", "select nextval('other')"],
+    &["insert into t (n) select currval('s') + nextval('s')"],
+    &["truncate t restart identity", "insert into t (n) values (1), (2)"],
+    &["alter sequence s restart 50", "select setval('s', 70)", "insert into t (n) values (nextval('s'))"],
+    &[
+        "lock t",
+        "select setval('s', 100)",
+        "insert into t (n) select nextval('s') from generate_series(1, 2)",
+        "select setval('s', 200)",
+        "insert into t (n) select nextval('s') from generate_series(1, 2)",
+    ],
+    &["insert into t (n) values (nextval('other'))", "discard sequences", "select nextval('s')"],
+    &["select step('held')", "select step('held')"],
+    &["insert into t (n) select random() * 1000"],
+];
+
+/// Runs query strings, and returns the last answer and the state afterwards. With `loses`, the commit meets a conflict.
+async fn outcome(strings: &[String], loses: bool) -> (String, String) {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, SCHEMA).await;
+    run(&mut session, BEFORE).await;
+    let (last, earlier) = strings.split_last().unwrap();
+    for sql in earlier {
+        run(&mut session, sql).await;
+    }
+    let mut sink = TextSink::default();
+    match session.attempt_id() {
+        _ if !loses => {}
+        Some(id) => assert!(world.kv.wound(id)),
+        None => {
+            let mut kv = Some(world.kv.clone());
+            let conflict = || KvError::Retry { reason: RetryReason::LocksLost };
+            let fail = move || kv.take().iter().for_each(|kv| kv.fail_next_commit(conflict()));
+            sink.on_complete = Some(Box::new(fail));
+        }
+    }
+    let answer = session.simple_query(last, &mut sink).await;
+    (
+        answer.map_or_else(|error| error.state.code().to_owned(), |_| sink.out),
+        run_block(&mut session, STATE).await,
+    )
+}
+
+fn block(work: &[&str]) -> Vec<String> {
+    ["begin"].iter().chain(work).chain(&["commit"]).map(|sql| (*sql).to_owned()).collect()
+}
+
+fn routine(work: &[&str]) -> Vec<String> {
+    let body: String = work.iter().map(|sql| format!("execute $x${sql}$x$;")).collect();
+    vec![format!("do $$ begin {body} end $$")]
+}
+
+#[tokio::test]
+async fn a_retry_leaves_no_trace_in_the_session() {
+    for work in WORKS {
+        for strings in [block(work), routine(work)] {
+            let expected = outcome(&strings, false).await;
+            assert!(!expected.1.contains("ERROR"), "{strings:?}: {expected:?}");
+            assert_eq!(outcome(&strings, true).await, expected, "{strings:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_change_that_no_retry_takes_back_shows_the_conflict() {
+    for command in ["prepare p as select 1", "close held"] {
+        let work = routine(&["insert into t (n) values (1)", command]);
+        assert_eq!(outcome(&work, true).await.0, "40001", "{command}");
+        assert_eq!(outcome(&block(&[&work[0]]), true).await.0, "40001", "{command}");
+    }
+    assert_eq!(outcome(&block(&["select step('held')", "fetch held"]), true).await.0, "40001");
+}
+
+#[tokio::test]
+async fn a_replay_that_sets_a_sequence_differently_draws_anew() {
+    let world = World::new().await;
+    let (mut session, mut rival) = (world.session().await, world.session().await);
+    run(&mut session, &format!("{SCHEMA}; insert into t values (50, 0)")).await;
+    run(&mut session, "begin; do $$ begin perform setval('t_id_seq', min(id)) from t; end $$").await;
+    run(&mut session, "insert into t (n) values (1)").await;
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    run(&mut rival, "insert into t values (40, 0)").await;
+    run(&mut session, "commit").await;
+    let ids = run(&mut session, "select id, nextval('t_id_seq') from t where n = 1").await;
+    assert!(ids.contains("41 | 42"), "{ids}");
+}
+
+#[tokio::test]
+async fn the_transactions_of_one_query_string_differ_in_xmin() {
+    let mut session = World::new().await.session().await;
+    run(&mut session, &format!("{SCHEMA}; insert into t (n) values (0)")).await;
+    let update = "update t set n = 0 returning xmin::text; commit";
+    let out = run(&mut session, &format!("begin; {update}; begin; {update}")).await;
+    let xmins: Vec<_> = out.lines().filter(|line| line.parse::<u32>().is_ok()).collect();
+    assert!(xmins.len() == 2 && xmins[0] != xmins[1], "{out}");
+}
+
+#[tokio::test]
+async fn a_statement_that_meets_a_newer_row_takes_all_of_its_effects_back() {
+    let world = World::new().await;
+    let (mut session, mut rival) = (world.session().await, world.session().await);
+    let objects = "insert into t (n) values (0); create table queue (n bigint); create table log (n bigint);
+        create function note() returns trigger language plpgsql as 'begin insert into log values (new.n); return null; end';
+        create constraint trigger note after insert on queue initially deferred for each row execute function note()";
+    run(&mut session, &format!("{SCHEMA}; {objects}; set app.runs = ''")).await;
+    run(&mut rival, "begin; update t set n = 1").await;
+    let work = "begin isolation level read committed;
+        with q as (insert into queue select n from t returning set_config('app.runs', current_setting('app.runs') || 'x', false))
+        update t set n = n + 1 from q where q.set_config <> ''; commit";
+    let ends = async {
+        while !run(&mut rival, "select from pg_locks where not granted").await.contains("SELECT 1") {
+            tokio::task::yield_now().await;
+        }
+        run(&mut rival, "commit").await;
+    };
+    tokio::join!(run(&mut session, work), ends);
+    assert_eq!(
+        run(&mut session, "select n, current_setting('app.runs') as runs from log").await,
+        "[n | runs]\n1 | x\nSELECT 1\n"
+    );
+}
