@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::RoutineVolatility;
-use meridian_datum::{CastContext, DataType, Datum, ResolvedFunction, Volatility};
+use meridian_datum::{CastContext, DataType, Datum, ResolvedFunction};
 use meridian_introspection::CatalogFunction;
 
 use crate::logical::Unplanned;
@@ -232,9 +232,15 @@ pub struct Subquery {
     pub is_volatile: bool,
     /// The plan reads the work table of a recursive query around it, so its answers hold for one step only.
     pub reads_work: bool,
+    /// Copies with the same one run once for all: for the statement, or with `args` for a run of the enclosing subquery.
+    pub shared: Option<Arc<SharedResult>>,
     /// The type of the value.
     pub ty: DataType,
 }
+
+/// The identity of a subquery across its copies: the address of the allocation.
+#[derive(Debug)]
+pub struct SharedResult;
 
 /// How the rows of a subquery become a value.
 #[derive(Clone, Debug)]
@@ -440,18 +446,6 @@ impl Expr {
         let mut found = false;
         self.for_each_child(&mut |c| found = found || c.any(f));
         found
-    }
-
-    /// Whether the value may differ from call to call with the same inputs, so that it must be evaluated exactly where
-    /// it was written.
-    pub fn is_volatile(&self) -> bool {
-        self.any(&mut |e| match e {
-            Expr::Call { function, .. } => function.def.volatility == Volatility::Volatile,
-            Expr::Session { function, .. } => function.is_volatile(),
-            Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
-            Expr::Subquery(s) => s.is_volatile && !s.args.is_empty(),
-            _ => false,
-        })
     }
 
     /// `true` if it calls a user's STABLE function, which must not see the writes of the calling statement.

@@ -15,7 +15,7 @@ impl PlannedStatement {
 }
 
 fn is_lookup(plan: &Plan) -> bool {
-    let is_plain = |e: &Expr| !e.has_subquery() && !e.runs_code() && !e.is_volatile();
+    let is_plain = |e: &Expr| e.is_pure() && !e.runs_code();
     let is_fixed = |e: &Expr| is_plain(e) && !e.any(&mut |e| matches!(e, Expr::Param { .. }));
     match &plan.op {
         Operator::Scan(scan) => {

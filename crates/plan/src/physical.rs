@@ -21,7 +21,7 @@ mod scan;
 mod table_function;
 mod window;
 
-pub use aggregate::{Aggregate, AggregateCall, Aggregation, Folding, Twins};
+pub use aggregate::{Aggregate, AggregateCall, Aggregation, DirectArgument, Folding, Twins};
 pub use join::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, MergeJoin, NestedLoopJoin};
 pub use lock_rows::{LockRows, RowMark};
 pub use scan::{IndexJoin, Intersection, InvertedScan, Scan, Sought, SpanBound, SpanKey, SpanRange, Spans};

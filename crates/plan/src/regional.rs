@@ -16,7 +16,7 @@ pub fn fixed_columns<'e>(condition: &'e Expr, is_own: &dyn Fn(usize) -> bool) ->
             Expr::Column { index, .. } => is_own(*index),
             other => matches!(other, Expr::Routine { .. }),
         };
-        !e.is_volatile() && !e.has_subquery() && !e.any(&mut |e| depends(e))
+        e.is_pure() && !e.any(&mut |e| depends(e))
     };
     let mut fixed = Vec::new();
     for part in condition.conjuncts() {

@@ -28,19 +28,6 @@ fn is_volatile_routine(function: &SetFunction) -> bool {
         .any(&|f| matches!(f, SetFunction::Routine(r) if r.desc.volatility == RoutineVolatility::Volatile))
 }
 
-impl Expr {
-    /// `true` if the expression may change or observe state between two rows. Random numbers do neither.
-    pub fn has_effects(&self) -> bool {
-        self.any(&mut |e| match e {
-            Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
-            Expr::Session { function, .. } => function.is_volatile(),
-            Expr::Subquery(s) => s.is_volatile && !s.args.is_empty(),
-            Expr::Unplanned(u) => u.rel.calls_volatile() && !u.rel.free_cols().is_empty(),
-            _ => false,
-        })
-    }
-}
-
 impl Plan {
     /// `true` if asking for a row may have effects.
     pub fn has_effects(&self) -> bool {
@@ -165,7 +152,7 @@ impl Stride {
 pub(crate) fn stream_ctes(rel: &mut Rel, ctes: &mut [Rel]) {
     for index in 0..ctes.len() {
         let cte = &ctes[index];
-        if !cte.calls_volatile() || cte.has_modify() || cte.locks() {
+        if cte.may_copy() || cte.has_modify() || cte.locks() {
             continue;
         }
         if ctes.iter().chain([&*rel]).map(|rel| readers(rel, index)).sum::<usize>() == 1 {

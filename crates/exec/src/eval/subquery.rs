@@ -2,7 +2,7 @@
 //!
 //! A subquery without arguments runs once per statement. One with arguments runs once per distinct list of arguments;
 //! answers are kept in a bounded cache. The key of both is the address of the subquery within the statement's plan,
-//! which does not move while the statement runs.
+//! which does not move while the statement runs. Copies of a volatile subquery have a common key.
 
 mod together;
 
@@ -157,8 +157,8 @@ pub(crate) struct SubqueryCache {
     /// Values of subqueries with arguments.
     values: Mutex<HashMap<ValueKey, Result<Datum>>>,
     value_bytes: AtomicUsize,
-    /// The subqueries with answers here that read the work table of a recursive query.
-    of_step: Mutex<HashSet<usize>>,
+    /// The subqueries whose answers here hold for a step of a recursive query, or for a run of an enclosing subquery.
+    transient: Mutex<HashSet<usize>>,
     pub(super) arrays: ArrayCache,
     pub(crate) recursions: ops::SharedRecursions,
 }
@@ -166,7 +166,12 @@ pub(crate) struct SubqueryCache {
 impl SubqueryCache {
     /// Drops the answers that came from a work table, before the next step of a recursive query.
     pub(crate) fn forget_step(&self) {
-        let stale = std::mem::take(&mut *self.of_step.lock());
+        self.forget_since(&HashSet::new());
+    }
+
+    /// Drops the transient answers, except for those of the `earlier` subqueries.
+    fn forget_since(&self, earlier: &HashSet<usize>) {
+        let stale: HashSet<usize> = self.transient.lock().extract_if(|of| !earlier.contains(of)).collect();
         if !stale.is_empty() {
             self.rows.lock().retain(|of, _| !stale.contains(of));
             self.values.lock().retain(|(of, _), _| !stale.contains(of));
@@ -175,9 +180,21 @@ impl SubqueryCache {
 
     /// Notes that an answer of the subquery was kept.
     fn note_kept(&self, s: &Subquery) {
-        if s.reads_work {
-            self.of_step.lock().insert(address(s));
+        if s.reads_work || s.shared.is_some() && !s.args.is_empty() {
+            self.transient.lock().insert(identity(s));
         }
+    }
+}
+
+/// A run of a correlated volatile subquery. At its end the shared subqueries within it lose their rows.
+struct Run<'c> {
+    cache: &'c SubqueryCache,
+    earlier: HashSet<usize>,
+}
+
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        self.cache.forget_since(&self.earlier);
     }
 }
 
@@ -227,6 +244,11 @@ fn rows_needed(s: &Subquery) -> usize {
 /// What answers are found by: neither subqueries nor calls move while a statement runs.
 pub(super) fn address<T>(of: &T) -> usize {
     std::ptr::from_ref(of) as usize
+}
+
+/// The key of a subquery's kept rows.
+fn identity(s: &Subquery) -> usize {
+    s.shared.as_deref().map_or_else(|| address(s), address)
 }
 
 /// What has to be answered before some expressions are evaluated.
@@ -295,14 +317,14 @@ impl<'a> Ctx<'a> {
             let is_asked =
                 |out: &Resolved, row| guards.let_through(self.scope_with(out), Row::Batch(batch, row));
             // Guards are not worth a look where the rows are known already.
-            let is_known = s.args.is_empty() && self.stmt.subqueries.rows.lock().contains_key(&address(s));
+            let is_known = s.args.is_empty() && self.stmt.subqueries.rows.lock().contains_key(&identity(s));
             let answer = if !is_known && !batch.is_empty() && !(0..batch.len()).any(|row| is_asked(&out, row))
             {
                 Answer::Constant(Ok(Datum::Null))
             } else if s.args.is_empty() && !has_left(s) {
                 Answer::Constant(self.answer(s, Row::None).await)
             } else if let Some(left) = plain_left(s).filter(|_| !batch.is_empty()) {
-                match self.constant_rows(s).await {
+                match self.constant_rows(s, &[]).await {
                     Ok(rows) => Answer::Rows(self.compare_batch(s, left, &rows, batch)?),
                     Err(error) => Answer::Constant(Err(error)),
                 }
@@ -368,8 +390,8 @@ impl<'a> Ctx<'a> {
         let scope = self.scope_with(&resolved);
         let key = inputs.iter().map(|e| scope.datum(e, row)).collect::<Result<Vec<Datum>>>()?;
         let (args, left) = key.split_at(s.args.len());
-        if s.args.is_empty() {
-            let rows = self.constant_rows(s).await?;
+        if s.args.is_empty() || s.shared.is_some() {
+            let rows = self.constant_rows(s, args).await?;
             return self.scope().value_of(s, &rows, left);
         }
         if s.is_volatile {
@@ -421,19 +443,23 @@ impl<'a> Ctx<'a> {
         self.stmt.eval.interruptible(|| Ok((0..batch.len()).map(answer).collect()))
     }
 
-    async fn constant_rows(&self, s: &Subquery) -> Result<Arc<SubqueryRows>> {
-        let known = self.stmt.subqueries.rows.lock().get(&address(s)).cloned();
+    async fn constant_rows(&self, s: &Subquery, args: &[Datum]) -> Result<Arc<SubqueryRows>> {
+        let known = self.stmt.subqueries.rows.lock().get(&identity(s)).cloned();
         if let Some(rows) = known {
             return Ok(rows);
         }
-        let rows = Arc::new(self.run_subquery(s, &[]).await?);
-        self.stmt.subqueries.rows.lock().insert(address(s), rows.clone());
+        let rows = Arc::new(self.run_subquery(s, args).await?);
+        // Inputs that are read side by side may each have run a copy. All take the rows of the first.
+        let rows = self.stmt.subqueries.rows.lock().entry(identity(s)).or_insert(rows).clone();
         self.stmt.subqueries.note_kept(s);
         Ok(rows)
     }
 
     /// Runs a subquery as far as its kind needs rows.
     async fn run_subquery(&self, s: &Subquery, args: &[Datum]) -> Result<SubqueryRows> {
+        let cache = &self.stmt.subqueries;
+        let _run = (s.is_volatile && !args.is_empty())
+            .then(|| Run { cache, earlier: cache.transient.lock().clone() });
         let ctx = Ctx { outer: args, ..*self };
         let enough = rows_needed(s);
         let mut memory = self.stmt.memory.reservation();

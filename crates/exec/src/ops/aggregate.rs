@@ -122,7 +122,7 @@ impl<'a> AggregateOp<'a> {
             let (keys, len) = (keys.into_columns(), batch.len());
             let mut inputs = Vec::with_capacity(self.plan.aggregates.len());
             if self.partial.is_some() {
-                inputs = self.inputs(batch.into_columns().into_iter().skip(keys.len()));
+                inputs = self.inputs(std::mem::take(&mut batch).into_columns().into_iter().skip(keys.len()));
             } else {
                 for call in &self.plan.aggregates {
                     inputs.push(match CollatedExtreme::of_call(call) {
@@ -141,10 +141,13 @@ impl<'a> AggregateOp<'a> {
                 self.rows_max = (super::BATCH_BYTES.get() * len / bytes.max(1))
                     .clamp(1, 8 * self.rows_max.min(BATCH_ROWS.get()));
             }
-            for set in &mut sets {
+            for (at, set) in sets.iter_mut().enumerate() {
                 self.ctx.stmt.checkpoint().await?;
                 let columns: Vec<&Column> = set.columns.iter().map(|&c| &keys[c]).collect();
-                let own = self.with_keys_left_out(&set.columns, &inputs, len);
+                let own = match self.plan.direct_arguments.iter().any(|argument| argument.set == at) {
+                    true => Some(Box::pin(self.with_keys_left_out(at, &inputs, &batch)).await?),
+                    false => None,
+                };
                 set.feed(self.ctx, &columns, own.as_deref().unwrap_or(&inputs), len).await?;
             }
         }
@@ -153,31 +156,19 @@ impl<'a> AggregateOp<'a> {
         Ok(())
     }
 
-    /// The inputs of the calls for a grouping set, where one has a key before WITHIN GROUP that the set leaves out: that
-    /// argument is NULL there.
-    fn with_keys_left_out(&self, set: &[usize], inputs: &[CallInput], len: usize) -> Option<Vec<CallInput>> {
-        self.plan.grouping_sets.as_ref()?;
-        let is_left_out = |e: &meridian_plan::Expr| {
-            let is_key = |e: &meridian_plan::Expr| {
-                self.plan
-                    .group_by
-                    .iter()
-                    .enumerate()
-                    .any(|(at, key)| !set.contains(&at) && meridian_plan::same_expr(key, e))
-            };
-            e.any(&mut |e| is_key(e))
-        };
-        let calls = || self.plan.aggregates.iter();
-        calls().flat_map(|call| call.direct_arguments()).find(|e| is_left_out(e))?;
-        let all: Vec<u32> = (0..len as u32).collect();
-        let own = |(call, input): (&meridian_plan::physical::AggregateCall, &CallInput)| {
-            let mut input = input.gather(&all, len);
-            for (at, e) in call.direct_arguments().iter().enumerate().filter(|(_, e)| is_left_out(e)) {
-                input.set_null(at, &e.ty());
-            }
-            input
-        };
-        Some(calls().zip(inputs).map(own).collect())
+    /// The inputs of the calls for a grouping set that leaves out a key which is read before WITHIN GROUP.
+    async fn with_keys_left_out(
+        &self,
+        set: usize,
+        inputs: &[CallInput],
+        batch: &Batch,
+    ) -> Result<Vec<CallInput>> {
+        let all: Vec<u32> = (0..batch.len() as u32).collect();
+        let mut own: Vec<CallInput> = inputs.iter().map(|input| input.gather(&all, batch.len())).collect();
+        for argument in self.plan.direct_arguments.iter().filter(|argument| argument.set == set) {
+            own[argument.call].replace(self.ctx, argument.position, &argument.value, batch).await?;
+        }
+        Ok(own)
     }
 
     /// What the calls take in, from the columns behind the keys of a partial aggregate or of a partition.

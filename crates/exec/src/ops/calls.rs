@@ -28,14 +28,24 @@ impl CallInput {
             }
         };
         // Arguments are evaluated on the rows that pass only: 1 / x with FILTER (WHERE x <> 0).
-        let (args, order_args) = match &rows {
-            None => (project(ctx, &call.args, batch).await?, project(ctx, &call.order_args, batch).await?),
-            Some(rows) => {
-                let kept = batch.gather(rows);
-                (project(ctx, &call.args, &kept).await?, project(ctx, &call.order_args, &kept).await?)
-            }
-        };
-        Ok(CallInput { args: args.into_columns(), order_args: order_args.into_columns(), rows })
+        let kept = rows.as_ref().map(|rows| batch.gather(rows));
+        let batch = kept.as_ref().unwrap_or(batch);
+        if call.order_args.iter().any(|e| e.any(&mut |e| matches!(e, meridian_plan::Expr::Shared { .. }))) {
+            // Both lists have copies of a volatile argument, which is evaluated once for a row.
+            let resolved = Box::pin(ctx.resolve(call.args.iter().chain(&call.order_args), batch)).await?;
+            let scope = ctx.scope_with(&resolved);
+            let columns = |list: &[meridian_plan::Expr]| {
+                list.iter().map(|e| scope.column(e, batch)).collect::<Result<_>>()
+            };
+            return Ok(CallInput {
+                args: columns(&call.args)?,
+                order_args: columns(&call.order_args)?,
+                rows,
+            });
+        }
+        let args = project(ctx, &call.args, batch).await?.into_columns();
+        let order_args = project(ctx, &call.order_args, batch).await?.into_columns();
+        Ok(CallInput { args, order_args, rows })
     }
 
     /// The only argument of a call without FILTER and ORDER BY.
@@ -47,9 +57,18 @@ impl CallInput {
         self.args.iter().chain(&self.order_args).map(Column::heap_size).sum()
     }
 
-    /// Makes an argument NULL in all rows.
-    pub(super) fn set_null(&mut self, at: usize, ty: &DataType) {
-        self.args[at] = Column::constant(ty, &Datum::Null, self.args[at].len());
+    /// Computes an argument anew, over the batch that the others came from.
+    pub(super) async fn replace(
+        &mut self,
+        ctx: Ctx<'_>,
+        at: usize,
+        value: &meridian_plan::Expr,
+        batch: &Batch,
+    ) -> Result<()> {
+        let kept = self.rows.as_ref().map(|rows| batch.gather(rows));
+        let values = project(ctx, std::slice::from_ref(value), kept.as_ref().unwrap_or(batch)).await?;
+        self.args[at] = values.into_columns().swap_remove(0);
+        Ok(())
     }
 
     /// The arguments of the rows picked, of `len`.
@@ -168,13 +187,10 @@ struct DistinctArgs<'a> {
     keys: Vec<SortKey>,
 }
 
-/// The columns that DISTINCT compares, among the arguments and the order arguments behind them. A volatile order
-/// argument has another value than the argument that it repeats.
+/// The columns that DISTINCT compares, among the arguments and the order arguments behind them.
 fn compared(call: &AggregateCall) -> std::ops::Range<usize> {
     let args = call.args.len();
-    let is_by_args =
-        call.order_args.is_empty() || call.order_args.iter().any(meridian_plan::Expr::is_volatile);
-    if is_by_args { 0..args } else { args..args + call.order_args.len() }
+    if call.order_args.is_empty() { 0..args } else { args..args + call.order_args.len() }
 }
 
 fn groups_column(groups: &[u32]) -> Column {

@@ -271,12 +271,13 @@ pub(crate) fn gathered<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>) -> BoxOperator<
 /// An input whose first rows may be read before they are asked for.
 pub(crate) struct Ahead<'a> {
     input: BoxOperator<'a>,
-    first: Option<Batch>,
+    /// An error waits here too, since a LIMIT may end the query before this input is read.
+    first: Result<Option<Batch>>,
 }
 
 impl<'a> Ahead<'a> {
     pub(crate) fn of(input: BoxOperator<'a>) -> Self {
-        Ahead { input, first: None }
+        Ahead { input, first: Ok(None) }
     }
 
     /// One without rows.
@@ -286,7 +287,7 @@ impl<'a> Ahead<'a> {
 
     /// The next rows; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Batch>> {
-        match self.first.take() {
+        match std::mem::replace(&mut self.first, Ok(None))? {
             Some(batch) => Ok(Some(batch)),
             None => self.input.next().await,
         }
@@ -310,7 +311,7 @@ impl<'a> Ahead<'a> {
             return other.await;
         }
         let read = async {
-            self.first = self.input.next().await?;
+            self.first = self.input.next().await;
             Ok(())
         };
         let ((), answer) = futures::future::try_join(read, other).await?;

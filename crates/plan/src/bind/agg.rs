@@ -12,7 +12,7 @@ use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet};
 use crate::physical::{AggregateCall, Aggregation, SortKey};
-use crate::same::{same_expr, same_item};
+use crate::same::{same_expr, same_form, same_item};
 
 /// The aggregates of a query level.
 #[derive(Debug, Default)]
@@ -129,6 +129,15 @@ impl Binder<'_> {
         Ok((Aggregation::BuiltIn(Arc::new(function)), cast))
     }
 
+    /// An argument that may be copied within its call without being evaluated again.
+    pub(super) fn shared_in_call(&mut self, argument: Expr) -> Expr {
+        if self.verbatim || argument.may_copy() {
+            argument
+        } else {
+            argument.shared_by_list(self.draft.new_col())
+        }
+    }
+
     fn aggregate_parts(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {
         let at = call.position;
         let mut inner = Cx::new(cx.scope, Clause::AggregateArgument);
@@ -143,6 +152,14 @@ impl Binder<'_> {
         if call.distinct {
             args.iter().try_for_each(|(a, p)| needs_equality(&a.ty(), *p))?;
         }
+        // DISTINCT and ORDER BY compare copies of the arguments.
+        let mut volatile = Vec::new();
+        if call.distinct || !call.order_by.is_empty() {
+            for (a, _) in args.iter_mut().filter(|(a, _)| !a.may_copy()) {
+                let shared = self.shared_in_call(a.clone());
+                volatile.push((std::mem::replace(a, shared.clone()), shared));
+            }
+        }
         // ORDER BY names arguments as they were written, before they got the aggregate's types.
         let written: Vec<Expr> = args.iter().filter(|_| call.distinct).map(|(a, _)| a.clone()).collect();
         let (function, cast) = self.aggregation(call, args)?;
@@ -156,6 +173,8 @@ impl Binder<'_> {
         let mut order_by = Vec::new();
         for key in call.order_by {
             let e = self.typed_expr(&key.expr, &mut inner)?;
+            let argument = volatile.iter().find(|(a, _)| same_form(a, &e));
+            let e = argument.map_or(e, |(_, shared)| shared.clone());
             self.check_sort_key(key, &e)?;
             let e = self.sorted_by(key, e)?;
             let (descending, nulls_first) = super::order::direction(&key.options);
@@ -268,7 +287,6 @@ fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
         && a.order_by == b.order_by
         && same_list(&a.args, &b.args)
         && same_list(&a.order_args, &b.order_args)
-        && !a.args.iter().any(Expr::is_volatile)
 }
 
 /// The error of an aggregate in a clause that has none.

@@ -418,7 +418,7 @@ impl Binder<'_> {
         }
         // The comparison is chosen as for `=`; only its argument types are used.
         let equal = self.compare_values(l, r, position)?;
-        let Expr::Call { args, .. } = equal else {
+        let Expr::Call { function, args } = equal else {
             return match equal {
                 // Folded: both sides were constant, and NULL came out if either was NULL.
                 Expr::Const(d, _) => Ok(Expr::bool(d.as_bool().unwrap_or(both_null) == negated)),
@@ -427,6 +427,15 @@ impl Binder<'_> {
         };
         let [left, right]: [Expr; 2] =
             args.try_into().map_err(|_| SqlError::internal("a comparison has two arguments"))?;
+        // Values without an order, such as boxes, may be equal although their datums differ.
+        if !left.ty().is_comparable() && !self.verbatim {
+            let args = vec![self.shared(left), self.shared(right)];
+            let is_null = |e: &Expr| Expr::IsNull { input: Box::new(e.clone()), negated: false };
+            let both_null = conjunction(args.iter().map(is_null).collect());
+            let same =
+                Expr::Coalesce { args: vec![Expr::Call { function, args }, both_null], ty: DataType::Bool };
+            return Ok(if negated { same } else { negate(same) });
+        }
         // `=` compares mixed float widths, and dates with timestamps, without casts. Here both sides need one type.
         let is_converted = |ty| matches!(ty, DataType::Float4 | DataType::Date | DataType::Timestamp);
         let mut both = [(left, position), (right, position)];

@@ -68,6 +68,31 @@ fn put_arguments(e: &mut Expr, args: &[Expr]) {
     }
 }
 
+/// The arguments whose errors a call would raise, and the inlined `body` might not.
+fn skipped_arguments<'a>(
+    desc: &RoutineDesc,
+    body: &Expr,
+    args: &'a [Expr],
+) -> impl Iterator<Item = &'a Expr> + use<'a> {
+    // PostgreSQL inlines such a function too, and drops what its body does not evaluate.
+    let is_lazy = desc.language == Language::Sql && !desc.is_strict && desc.settings.is_empty();
+    let mut is_evaluated = vec![is_lazy; args.len()];
+    if desc.is_strict {
+        // The test for NULL ends at the first one.
+        is_evaluated.iter_mut().take(1).for_each(|first| *first = true);
+    } else {
+        body.for_each_part(false, &mut |part, is_guarded| {
+            if let Expr::Param { index, .. } = part {
+                is_evaluated[*index] |= !is_guarded;
+            }
+        });
+    }
+    args.iter()
+        .zip(is_evaluated)
+        .filter(|(arg, is_evaluated)| !is_evaluated && !arg.is_total())
+        .map(|(arg, _)| arg)
+}
+
 fn parts(e: &Expr, of_parameter: &dyn Fn(usize) -> usize) -> usize {
     let mut sum = match e {
         Expr::Param { index, .. } => of_parameter(*index),
@@ -88,8 +113,7 @@ impl Binder<'_> {
             && routine.result != DataType::Void
             && desc.settings.iter().all(|(name, _)| name == "search_path");
         let is_nested = !self.nesting.can_inline(desc.head.id);
-        if self.verbatim || !is_plain || is_nested || args.iter().any(|a| a.is_volatile() || a.has_subquery())
-        {
+        if self.verbatim || !is_plain || is_nested || !args.iter().all(Expr::is_pure) {
             return None;
         }
         let mut body = self.body_of(routine)?;
@@ -97,14 +121,20 @@ impl Binder<'_> {
         if parts(&body, &|at| parts(&args[at], &|_| 1)) > PARTS_MAX {
             return None;
         }
+        let is_null = |a: &Expr| Expr::IsNull { input: Box::new(a.clone()), negated: false };
+        // `(a IS NULL) IS NULL` is never true, but has the errors of `a`.
+        let mut tests: Vec<Expr> =
+            skipped_arguments(desc, &body, args).map(|a| is_null(&is_null(a))).collect();
         put_arguments(&mut body, args);
         self.fold_constants(&mut body);
-        if !desc.is_strict || args.iter().all(|arg| arg.as_const().is_some_and(|value| !value.is_null())) {
+        if desc.is_strict && !args.iter().all(|arg| arg.as_const().is_some_and(|value| !value.is_null())) {
+            tests.push(disjunction(args.iter().map(is_null).collect()));
+        }
+        if tests.is_empty() {
             return Some(body);
         }
-        let is_null = |a: &Expr| Expr::IsNull { input: Box::new(a.clone()), negated: false };
         let ty = body.ty();
-        let branches = vec![(disjunction(args.iter().map(is_null).collect()), Expr::null(ty.clone()))];
+        let branches = tests.into_iter().map(|test| (test, Expr::null(ty.clone()))).collect();
         Some(Expr::Case { branches, otherwise: Box::new(body), ty })
     }
 
@@ -176,8 +206,7 @@ impl Binder<'_> {
             Expr::Session { .. } | Expr::Routine { .. } => true,
             _ => false,
         };
-        if body.has_subquery()
-            || body.is_volatile()
+        if !body.is_pure()
             || inner.effects.time_dependent
             || inner.effects.is_costly
             || body.any(&mut |e| needs_more(e))

@@ -109,7 +109,7 @@ impl Binder<'_> {
 fn is_copyable(arg: &Expr) -> bool {
     const PARTS_MAX: usize = 50;
     let mut parts = 0;
-    !arg.is_volatile()
+    arg.may_copy()
         && !arg.any(&mut |e| {
             parts += 1;
             parts > PARTS_MAX || matches!(e, Expr::Unplanned(_) | Expr::Domain { .. })

@@ -154,7 +154,6 @@ pub use ddl::with_columns_replaced;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use moment::check_past_queries;
-pub(crate) use policy::is_leakproof;
 pub(crate) use query::{BoundQuery, Consumer, OutCol};
 pub use routine::trigger_rows;
 pub(crate) use routine::variables_scope;

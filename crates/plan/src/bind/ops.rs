@@ -396,7 +396,8 @@ impl Binder<'_> {
         let mut types = vec![left.ty()];
         types.extend(items.iter().map(|(i, _)| i.ty()));
         let Ok(ty) = super::types::common_type("IN", &types) else { return Ok(None) };
-        if self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
+        // A set compares datums, but boxes, for one, are equal if their areas are.
+        if !ty.is_comparable() || self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
             return Ok(None);
         }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;

@@ -160,22 +160,23 @@ impl Binder<'_> {
         rel: Rel,
         q: &ast::Query,
         limit: Option<Expr>,
-        offset: Option<Expr>,
+        mut offset: Option<Expr>,
     ) -> Result<Rel> {
         if q.order_by.is_none() {
             let message = "WITH TIES cannot be specified without ORDER BY clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let Some(limit) = limit else {
+        let Some(mut limit) = limit else {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
             return Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         };
+        [&mut limit].into_iter().chain(&mut offset).for_each(Expr::share_subqueries);
         let counts = || [&limit].into_iter().chain(&offset);
         if q.locks.iter().any(|lock| lock.nonblock == Some(NonBlock::SkipLocked)) {
             let message = "SKIP LOCKED and WITH TIES options cannot be used together";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        if counts().any(Expr::is_volatile) {
+        if !counts().all(Expr::may_move) {
             return Err(SqlError::unsupported("WITH TIES together with a volatile count"));
         }
         let rank = self.draft.new_col();

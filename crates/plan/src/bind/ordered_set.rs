@@ -31,6 +31,7 @@ impl Binder<'_> {
         let mut order = Vec::with_capacity(call.within_group.len());
         for key in call.within_group {
             let value = self.expr(&key.expr, &mut inner)?;
+            let value = self.shared_in_call(value);
             args.push((self.sorted_by(key, value)?, position(&key.expr)));
             order.push(super::order::direction(&key.options));
         }

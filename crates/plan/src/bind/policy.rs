@@ -204,24 +204,3 @@ fn add_to_guard(rel: &mut Rel, col: ColId, conds: &mut Vec<Expr>) {
         **input = std::mem::replace(&mut **input, Rel::single_row()).filter(std::mem::take(conds));
     }
 }
-
-/// Whether a condition tells nothing of a row by itself: it has neither errors nor effects, and takes no time to speak of.
-/// `is_harmless` may vouch for further operands of comparisons.
-pub(crate) fn is_leakproof(e: &Expr, is_harmless: &dyn Fn(&Expr) -> bool) -> bool {
-    let is_safe = |e: &Expr| is_leakproof(e, is_harmless);
-    let is_operand = |e: &Expr| is_safe(e) || is_harmless(e);
-    let compares =
-        |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with");
-    match crate::optimize::strip_relabel(e) {
-        Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => true,
-        Expr::Call { function, args } => compares(function.def.name) && args.iter().all(is_operand),
-        Expr::AnyAll { function, left, array, .. } => {
-            compares(function.def.name) && is_operand(left) && is_operand(array)
-        }
-        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(is_safe),
-        Expr::Not(input) | Expr::IsNull { input, .. } | Expr::IsBool { input, .. } => is_safe(input),
-        Expr::InSet { input, .. } => is_safe(input),
-        Expr::IsDistinct { left, right, .. } => is_safe(left) && is_safe(right),
-        _ => false,
-    }
-}

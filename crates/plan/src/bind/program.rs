@@ -225,7 +225,7 @@ impl Compiler<'_> {
         }
         let is_denied = binder.effects.needs.iter().any(|need| matches!(need, Need::On(id, wanted) if !self.owner.may(ctx.snapshot, *id, Part::Whole).has(*wanted)));
         let is_unfit = (value.has_subquery() && !self.may_query) || !binder.draft.ctes.is_empty();
-        if is_denied || is_unfit || value.calls_volatile() || binder.effects.time_dependent {
+        if is_denied || is_unfit || !value.may_copy() || binder.effects.time_dependent {
             return None;
         }
         self.depends_on_mark.set(self.depends_on_mark.get() || binder.draft.collations.depends_on_mark.get());

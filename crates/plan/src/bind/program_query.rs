@@ -26,6 +26,7 @@ impl Binder<'_> {
             is_equality: false,
             ty: column.ty.clone(),
             written: None,
+            shared: None,
         })))
     }
 }

@@ -393,10 +393,10 @@ impl Binder<'_> {
 
     /// Decides whether to inline a common table expression. As in PostgreSQL, the default is to inline one that is
     /// referenced once and has no side effects. A correlated read is always inlined, because its rows vary.
-    fn cte_source(&mut self, bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
+    fn cte_source(&mut self, mut bound: BoundQuery, cte: &ast::Cte, uses: usize) -> CteSource {
         let writes = bound.rel.has_modify();
-        let mut volatile = bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
-        bound.rel.for_each_expr(&mut |e| volatile |= e.is_volatile());
+        let volatile =
+            !bound.rel.may_copy() || bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
         let correlated = !bound.rel.free_cols().is_empty() || bound.rel.reads_outer_work();
         let inline = match cte.materialized {
             Some(ast::CteAsMaterialized::Materialized) => false,
@@ -407,6 +407,9 @@ impl Binder<'_> {
         };
         let cols: Vec<ColId> = bound.columns.iter().map(|c| c.col).collect();
         if !writes && (correlated || inline || self.draft.inlines_ctes) {
+            if volatile && uses > 1 {
+                bound.rel.for_each_expr_mut(&mut Expr::share_subqueries);
+            }
             return CteSource::Inline { rel: Box::new(bound.rel), cols };
         }
         if writes && bound.columns.is_empty() {

@@ -469,7 +469,7 @@ impl Binder<'_> {
     ) -> Result<BoundQuery> {
         let is_key = |at: usize| sort.iter().any(|s| matches!(s.key, OutputKey::Item(key, _) if key == at));
         let is_late = |(at, item): (usize, &Item)| {
-            item.named.expr.is_volatile()
+            !item.named.expr.may_precede_sort()
                 && !is_key(at)
                 && !sort.iter().any(|s| crate::same::same_form(s.key.expr(), &item.named.expr))
         };

@@ -53,9 +53,13 @@ impl Binder<'_> {
     }
 
     /// An operand that may be copied without being evaluated again.
-    pub(super) fn shared(&mut self, operand: Expr) -> Expr {
+    pub(super) fn shared(&mut self, mut operand: Expr) -> Expr {
+        if self.verbatim || operand.may_copy() {
+            return operand;
+        }
+        operand.share_subqueries();
         match operand {
-            _ if self.verbatim || !operand.is_volatile() => operand,
+            _ if operand.may_move() => operand,
             Expr::Row(items) => Expr::Row(items.into_iter().map(|item| self.shared(item)).collect()),
             _ => Expr::Shared { input: Box::new(operand), id: self.draft.new_col() },
         }

@@ -78,10 +78,16 @@ impl Binder<'_> {
     pub(super) fn exists(&mut self, q: &ast::Query, negated: bool, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         let mut bound = self.nested_query(q, cx)?;
         // As in PostgreSQL, the select list of a simple query is not evaluated.
-        if let Rel::Project { input, exprs } = &mut bound.rel
+        let mut list = &mut bound.rel;
+        if super::query::has_clauses(q) {
+            while let Rel::Limit { input, offset: None, .. } | Rel::Sort { input, .. } = list {
+                list = input;
+            }
+        }
+        if let Rel::Project { input, exprs } = list
             && !matches!(**input, Rel::Aggregate(_) | Rel::Window { .. })
         {
-            exprs.iter_mut().filter(|(_, e)| e.is_volatile()).for_each(|(_, e)| *e = Expr::null(e.ty()));
+            exprs.iter_mut().filter(|(_, e)| !e.may_drop()).for_each(|(_, e)| *e = Expr::null(e.ty()));
         }
         let e = unplanned(UnplannedKind::Exists, bound, DataType::Bool, self.written("", q, cx));
         Ok(if negated { negate(e) } else { e })
@@ -133,7 +139,8 @@ impl Binder<'_> {
             }
             let to = function.arg_types[0].clone();
             let mut l = self.coerce(l, &to, CastContext::Implicit, at)?;
-            is_equality &= function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty);
+            is_equality &=
+                function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty) && c.ty.is_comparable();
             if !meridian_catalog::collation::is_collatable(&l.ty()) {
                 self.note_made_of(*id, &l.ty(), [&l])?;
             }
@@ -172,6 +179,7 @@ impl Binder<'_> {
             is_equality,
             ty: DataType::Bool,
             written: self.written(symbol, q, cx),
+            shared: None,
         })))
     }
 
@@ -216,9 +224,7 @@ impl Binder<'_> {
     /// The columns of a subquery's only row, as a scalar subquery each.
     pub(super) fn row_of_subquery(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<Vec<Expr>> {
         let mut bound = self.nested_query(q, cx)?;
-        let mut is_volatile = false;
-        bound.rel.for_each_expr(&mut |e| is_volatile |= e.is_volatile());
-        if is_volatile {
+        if !bound.rel.may_copy() {
             // Each copy of the subquery would draw other values.
             if !bound.rel.free_cols().is_empty() {
                 return self.shared_row(bound);
@@ -254,5 +260,6 @@ pub(super) fn unplanned(
         is_equality: false,
         ty,
         written,
+        shared: None,
     }))
 }

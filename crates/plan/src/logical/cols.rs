@@ -96,14 +96,9 @@ impl Expr {
         s
     }
 
-    /// `true` if the expression or a subquery in it calls a volatile function.
-    pub(crate) fn calls_volatile(&self) -> bool {
-        self.is_volatile() || self.any(&mut |e| matches!(e, Expr::Unplanned(u) if u.rel.calls_volatile()))
-    }
-
     /// `true` if the value is the same throughout the statement, and needs no subquery.
     pub(crate) fn is_fixed(&self) -> bool {
-        !self.has_subquery() && self.is_row_independent() && !self.is_volatile()
+        self.is_row_independent() && self.is_pure()
     }
 
     /// The parts of a conjunction, or the expression itself.

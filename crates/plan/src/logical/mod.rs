@@ -4,7 +4,10 @@
 //! subquery references but does not produce is *free* in it, which makes the subquery correlated. [`crate::lower`]
 //! turns ids into positions and free columns into arguments.
 
+mod barrier;
 mod cols;
+mod hazards;
+mod motion;
 mod risk;
 mod walk;
 
@@ -14,9 +17,11 @@ use meridian_catalog::{IndexId, TableRef, VirtualTable};
 use meridian_datum::DataType;
 use meridian_kv_api::Locking;
 
+pub(crate) use self::barrier::{Barriers, is_harmless, is_leakproof, lookup_conditions};
 pub(crate) use self::cols::ColSet;
-pub(crate) use self::risk::guards_first;
-use crate::expr::Expr;
+pub(crate) use self::motion::{Conjuncts, Crossing};
+pub(crate) use self::risk::{guards_first, routines_last};
+use crate::expr::{Expr, SharedResult};
 use crate::optimize::Place;
 use crate::partition::Routing;
 use crate::physical::{AggregateCall, JoinKind, SetFunction, SetOpKind, WindowCall};
@@ -291,6 +296,8 @@ pub struct Unplanned {
     pub(crate) ty: DataType,
     /// The subquery's operator and text, used to match it with a GROUP BY or ORDER BY key.
     pub(crate) written: Option<Box<str>>,
+    /// Set by [`Expr::share_subqueries`].
+    pub(crate) shared: Option<Arc<SharedResult>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

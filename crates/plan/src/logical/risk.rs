@@ -2,6 +2,8 @@
 //!
 //! An expression counts as able to fail unless all its parts are on the lists below.
 
+use std::borrow::Cow;
+
 use meridian_datum::{DataType, Datum, ResolvedFunction};
 use meridian_introspection::CatalogFunction;
 
@@ -55,12 +57,10 @@ fn risk_of_cast(from: &DataType, to: &DataType) -> Risk {
 }
 
 impl Expr {
-    fn risk(&self) -> Risk {
-        if let Some((text, ..)) = crate::collated::as_label(self) {
-            return text.risk();
-        }
-        let mut risk = match self {
-            Expr::Routine { .. } | Expr::Subquery(_) | Expr::Unplanned(_) => return Risk::Any,
+    /// The risk of this node, without that of its operands.
+    fn own_risk(&self) -> Risk {
+        match self {
+            Expr::Routine { .. } | Expr::Subquery(_) | Expr::Unplanned(_) => Risk::Any,
             Expr::Call { function, args } => risk_of_call(function, args.last()),
             Expr::AnyAll { function, array, .. } => risk_of_call(function, Some(array)),
             Expr::Cast { from, to, .. } => risk_of_cast(from, to),
@@ -84,9 +84,16 @@ impl Expr {
             | Expr::Array { .. }
             | Expr::Subscript { .. }
             | Expr::Row(_) => Risk::None,
-        };
+        }
+    }
+
+    fn risk(&self) -> Risk {
+        if let Some((text, ..)) = crate::collated::as_label(self) {
+            return text.risk();
+        }
+        let mut risk = self.own_risk();
         // No condition on the row protects a value that is the same for all rows.
-        if risk != Risk::None && self.is_fixed() {
+        if risk != Risk::None && !matches!(self, Expr::Routine { .. }) && self.is_fixed() {
             risk = Risk::None;
         }
         if risk != Risk::Any {
@@ -99,6 +106,22 @@ impl Expr {
     pub(crate) fn can_fail(&self) -> bool {
         self.risk() != Risk::None
     }
+
+    /// `true` if the expression has no error at all, not even one that is the same for all rows.
+    pub(crate) fn is_total(&self) -> bool {
+        !self.any(&mut |e| e.own_risk() != Risk::None && crate::collated::as_label(e).is_none())
+    }
+
+    /// Calls `f` with the expression and all its parts, and with `true` for those that an evaluation may skip.
+    pub(crate) fn for_each_part(&self, is_guarded: bool, f: &mut dyn FnMut(&Expr, bool)) {
+        f(self, is_guarded);
+        let may_stop = matches!(self, Expr::Case { .. } | Expr::Coalesce { .. } | Expr::And(_) | Expr::Or(_));
+        let mut is_guarded = is_guarded;
+        self.for_each_child(&mut |child| {
+            child.for_each_part(is_guarded, f);
+            is_guarded |= may_stop;
+        });
+    }
 }
 
 /// Orders conditions so that none overtakes a possible guard. They must be on the same side of every policy.
@@ -107,6 +130,15 @@ pub(crate) fn guards_first(mut conds: Vec<Expr>) -> Vec<Expr> {
     let mut sets = |e: &Expr| matches!(e, Expr::Session { function: CatalogFunction::SetConfig, .. });
     if !conds.iter().any(|cond| cond.any(&mut sets)) {
         conds.sort_by_cached_key(Expr::risk);
+    }
+    conds
+}
+
+/// Puts a table's routines and correlated subqueries last, as PostgreSQL does. A slow built-in function may be a guard.
+pub(crate) fn routines_last(conds: &[Expr]) -> Cow<'_, [Expr]> {
+    let mut conds = Cow::Borrowed(conds);
+    if conds.iter().rev().skip(1).any(Expr::runs_code) {
+        conds.to_mut().sort_by_cached_key(Expr::runs_code);
     }
     conds
 }

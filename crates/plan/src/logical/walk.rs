@@ -319,18 +319,6 @@ impl Rel {
         found
     }
 
-    /// Whether the tree, or a subquery in it, calls a volatile function.
-    pub(crate) fn calls_volatile(&self) -> bool {
-        let is_volatile = |function: &SetFunction| {
-            matches!(function, SetFunction::Routine(routine)
-                if routine.desc.volatility == meridian_catalog::RoutineVolatility::Volatile)
-        };
-        let mut found =
-            self.any(&|rel| matches!(rel, Rel::Function { function, .. } if function.any(&is_volatile)));
-        self.for_each_expr(&mut |e| found = found || e.calls_volatile());
-        found
-    }
-
     /// Whether the tree, or a subquery in it, reads the work table of a recursive query around it.
     pub(crate) fn reads_outer_work(&self) -> bool {
         self.reads_work_except(&mut Vec::new())
@@ -355,9 +343,9 @@ impl Rel {
         self.any(&|rel| matches!(rel, Rel::Get(_)))
     }
 
-    /// The table and its conditions, if the tree is no more than that.
+    /// The table and its conditions, if the tree is no more than that. The conditions may be policies.
     pub(crate) fn as_table(&self) -> Option<(&super::Get, &[Expr])> {
-        let (input, conds) = match self {
+        let (input, conds) = match self.unguarded() {
             Rel::Filter { input, conds } => (&**input, conds.as_slice()),
             other => (other, &[][..]),
         };

@@ -12,7 +12,7 @@ use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order};
+use crate::logical::{ColId, ColSet, Get, Order, routines_last};
 use crate::optimize::{Estimator, cost, said_by_all_arms};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
@@ -82,11 +82,7 @@ pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &[Expr], col: ColId
 
 impl Lowerer<'_> {
     pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
-        // Routines and correlated subqueries come last, as in PostgreSQL. A slow built-in function may be a guard.
-        let mut conds = std::borrow::Cow::Borrowed(conds);
-        if conds.iter().rev().skip(1).any(Expr::runs_code) {
-            conds.to_mut().sort_by_cached_key(Expr::runs_code);
-        }
+        let conds = routines_last(conds);
         match self.by_expected_arms(get, &conds, &demand)? {
             Some(lowered) => Ok(lowered),
             None => self.bounded(get, &conds, &demand),
@@ -483,7 +479,7 @@ impl Lowerer<'_> {
         let (mut entry_conds, mut row_conds) = (Vec::new(), Vec::new());
         for ((c, written), is_unused) in left.into_iter().zip(unused) {
             // Each arm of an OR may have a part that the entry decides.
-            if is_unused && !(on_entry(&c) || c.has_subquery() || c.is_volatile()) {
+            if is_unused && !on_entry(&c) && c.is_pure() {
                 entry_conds.extend(said_by_all_arms(&c, &stored_set));
             }
             // An earlier condition that needs the row may be its guard.

@@ -7,7 +7,7 @@ use super::Lowerer;
 use crate::PlanMethod;
 use crate::expr::Expr;
 use crate::physical::{
-    Aggregate, AggregateCall, Aggregation, Operator, Plan, Scan, SpanBound, SpanKey, Spans,
+    Aggregate, AggregateCall, Aggregation, DirectArgument, Operator, Plan, Scan, SpanBound, SpanKey, Spans,
 };
 use crate::same::same_expr;
 
@@ -53,6 +53,40 @@ impl Lowerer<'_> {
             self.aggregates.push(new.clone());
         }
     }
+}
+
+/// See [`Aggregate::direct_arguments`].
+pub(super) fn direct_arguments(
+    keys: &[Expr],
+    sets: Option<&[Vec<usize>]>,
+    calls: &[AggregateCall],
+) -> Vec<DirectArgument> {
+    let mut all = Vec::new();
+    for (set, kept) in sets.unwrap_or_default().iter().enumerate() {
+        for (call, aggregate) in calls.iter().enumerate() {
+            for (position, written) in aggregate.direct_arguments().iter().enumerate() {
+                let mut value = written.clone();
+                if leave_out(&mut value, keys, kept) {
+                    all.push(DirectArgument { set, call, position, value });
+                }
+            }
+        }
+    }
+    all
+}
+
+/// Puts NULL in the places of the keys that are not `kept`. Returns `true` if there was one.
+fn leave_out(e: &mut Expr, keys: &[Expr], kept: &[usize]) -> bool {
+    if kept.iter().any(|at| same_expr(&keys[*at], e)) {
+        return false;
+    }
+    if keys.iter().any(|key| same_expr(key, e)) {
+        *e = Expr::null(e.ty());
+        return true;
+    }
+    let mut found = false;
+    e.for_each_child_mut(&mut |child| found |= leave_out(child, keys, kept));
+    found
 }
 
 fn is_costly(plan: &Plan) -> bool {

@@ -36,10 +36,7 @@ impl Lowerer<'_> {
             && a.sets.is_none()
             && !ENDS_MAX.is_exceeded_by(aggs.len())
             && aggs.iter().all(|(_, call)| is_end(call));
-        if !(are_ends && self.is_enabled(PlanMethod::IndexEnds))
-            || self.retries == 0
-            || a.input.calls_volatile()
-        {
+        if !(are_ends && self.is_enabled(PlanMethod::IndexEnds)) || self.retries == 0 || !a.input.may_copy() {
             return Ok(None);
         }
         let mut all: Option<Lowered> = None;
@@ -56,6 +53,7 @@ impl Lowerer<'_> {
                 input: first.plan,
                 group_by: Vec::new(),
                 grouping_sets: None,
+                direct_arguments: Vec::new(),
                 aggregates: vec![call],
                 input_sorted: false,
                 partial: false,
@@ -81,7 +79,7 @@ impl Lowerer<'_> {
         value: &mut Expr,
         descending: bool,
     ) -> Result<Option<Lowered>> {
-        while let Rel::Project { input: below, exprs } = input
+        while let Rel::Project { input: below, exprs } = input.unguarded()
             && value.as_column().is_some()
         {
             value.substitute(&exprs.iter().cloned().collect::<HashMap<_, _>>());

@@ -88,7 +88,11 @@ impl Lowerer<'_> {
     fn subquery(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<Expr> {
         let exists = u.kind == UnplannedKind::Exists;
         let wanted: &[ColId] = if exists { &[] } else { &u.cols };
-        let rel = crate::optimize::optimize(u.rel.clone(), wanted, &self.est);
+        let (mut rel, is_volatile) = (u.rel.clone(), !u.rel.may_copy());
+        if is_volatile {
+            rel.share_subqueries_of_run();
+        }
+        let rel = crate::optimize::optimize(rel, wanted, &self.est)?;
         self.frames.push(Vec::new());
         let mut demand = Demand::columns(ColSet::from_cols(wanted.iter().copied()));
         if exists {
@@ -106,9 +110,9 @@ impl Lowerer<'_> {
             UnplannedKind::Any => SubqueryKind::Any(self.comparison(u, cols)?),
             UnplannedKind::All => SubqueryKind::All(self.comparison(u, cols)?),
         };
-        let is_volatile = u.rel.calls_volatile();
         let reads_work = self.recursion_depth > 0 && u.rel.reads_outer_work();
-        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, reads_work, ty: u.ty.clone() })))
+        let (shared, ty) = (u.shared.clone(), u.ty.clone());
+        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, reads_work, shared, ty })))
     }
 
     fn comparison(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<SubqueryComparison> {

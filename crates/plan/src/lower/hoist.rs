@@ -50,6 +50,10 @@ impl Lowerer<'_> {
                         *arm = any;
                     }
                 }
+            } else if !cond.may_unnest()
+                && let Some(any) = self.in_array(cond, &own)
+            {
+                *cond = any;
             }
             take_operands(cond, &own, first, &mut values);
         }
@@ -57,7 +61,7 @@ impl Lowerer<'_> {
         (!values.is_empty()).then_some(Hoisted { conds, values })
     }
 
-    /// `a IN (SELECT ...)` as `a = ANY (ARRAY(SELECT ...))`, for an arm of an OR, which cannot become a semi join.
+    /// `a IN (SELECT ...)` as `a = ANY (ARRAY(SELECT ...))`, where it cannot become a semi join.
     fn in_array(&self, cond: &Expr, own: &ColSet) -> Option<Expr> {
         let Expr::Unplanned(subquery) = cond else { return None };
         let (UnplannedKind::Any, [left], Some(Expr::Call { function, args })) =
@@ -131,7 +135,7 @@ fn take_operands(cond: &mut Expr, own: &ColSet, first: ColId, values: &mut Vec<(
             parts.iter_mut().for_each(|part| take_operands(part, own, first, values))
         }
         Expr::Call { .. } | Expr::AnyAll { .. } => cond.for_each_child_mut(&mut |operand| {
-            if operand.has_subquery() && !operand.is_volatile() && !operand.cols().intersects(own) {
+            if operand.has_subquery() && operand.may_hoist(own) {
                 let (col, ty) = (first + values.len(), operand.ty());
                 values.push((col, std::mem::replace(operand, Expr::column(col, ty))));
             }

@@ -1,5 +1,7 @@
 //! Joins: by key, by hash, by merging, by trying all pairs, or by running the right side for every left row.
 
+use std::borrow::Cow;
+
 use meridian_catalog::{IndexDesc, IndexState};
 use meridian_datum::{DataType, Result};
 use meridian_kv_api::Locking;
@@ -10,8 +12,8 @@ use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order, Rel, guards_first};
-use crate::optimize::{cost, is_harmless, looked_up, said_by_all_arms};
+use crate::logical::{ColId, ColSet, Get, Order, Rel, guards_first, lookup_conditions};
+use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
 use crate::steering::PlanMethod;
@@ -81,7 +83,7 @@ impl Lowerer<'_> {
             };
             return self.apply_to(kind, (left, of_left), right, on, needed);
         }
-        let right = without_projection(right, &needed);
+        let right = &*without_projection(right, &needed);
         let (lcols, rcols) = (left.all_cols(), right.all_cols());
         let (pairs, rest) = equalities(on, &lcols, &rcols);
         let has_no_nulls =
@@ -392,15 +394,8 @@ impl Lowerer<'_> {
         if get.for_update && conds.iter().any(|cond| cond.has_subquery() || !cond.cols().is_subset(&own)) {
             return Ok(None);
         }
-        // The table's conditions may be policies. They share one AND with the join's, which must not see hidden rows.
-        let needs_guard = !conds.is_empty()
-            && self.est.guide.has_barrier()
-            && !(rest.iter().all(is_harmless) && pairs.iter().all(|(a, b)| is_harmless(a) && is_harmless(b)));
-        // Beside a volatile part, the executor makes all calls of an AND before it tests any part.
-        let sides = || pairs.iter().flat_map(|(a, b)| [a, b]);
-        if needs_guard && conds.iter().chain(rest).chain(sides()).any(Expr::calls_volatile) {
-            return Ok(None);
-        }
+        let sides = pairs.iter().flat_map(|(a, b)| [a, b]);
+        let Some(after_own) = lookup_conditions(right, sides, rest) else { return Ok(None) };
         // The join's condition may imply the predicate of a partial index.
         let mut known = conds.to_vec();
         known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
@@ -457,13 +452,7 @@ impl Lowerer<'_> {
             }
         }
         on.extend_from_slice(rest);
-        let mut of_table = conds.to_vec();
-        // AND goes on after NULL, but a policy that is NULL hides its row.
-        if needs_guard {
-            let is_true = |cond| Expr::IsBool { input: Box::new(cond), value: true, negated: false };
-            of_table = of_table.into_iter().map(is_true).collect();
-        }
-        let on = [of_table, guards_first(on)].concat();
+        let on = after_own(on);
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();
@@ -507,7 +496,7 @@ impl Lowerer<'_> {
         for (before, cond) in conds.iter().enumerate() {
             // An earlier condition that is left to the row may be its guard.
             let is_guarded = chosen.len() < before && cond.can_fail();
-            if get.for_update || cond.has_subquery() || cond.is_volatile() || is_guarded {
+            if get.for_update || !cond.is_pure() || is_guarded {
                 continue;
             }
             let mut read: Vec<usize> = cond.cols().iter().filter_map(|col| get.ordinal(col)).collect();
@@ -563,8 +552,7 @@ impl Lowerer<'_> {
                     Expr::Call { function, args }
                         if function.def.name == "=" && hashable(&function.arg_types) =>
                     {
-                        let fixed = |e: &Expr| !e.calls_volatile();
-                        if is(&args[0]) && fixed(&args[1]) && !char_typed {
+                        if is(&args[0]) && args[1].may_copy() && !char_typed {
                             Some(args[1].clone())
                         } else {
                             None
@@ -622,7 +610,7 @@ fn holds(get: &Get, index: &IndexDesc, needed: &ColSet, conds: &[Expr]) -> bool 
 pub(super) fn is_plain(rel: &Rel) -> bool {
     match rel {
         Rel::Get(get) => !get.for_update,
-        Rel::Filter { input, .. } => is_plain(input),
+        Rel::Filter { input, .. } | Rel::Guard { input } => is_plain(input),
         Rel::Join { left, right, lateral, .. } => !lateral && is_plain(left) && is_plain(right),
         _ => false,
     }
@@ -646,12 +634,16 @@ fn is_never_null(rel: &Rel, e: &Expr) -> bool {
 }
 
 /// The table below a projection that only passes on the needed columns, so that it can be looked up.
-fn without_projection<'r>(rel: &'r Rel, needed: &ColSet) -> &'r Rel {
+fn without_projection<'r>(rel: &'r Rel, needed: &ColSet) -> Cow<'r, Rel> {
     let is_idle =
-        |(col, e): &(ColId, Expr)| e.as_column() == Some(*col) || !(needed.contains(*col) || e.is_volatile());
-    match rel {
-        Rel::Project { input, exprs } if input.as_table().is_some() && exprs.iter().all(is_idle) => input,
-        other => other,
+        |(col, e): &(ColId, Expr)| e.as_column() == Some(*col) || !needed.contains(*col) && e.may_drop();
+    match rel.unguarded() {
+        Rel::Project { input, exprs } if input.as_table().is_some() && exprs.iter().all(is_idle) => match rel
+        {
+            Rel::Guard { .. } => Cow::Owned(Rel::Guard { input: input.clone() }),
+            _ => Cow::Borrowed(&**input),
+        },
+        _ => Cow::Borrowed(rel),
     }
 }
 

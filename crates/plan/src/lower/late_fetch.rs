@@ -133,12 +133,12 @@ impl<'r> Sorted<'r> {
             }
             _ => return None,
         };
-        if below.locks() || below.calls_volatile() {
+        if below.locks() || !below.may_copy() {
             return None;
         }
-        let (input, exprs) = match below {
+        let (input, exprs) = match below.unguarded() {
             Rel::Project { input, exprs } => (&**input, exprs.clone()),
-            other => (other, other.identity()),
+            _ => (below, below.identity()),
         };
         let (keys, mut others): (Vec<_>, Vec<_>) = exprs.into_iter().partition(|(col, _)| by.contains(*col));
         others.retain(|(col, _)| needed.contains(*col));

@@ -46,7 +46,7 @@ impl Lowerer<'_> {
         demand: Demand,
     ) -> Result<Lowered> {
         let pushes = self.is_enabled(PlanMethod::LimitPushdown);
-        let is_query = |count: &Expr| count.has_subquery() && !count.calls_volatile();
+        let is_query = |count: &Expr| count.has_subquery() && count.may_copy();
         if pushes && limit.into_iter().chain(offset).any(is_query) && input.reads_table() {
             // The counts are computed first, so that the operators below can use their values.
             let mut known = demand.needed.clone();
@@ -77,7 +77,7 @@ impl Lowerer<'_> {
             ..Demand::columns(demand.needed)
         };
         // A copy of a volatile count would have another value, and that of a subquery would run again.
-        if below.limit.as_ref().is_some_and(|limit| limit.is_volatile() || limit.has_subquery()) {
+        if below.limit.as_ref().is_some_and(|limit| !limit.is_pure()) {
             (below.likely, below.limit) = (below.wanted(&self.est), None);
         }
         let lowered = self.rel(input, below)?;
@@ -246,7 +246,10 @@ pub(super) fn is_indexed(rel: &Rel, col: ColId) -> bool {
 pub(super) fn sort_keys(rel: &Rel) -> &[Order] {
     match rel {
         Rel::Sort { keys, .. } => keys,
-        Rel::Lock { input, .. } | Rel::Project { input, .. } | Rel::Limit { input, .. } => sort_keys(input),
+        Rel::Lock { input, .. }
+        | Rel::Project { input, .. }
+        | Rel::Limit { input, .. }
+        | Rel::Guard { input } => sort_keys(input),
         _ => &[],
     }
 }
@@ -285,7 +288,7 @@ fn limited_early(mut plan: Plan, limit: Option<Expr>, offset: Option<Expr>) -> P
     let is_last =
         |rows: &Expr| limit.as_ref().is_some_and(|limit| same_expr(&last_row(limit, skipped), rows));
     let (input, is_replaced) = match &mut plan.op {
-        Operator::Project { input, exprs } if !exprs.iter().any(Expr::is_volatile) => (&mut **input, false),
+        Operator::Project { input, exprs } if exprs.iter().all(Expr::may_move) => (&mut **input, false),
         Operator::IndexJoin(join)
             if join.filter.is_none() && join.enough.is_none() && join.locking == Locking::PLAIN =>
         {

@@ -26,7 +26,7 @@ impl Lowerer<'_> {
     pub(super) fn lock_rows(&mut self, input: &Rel, is_limited: bool, demand: Demand) -> Result<Lowered> {
         self.has_locks |= input.locks();
         let has_entries = input.any(&|rel| matches!(rel, Rel::Get(get) if locks_entries(self.snapshot, get)));
-        let filters_late = self.isolates_effects && input.calls_volatile();
+        let filters_late = self.isolates_effects && !input.may_copy();
         if !is_limited && !has_entries && !filters_late && returns_all_it_locks(input) {
             return self.rel(input, demand);
         }
@@ -94,7 +94,9 @@ fn returns_all_it_locks(rel: &Rel) -> bool {
         Rel::Filter { input, conds } => {
             matches!(&**input, Rel::Get(get) if locks_values(get) && !filters_unique_row(get, conds))
         }
-        Rel::Project { input, .. } | Rel::Sort { input, .. } => returns_all_it_locks(input),
+        Rel::Project { input, .. } | Rel::Guard { input } | Rel::Sort { input, .. } => {
+            returns_all_it_locks(input)
+        }
         Rel::SetOp(s) => s.appends && returns_all_it_locks(&s.left) && returns_all_it_locks(&s.right),
         _ => false,
     }

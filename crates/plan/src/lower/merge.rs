@@ -90,7 +90,7 @@ impl Lowerer<'_> {
     /// How many rows of a table have the most frequent key; any number for what is no table, or where nobody has counted.
     fn rows_of_a_key(&self, rel: &Rel, cols: impl Iterator<Item = ColId>) -> f64 {
         match rel {
-            Rel::Filter { input, .. } => self.rows_of_a_key(input, cols),
+            Rel::Filter { input, .. } | Rel::Guard { input } => self.rows_of_a_key(input, cols),
             Rel::Get(get) => {
                 self.est.most_of_a_key(get, &cols.filter_map(|col| get.ordinal(col)).collect::<Vec<_>>())
             }

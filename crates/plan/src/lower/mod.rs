@@ -153,7 +153,7 @@ impl<'a> Lowerer<'a> {
 
     /// The same for a statement's own query. A cursor prefers an index to a sort, because it may be read only in part.
     pub(crate) fn query_for(&mut self, rel: Rel, cols: &[ColId], is_cursor: bool) -> Result<Plan> {
-        let rel = crate::optimize::optimize(rel, cols, &self.est);
+        let rel = crate::optimize::optimize(rel, cols, &self.est)?;
         let is_early =
             is_cursor && !limit::sort_keys(&rel).is_empty() && self.is_enabled(crate::PlanMethod::EarlyRows);
         let likely = is_early.then(|| self.est.rows(&rel) * CURSOR_PART);
@@ -184,7 +184,7 @@ fn arrange(lowered: Lowered, cols: &[ColId]) -> Result<Plan> {
     let rows = lowered.plan.rows;
     // A projection below can be rearranged in place, unless that would compute a volatile column twice or never.
     Ok(match lowered.plan.op {
-        Operator::Project { input, exprs: below } if !below.iter().any(Expr::is_volatile) => {
+        Operator::Project { input, exprs: below } if below.iter().all(Expr::may_copy) => {
             let exprs: Vec<Expr> = exprs
                 .into_iter()
                 .map(|e| match e {

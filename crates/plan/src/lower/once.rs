@@ -9,9 +9,9 @@ use super::facts::comparable;
 use super::partial::{self, Row, implied};
 use super::{Demand, Lowered, Lowerer, access_cost, arrange, filtered, union};
 use crate::PlanMethod;
-use crate::bind::{conjunction, disjunction, is_leakproof};
+use crate::bind::{conjunction, disjunction};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::logical::{ColId, ColSet, Get, Rel, is_harmless};
 use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{JoinKind, Operator};
 
@@ -166,7 +166,7 @@ impl Lowerer<'_> {
             return Ok(None);
         }
         let own = ColSet::from_cols(get.cols.iter().copied());
-        let is_fixed = |e: &Expr| !e.cols().intersects(&own) && !e.calls_volatile();
+        let is_fixed = |e: &Expr| !e.cols().intersects(&own) && e.may_copy();
         if conds.iter().any(is_fixed) {
             let (fixed, others): (Vec<Expr>, Vec<Expr>) = conds.iter().cloned().partition(is_fixed);
             let lowered = self.access(get, &others, demand, choices)?;
@@ -260,7 +260,7 @@ fn test_for(wanted: &Expr, cond: &Expr, is_fixed: &dyn Fn(&Expr) -> bool) -> Opt
             let (col, value, own) = (strip_relabel(&args[0]).as_column()?, &args[1], wanted.cols());
             let is_unknown = is_fixed(value) && value.as_const().is_none() && !value.has_subquery();
             // Only comparisons are sure to treat equal values alike.
-            (is_unknown && own.iter().eq([col]) && is_leakproof(wanted, &|_| false)).then(|| {
+            (is_unknown && own.iter().eq([col]) && is_harmless(wanted)).then(|| {
                 let mut test = wanted.clone();
                 test.substitute(&[(col, value.clone())].into());
                 test
@@ -277,7 +277,7 @@ fn gather_fixed(rel: &Rel, out: &mut Vec<Expr>) {
             gather_fixed(input, out);
             out.extend(conds.iter().filter(|cond| cond.is_fixed()).cloned());
         }
-        Rel::Project { input, .. } => gather_fixed(input, out),
+        Rel::Project { input, .. } | Rel::Guard { input } => gather_fixed(input, out),
         Rel::Join { kind, left, right, .. } if !matches!(kind, JoinKind::Right | JoinKind::Full) => {
             gather_fixed(left, out);
             if matches!(kind, JoinKind::Inner | JoinKind::Semi) {

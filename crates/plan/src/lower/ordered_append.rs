@@ -132,7 +132,7 @@ fn gather<'r>(rel: &'r Rel, cols: Vec<ColId>, out: &mut Vec<Leaf<'r>>) {
         Rel::Project { input, exprs } if matches!(&**input, Rel::SetOp(_) | Rel::Project { .. }) => {
             let below = |col: &ColId| exprs.iter().find(|(own, _)| own == col)?.1.as_column();
             if let Some(cols) = cols.iter().map(below).collect::<Option<Vec<ColId>>>()
-                && !exprs.iter().any(|(_, e)| e.is_volatile())
+                && exprs.iter().all(|(_, e)| e.may_drop())
             {
                 return gather(input, cols, out);
             }

@@ -11,8 +11,8 @@ use super::join::{Lookups, equalities};
 use super::{Lowered, Lowerer};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::Rel;
-use crate::optimize::{Input, cost, is_harmless, restricted, said_by_all_arms};
+use crate::logical::{Rel, is_harmless};
+use crate::optimize::{Input, cost, restricted, said_by_all_arms};
 use crate::physical::JoinKind;
 
 tunable! {
@@ -57,18 +57,13 @@ impl Lowerer<'_> {
         // The keys of a hash join filter the rows below an aggregate, which makes it cheaper than it is estimated.
         let is_filtered = is_hashed && runs >= all && inner.any(&|rel| matches!(rel, Rel::Aggregate(_)));
         let run = if is_filtered { cost::RUN } else { cost::BATCHED_RUN };
-        if runs * run >= otherwise
-            || inner.calls_volatile()
-            || inner.any(&|rel| matches!(rel, Rel::Work { .. }))
-        {
+        if runs * run >= otherwise || !inner.may_copy() || inner.any(&|rel| matches!(rel, Rel::Work { .. })) {
             return Ok(None);
         }
-        let is_open = !self.est.guide.has_barrier();
+        let is_open = !inner.hides_rows();
         // Beside an equality, an OR finds nothing more, and its parts on the outer row would spoil the estimates.
         let is_useless = |cond: &Expr| is_hashed && matches!(cond, Expr::Or(_));
-        let can_push = |cond: &Expr| {
-            !(cond.has_subquery() || cond.is_volatile() || is_useless(cond)) && (is_open || is_harmless(cond))
-        };
+        let can_push = |cond: &Expr| cond.is_pure() && !is_useless(cond) && (is_open || is_harmless(cond));
         let (mut pushed, kept): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(can_push);
         // The parts of an OR on the inner row may select a partial index.
         if is_open
@@ -76,7 +71,7 @@ impl Lowerer<'_> {
                 .as_table()
                 .is_some_and(|(get, _)| get.table.indexes.iter().any(|index| index.predicate.is_some()))
         {
-            let plain = kept.iter().filter(|cond| !(cond.has_subquery() || cond.is_volatile()));
+            let plain = kept.iter().filter(|cond| cond.is_pure());
             pushed.extend(plain.filter_map(|cond| said_by_all_arms(cond, &own)));
         }
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
@@ -93,6 +88,8 @@ impl Lowerer<'_> {
 
     /// `true` if the first entry of an index tells whether an outer row has a match, however many it has.
     fn is_probe(&self, inner: &Rel, on: &[Expr]) -> bool {
-        matches!(inner, Rel::Get(_)) && on.len() == 1 && self.est.lookup_cost(1.0, inner, on).is_some()
+        matches!(inner.unguarded(), Rel::Get(_))
+            && on.len() == 1
+            && self.est.lookup_cost(1.0, inner, on).is_some()
     }
 }

@@ -121,7 +121,7 @@ impl Lowerer<'_> {
         let mut needed = demand.needed.clone();
         conds.iter().for_each(|c| c.collect_cols(&mut needed));
         let own = input.col_set();
-        let is_once = !conds.iter().any(|cond| cond.is_volatile() || cond.cols().intersects(&own));
+        let is_once = conds.iter().all(|cond| cond.may_move() && !cond.cols().intersects(&own));
         let part = self.est.keeps(conds, Input::Rels(&[input]));
         let below = if is_once {
             Demand { needed, skipped: 0.0, ..demand }
@@ -159,7 +159,7 @@ impl Lowerer<'_> {
     }
 
     fn values(&mut self, cols: &[ColId], rows: &[Vec<Expr>], needed: &ColSet) -> Result<Lowered> {
-        let is_kept = |i: &usize| needed.contains(cols[*i]) || rows.iter().any(|row| row[*i].is_volatile());
+        let is_kept = |i: &usize| needed.contains(cols[*i]) || rows.iter().any(|row| !row[*i].may_drop());
         let keep: Vec<usize> = (0..cols.len()).filter(is_kept).collect();
         let mut out = Vec::with_capacity(rows.len());
         for r in rows {
@@ -174,7 +174,7 @@ impl Lowerer<'_> {
 
     fn project(&mut self, input: &Rel, exprs: &[(ColId, Expr)], demand: Demand) -> Result<Lowered> {
         let kept: Vec<&(ColId, Expr)> =
-            exprs.iter().filter(|(c, e)| demand.needed.contains(*c) || e.is_volatile()).collect();
+            exprs.iter().filter(|(c, e)| demand.needed.contains(*c) || !e.may_drop()).collect();
         let mut needed = ColSet::new();
         kept.iter().for_each(|(_, e)| e.collect_cols(&mut needed));
         // Pass the order on to the input if each key is a plain column or an indexed expression.
@@ -238,7 +238,7 @@ impl Lowerer<'_> {
 
     fn aggregate(&mut self, a: &LogicalAggregate, demand: &Demand) -> Result<Lowered> {
         let aggs: Vec<&(ColId, AggregateCall)> =
-            a.aggs.iter().filter(|(c, _)| demand.needed.contains(*c)).collect();
+            a.aggs.iter().filter(|(c, call)| demand.needed.contains(*c) || !call.may_drop()).collect();
         if let Some(ends) = self.index_ends(a, &aggs)? {
             return Ok(ends);
         }
@@ -302,6 +302,7 @@ impl Lowerer<'_> {
             partial: self.pays_by_pages(&input.plan, rows),
             twins: std::sync::Arc::default(),
             input: input.plan,
+            direct_arguments: super::aggregate::direct_arguments(&group_by, a.sets.as_deref(), &calls),
             group_by,
             grouping_sets: a.sets.clone(),
             aggregates: calls,

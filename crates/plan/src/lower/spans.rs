@@ -92,7 +92,7 @@ pub(crate) fn index_key(table: &TableDesc, index: &IndexDesc) -> Vec<usize> {
 
 /// `true` if the executor can compute the expression once, before the scan.
 pub(super) fn is_value(e: &Expr) -> bool {
-    !e.is_volatile() && !e.has_subquery()
+    e.is_pure()
 }
 
 /// A prefix of key values under construction.

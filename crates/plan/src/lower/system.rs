@@ -57,9 +57,9 @@ impl Lowerer<'_> {
 fn reads_catalog(rel: &Rel) -> bool {
     match rel {
         Rel::Virtual { table, .. } => table.source == VirtualSource::Catalog,
-        Rel::Filter { input, conds } => reads_catalog(input) && !conds.iter().any(Expr::is_volatile),
-        Rel::Project { input, exprs } => reads_catalog(input) && !exprs.iter().any(|(_, e)| e.is_volatile()),
-        Rel::Distinct { input } | Rel::Sort { input, .. } => reads_catalog(input),
+        Rel::Filter { input, conds } => reads_catalog(input) && conds.iter().all(Expr::may_move),
+        Rel::Project { input, exprs } => reads_catalog(input) && exprs.iter().all(|(_, e)| e.may_move()),
+        Rel::Distinct { input } | Rel::Guard { input } | Rel::Sort { input, .. } => reads_catalog(input),
         Rel::Aggregate(a) => a.sets.is_none() && reads_catalog(&a.input),
         Rel::Join { left, right, lateral: true, .. } => {
             reads_catalog(left) && matches!(**right, Rel::Function { .. })
@@ -86,7 +86,7 @@ fn distinct_keys(left: &Rel, right: &Rel, on: &[Expr]) -> Option<Rel> {
 /// `inner` for one row of `outer`.
 fn joined(outer: &Rel, inner: &Rel, on: &[Expr]) -> Option<Rel> {
     let (mut pairs, _) = equalities(on, &outer.all_cols(), &inner.all_cols());
-    pairs.retain(|(value, _)| !value.is_volatile());
+    pairs.retain(|(value, _)| value.may_copy());
     if reads_catalog(inner) { restricted(inner, &pairs) } else { None }
 }
 
@@ -119,6 +119,8 @@ fn restricted(rel: &Rel, pairs: &[Pair]) -> Option<Rel> {
         Rel::Project { input, exprs } => {
             Rel::Project { input: Box::new(restricted(input, &through(exprs))?), exprs: exprs.clone() }
         }
+        // The equalities compare unchanged columns, and so leak nothing.
+        Rel::Guard { input } => Rel::Guard { input: Box::new(restricted(input, pairs)?) },
         Rel::Distinct { input } => Rel::Distinct { input: Box::new(restricted(input, pairs)?) },
         Rel::Sort { input, keys } => {
             Rel::Sort { input: Box::new(restricted(input, pairs)?), keys: keys.clone() }

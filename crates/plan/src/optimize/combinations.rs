@@ -22,7 +22,7 @@ impl Estimator<'_> {
             let (covered, others): (Vec<&Expr>, Vec<&Expr>) = conds
                 .iter()
                 .copied()
-                .partition(|c| !c.is_volatile() && c.cols().iter().all(|col| known(col).is_some()));
+                .partition(|c| c.may_move() && c.cols().iter().all(|col| known(col).is_some()));
             let mut cols = ColSet::new();
             covered.iter().for_each(|c| c.collect_cols(&mut cols));
             let read: Vec<_> = cols.iter().filter_map(known).collect();

@@ -164,14 +164,7 @@ impl Estimator<'_> {
 
     /// Looking up the matches of so many rows in a table; `None` where it has no index for that.
     pub(crate) fn lookup_cost(&self, rows: f64, inner: &Rel, on: &[Expr]) -> Option<f64> {
-        let (get, conds) = match inner {
-            Rel::Get(get) => (get, &[][..]),
-            Rel::Filter { input, conds } => match &**input {
-                Rel::Get(get) => (get, conds.as_slice()),
-                _ => return None,
-            },
-            _ => return None,
-        };
+        let (get, conds) = inner.as_table()?;
         let mut joined = Vec::new();
         for (a, b) in super::equalities(on) {
             joined.extend([a, b].into_iter().filter_map(|c| get.cols.iter().position(|own| *own == c)));

@@ -363,22 +363,14 @@ pub(crate) fn equality_columns(e: &Expr) -> Option<(usize, usize)> {
     }
 }
 
-/// The expression under casts that change no value and no order: between string types, and to wider integers.
+/// The expression under casts that change no value and no order, as to `text` or to a wider integer.
 pub(crate) fn strip_relabel(e: &Expr) -> &Expr {
-    use meridian_datum::DataType as T;
     match e {
         Expr::Cast { input, from, to, .. } => {
-            let text = |t: &T| matches!(t, T::Text | T::Varchar(None) | T::Name);
-            let source = |t: &T| matches!(t, T::Text | T::Varchar(_) | T::Name);
-            let rank = |t: &T| match t {
-                T::Int2 => 1,
-                T::Int4 | T::Oid => 2,
-                T::Int8 => 3,
-                _ => 0,
-            };
-            let widens = rank(from) > 0 && rank(to) >= rank(from);
+            // The kinds of oid have one value, but each prints in its own way.
+            let keeps_values = meridian_datum::cast::is_no_op(from, to) && !to.is_oid_like();
             let unmodified = from.same_type(to) && to.type_modifier() < 0;
-            if source(from) && text(to) || widens || unmodified { strip_relabel(input) } else { e }
+            if keeps_values || unmodified { strip_relabel(input) } else { e }
         }
         _ => e,
     }

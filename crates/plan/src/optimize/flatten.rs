@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use super::estimate::Estimator;
 use super::push_down::{push_down, rejects_nulls, split};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Rel};
 use crate::physical::JoinKind;
 
 /// The inputs and conditions of inner joins.
@@ -77,7 +77,7 @@ impl Flat {
         let cols = right.col_set();
         right.reads_table()
             && !right.locks()
-            && !self.conds.iter().chain(on).any(Expr::calls_volatile)
+            && self.conds.iter().chain(on).all(Expr::may_copy)
             && !self.conds.iter().any(|cond| cond.cols().intersects(&cols))
     }
 
@@ -87,7 +87,7 @@ impl Flat {
             input,
             Rel::Get(_) | Rel::Filter { .. } | Rel::Join { lateral: false, .. } | Rel::Project { .. }
         );
-        if !is_join || !input.reads_table() || input.locks() || input.calls_volatile() {
+        if !is_join || !input.reads_table() || input.locks() || !input.may_copy() {
             return false;
         }
         let (own, below) = (ColSet::from_cols(exprs.iter().map(|(col, _)| *col)), input.col_set());
@@ -98,7 +98,7 @@ impl Flat {
         let is_movable = |(col, e): &(ColId, Expr)| {
             e.as_column() == Some(*col)
                 || !(below.contains(*col)
-                    || e.calls_volatile()
+                    || !e.may_copy()
                     || if e.has_subquery() { is_compared(*col) } else { e.is_slow() })
         };
         exprs.iter().all(is_movable)
@@ -118,7 +118,7 @@ impl After {
             let is_own =
                 |cond: &Expr| cond.cols().intersects(&right_cols) && !cond.cols().intersects(&left_cols);
             let (own, on): (Vec<Expr>, Vec<Expr>) = on.into_iter().flat_map(split).partition(is_own);
-            let (left, right) = (Box::new(rel), Box::new(push_down(right, own, est)));
+            let (left, right) = (Box::new(rel), Box::new(push_down(right, Conjuncts::new(own), est)));
             rel = Rel::Join { kind: JoinKind::Left, left, right, on, lateral: false };
         }
         super::scalar::join(rel, self.computed.iter_mut().map(|(_, e)| e), est).extended(self.computed)

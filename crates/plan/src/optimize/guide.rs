@@ -42,8 +42,6 @@ pub(super) struct Notes {
     pub(super) cte_rows: Vec<f64>,
     /// The ids that were given out after the binder's.
     new_cols: std::ops::Range<ColId>,
-    /// A policy or a security barrier was met, whose conditions may now be in any filter.
-    pub(super) has_barrier: bool,
     /// The settings that have decided whether an index serves.
     compared: ContextReads,
 }
@@ -109,11 +107,6 @@ impl Guide {
     /// `true` for an id of [`Guide::new_col`].
     pub(crate) fn is_new(&self, col: ColId) -> bool {
         self.notes().is_some_and(|notes| notes.new_cols.contains(&col))
-    }
-
-    /// `true` if filters may hide rows that other conditions must not see.
-    pub(crate) fn has_barrier(&self) -> bool {
-        self.notes().is_none_or(|notes| notes.has_barrier)
     }
 
     /// Records the expected rows of the next common table expression.

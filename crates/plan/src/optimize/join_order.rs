@@ -9,12 +9,12 @@ use super::push_down::{filter_above, push_down, split};
 use super::search::{self, Part};
 use super::unnest;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Rel};
 use crate::same::same_expr;
 
 /// Orders a tree of inner joins, filtered by `conds`.
-pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
-    let mut flat = Flat { conds: conds.into_iter().flat_map(split).collect(), ..Flat::default() };
+pub(super) fn inner_joins(rel: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
+    let mut flat = Flat { conds: conds.into_vec().into_iter().flat_map(split).collect(), ..Flat::default() };
     flat.add(rel, est.guide.enabled.has(crate::PlanMethod::JoinFlattening));
     let Flat { inputs, conds: all, after } = flat;
     let (mut all, semis) = unnest::take(all, est);
@@ -27,9 +27,9 @@ pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Re
         let used = c.cols();
         let touched: Vec<usize> = (0..cols.len()).filter(|i| used.intersects(&cols[*i])).collect();
         match touched.as_slice() {
-            [one] if !c.is_volatile() => own[*one].push(c),
+            [one] if c.may_cross_join() => own[*one].push(c),
             [] => above.push(c),
-            _ if c.has_subquery() || c.is_volatile() => above.push(c),
+            _ if !c.is_pure() => above.push(c),
             touched => {
                 for i in touched {
                     own[*i].extend(said_by_all_arms(&c, &cols[*i]));
@@ -43,12 +43,12 @@ pub(super) fn inner_joins(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Re
         .zip(own)
         .zip(cols)
         .map(|((rel, conds), cols)| {
-            let rel = push_down(rel, conds, est);
+            let rel = push_down(rel, Conjuncts::new(conds), est);
             Part { rows: est.rows(&rel), cost: est.cost(&rel), rel, cols }
         })
         .collect();
     let (rel, semis) = search::order(parts, joins, semis, est);
-    after.apply(filter_above(unnest::apply(rel, semis, est), above, est), est)
+    after.apply(filter_above(unnest::apply(rel, semis, est), Conjuncts::new(above), est), est)
 }
 
 /// `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` says of `a` that `a.x = 1 OR a.x = 3`.
@@ -107,7 +107,7 @@ fn spread_constants(conds: &mut Vec<Expr>) {
                 let Expr::Call { args: sides, .. } = pair else { continue };
                 let same_types =
                     sides.iter().all(|s| matches!(s, Expr::Column { ty: t, .. } if t.same_type(ty)));
-                if !same_types {
+                if !same_types || !ty.is_comparable() {
                     continue;
                 }
                 let other_ty = sides

@@ -7,7 +7,7 @@ use super::push_down::push_down;
 use super::scalar;
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Rel};
 use crate::physical::JoinKind;
 
 /// Rewrites LIMIT and what is below it.
@@ -17,7 +17,7 @@ pub(super) fn limit(mut input: Rel, limit: Option<Expr>, offset: Option<Expr>, e
         let wanted = est.guide.limit_rows(limit);
         late = take(&mut input, ColSet::new(), wanted, est);
     }
-    Rel::Limit { input: Box::new(push_down(input, Vec::new(), est)), limit, offset }.extended(late)
+    Rel::Limit { input: Box::new(push_down(input, Conjuncts::none(), est)), limit, offset }.extended(late)
 }
 
 /// Takes the slow columns that are not `read` below the limit out of a tree, which then outputs their inputs instead.
@@ -28,7 +28,7 @@ fn take(rel: &mut Rel, mut read: ColSet, wanted: f64, est: &Estimator<'_>) -> Ve
             take(input, read, wanted, est)
         }
         // Effects must keep their order.
-        Rel::Project { input, exprs } if !exprs.iter().any(|(_, e)| e.calls_volatile()) => {
+        Rel::Project { input, exprs } if exprs.iter().all(|(_, e)| e.may_copy()) => {
             let is_late = |(col, e): &mut (ColId, Expr)| {
                 !read.contains(*col)
                     && (e.is_slow() || builds_document(e))
@@ -52,7 +52,7 @@ fn take(rel: &mut Rel, mut read: ColSet, wanted: f64, est: &Estimator<'_>) -> Ve
             }
             late
         }
-        Rel::Filter { input, conds } if !conds.iter().any(Expr::calls_volatile) => {
+        Rel::Filter { input, conds } if conds.iter().all(Expr::may_copy) => {
             conds.iter().for_each(|cond| cond.collect_cols(&mut read));
             take(input, read, wanted, est)
         }
@@ -63,7 +63,7 @@ fn take(rel: &mut Rel, mut read: ColSet, wanted: f64, est: &Estimator<'_>) -> Ve
             let mut late = Vec::new();
             for side in [left, right].into_iter().take(if *kind == JoinKind::Inner { 2 } else { 1 }) {
                 let computes = side.any(&|rel| matches!(rel, Rel::Project { exprs, .. } if exprs.iter().any(|(_, e)| e.is_slow())));
-                if computes && !side.calls_volatile() && est.rows(side) > wanted {
+                if computes && side.may_copy() && est.rows(side) > wanted {
                     late.extend(take(side, read.clone(), wanted, est));
                 }
             }

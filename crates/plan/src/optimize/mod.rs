@@ -13,6 +13,7 @@ pub(crate) mod cost;
 pub(crate) mod estimate;
 mod flatten;
 mod grouped;
+mod guarded_columns;
 mod guide;
 pub(crate) mod hints;
 mod join_order;
@@ -31,9 +32,10 @@ mod time_range;
 mod unnest;
 mod unused;
 
-use crate::logical::{ColId, ColSet, Rel};
+use meridian_datum::Result;
 
-pub(crate) use barrier::is_harmless;
+use crate::logical::{Barriers, ColId, ColSet, Conjuncts, Rel};
+
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
 pub(crate) use join_order::said_by_all_arms;
@@ -42,15 +44,18 @@ pub(crate) use prune::{Place, candidates, foremost, looked_up};
 pub(crate) use selectivity::Input;
 
 /// Rewrites a plan of which the columns in `output` are read.
-pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Rel {
+pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Result<Rel> {
+    let barriers = Barriers::of(&rel);
+    guarded_columns::defer(&mut rel);
     if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
         unused::trim(&mut rel, ColSet::from_cols(output.iter().copied()));
     }
-    push_down::push_down(rel, Vec::new(), estimator)
+    let rel = push_down::push_down(rel, Conjuncts::none(), estimator);
+    barriers.validate(&rel)?;
+    Ok(rel)
 }
 
 /// The rows of an optimized plan that meet further conditions.
 pub(crate) fn restricted(rel: Rel, conds: Vec<crate::Expr>, estimator: &Estimator<'_>) -> Rel {
-    let rel = if estimator.guide.has_barrier() { barrier::guarded_again(rel) } else { rel };
-    push_down::push_down(rel, conds, estimator)
+    push_down::push_down(rel, Conjuncts::new(conds), estimator)
 }

@@ -135,7 +135,7 @@ impl Guide {
     /// [`Guide::value`] of a count or a condition. Values of another magnitude will get a plan of their own.
     pub(crate) fn probed_value(&self, e: &Expr) -> Option<Datum> {
         if e.any(&mut |e| matches!(e, Expr::Param { .. }))
-            && !(e.has_subquery() || e.is_volatile())
+            && e.is_pure()
             && let Some(mut notes) = self.notes()
             && !notes
                 .probes

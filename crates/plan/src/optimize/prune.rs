@@ -18,7 +18,7 @@ use super::time_range::time_range;
 use super::{Estimator, strip_relabel};
 use crate::collated;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Order, Rel};
+use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Order, Rel, is_harmless};
 
 tunable! {
     /// Values of a list that a parameter is compared with.
@@ -115,7 +115,7 @@ pub(super) fn subqueries_first(
         let mut has_key = false;
         cond.for_each_child(&mut |operand| has_key |= is_key(operand));
         cond.for_each_child_mut(&mut |operand| {
-            let is_fixed = has_key && !operand.is_volatile() && !operand.cols().intersects(&own);
+            let is_fixed = has_key && operand.may_hoist(&own);
             if let Some(col) = subquery_col(operand).filter(|col| is_fixed && !taken.contains(*col)) {
                 taken.insert(col);
                 let column = Expr::column(col, operand.ty());
@@ -162,8 +162,11 @@ fn partitions_read(rel: &Rel) -> Option<usize> {
 pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_>) -> Option<Rel> {
     let partitions = partitions_read(rel)?;
     // A condition that stays above a policy narrows no read.
-    let narrows = |cond: &Expr| !est.guide.has_barrier() || super::is_harmless(cond);
+    let narrows = |cond: &Expr| is_harmless(cond) || !rel.hides_rows();
     if !conds.iter().any(narrows) || rows * LOOKUP_COST * partitions as f64 > est.rows(rel) {
+        return None;
+    }
+    if !rel.may_move() || !conds.iter().all(Expr::may_move) {
         return None;
     }
     Some(super::restricted(rel.clone(), conds.to_vec(), est))
@@ -172,7 +175,7 @@ pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_
 /// The first row in an order of a column, without NULLs, where these are rows of partitions or of UNION ALL: each input finds its own
 /// by an index, if it has one.
 pub(crate) fn foremost(rel: &Rel, order: Order, ty: &DataType, est: &Estimator<'_>) -> Option<Rel> {
-    if !matches!(rel, Rel::SetOp(s) if s.all && s.kind == crate::physical::SetOpKind::Union) {
+    if !matches!(rel.unguarded(), Rel::SetOp(s) if s.all && s.kind == crate::physical::SetOpKind::Union) {
         partitions_read(rel)?;
     }
     let is_known = Expr::IsNull { input: Box::new(Expr::column(order.col, ty.clone())), negated: true };
@@ -296,10 +299,7 @@ impl Place {
         let [left, right] = args.as_slice() else { return None };
         let back = turned(function.def.name)?;
         let own = || ColSet::from_cols(get.cols.iter().copied());
-        let is_fixed = |e: &Expr| {
-            matches!(e, Expr::Const(..))
-                || !e.cols().intersects(&own()) && !e.has_subquery() && !e.is_volatile()
-        };
+        let is_fixed = |e: &Expr| matches!(e, Expr::Const(..)) || !e.cols().intersects(&own()) && e.is_pure();
         if let Some((part, key_type)) = self.part(get, left).filter(|_| is_fixed(right)) {
             return Some(Compared { part, operator: turned(back)?, value: right, key_type });
         }
@@ -483,9 +483,7 @@ impl Place {
             _ => return None,
         };
         let ((_, key_type), element) = (self.part(get, key)?, array.ty().element()?);
-        let is_fixed = array.cols().iter().all(|col| get.ordinal(col).is_none())
-            && !array.has_subquery()
-            && !array.is_volatile();
+        let is_fixed = array.cols().iter().all(|col| get.ordinal(col).is_none()) && array.is_pure();
         if self.keys.len() > 1 || !is_like(&key_type, &element) || !is_fixed || array.as_const().is_some() {
             return None;
         }

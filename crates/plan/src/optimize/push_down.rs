@@ -8,17 +8,15 @@ use super::estimate::Estimator;
 use super::grouped::Inexact;
 use super::{join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, LogicalAction, Rel, guards_first};
+use crate::logical::{ColId, ColSet, Conjuncts, Crossing, LogicalAction, Rel, guards_first};
 use crate::physical::{JoinKind, SetOpKind};
 
 /// The same rows as `rel` filtered by `conds`, which are over its output.
-pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
+pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> Rel {
     meridian_datum::tick(64);
     match rel {
         Rel::Filter { input, conds: more } => {
-            let mut all = simplify::conditions(more, est);
-            all.extend(conds);
-            push_down(*input, all, est)
+            push_down(*input, Conjuncts::new(simplify::conditions(more, est)).then(conds), est)
         }
         Rel::Project { input, exprs } => project(*input, exprs, conds, est),
         Rel::Join { kind: JoinKind::Inner, left, right, on, lateral: false } => {
@@ -27,39 +25,37 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         }
         Rel::Join { kind, left, right, on, lateral } => {
             // IN and EXISTS on the left side alone may leave few of its rows to join.
-            let (early, conds): (Vec<_>, Vec<_>) = conds.into_iter().partition(|c| {
+            let (early, conds): (Vec<_>, Vec<_>) = conds.into_vec().into_iter().partition(|c| {
                 matches!(kind, JoinKind::Left | JoinKind::Inner | JoinKind::Anti)
                     && c.has_subquery()
                     && !c.cols().intersects(&right.col_set())
             });
             let (mut conds, semis) = unnest::take(conds, est);
             conds.extend(early);
-            let rel = join(kind, *left, *right, on, lateral, conds, est);
+            let rel = join(kind, *left, *right, on, lateral, Conjuncts::new(conds), est);
             unnest::apply(rel, semis, est)
         }
         Rel::Aggregate(mut a) => {
             let keys: HashMap<ColId, Expr> = a.keys.iter().cloned().collect();
             let key_cols = ColSet::from_cols(keys.keys().copied());
             let mut own = ColSet::from_cols(a.aggs.iter().map(|(c, _)| *c));
-            own.extend(a.keys.iter().filter(|(_, key)| key.calls_volatile()).map(|(c, _)| *c));
+            own.extend(a.keys.iter().filter(|(_, key)| !key.may_copy()).map(|(c, _)| *c));
             let inexact = Inexact::among(a.keys.iter().map(|(c, key)| (*c, key.ty())));
             let movable = |c: &Expr| {
                 a.sets.is_none()
                     && !keys.is_empty()
-                    && !c.is_volatile()
                     && !c.cols().intersects(&own)
                     && c.cols().intersects(&key_cols)
                     && inexact.are_alike_to(c)
             };
-            let (mut below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
-            below.iter_mut().for_each(|c| c.substitute(&keys));
+            let below = conds.push_below(Crossing::OtherRows, movable).substituted(&keys);
             let input = std::mem::replace(&mut a.input, Rel::single_row());
             a.input = push_down(input, below, est);
-            filter_above(Rel::Aggregate(a), above, est)
+            filter_above(Rel::Aggregate(a), conds, est)
         }
         Rel::Distinct { input } => {
-            let (below, above) = split_at_groups(conds, &input, |_| true);
-            filter_above(Rel::Distinct { input: Box::new(push_down(*input, below, est)) }, above, est)
+            let below = below_groups(&mut conds, &input, |_| true);
+            filter_above(Rel::Distinct { input: Box::new(push_down(*input, below, est)) }, conds, est)
         }
         Rel::Guard { input } => super::barrier::cross(*input, conds, est),
         Rel::DistinctOn { input, keys, order } => {
@@ -67,9 +63,9 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let others = ColSet::from_cols(input.cols().into_iter().filter(|col| !key_cols.contains(*col)));
             let is_on = est.guide.enabled.has(crate::PlanMethod::WindowFilter);
             let movable = |c: &Expr| is_on && !c.cols().intersects(&others);
-            let (below, above) = split_at_groups(conds, &input, movable);
+            let below = below_groups(&mut conds, &input, movable);
             let input = Box::new(push_down(*input, below, est));
-            filter_above(Rel::DistinctOn { input, keys, order }, above, est)
+            filter_above(Rel::DistinctOn { input, keys, order }, conds, est)
         }
         Rel::Lock { input, is_limited } => {
             Rel::Lock { input: Box::new(push_down(*input, conds, est)), is_limited }
@@ -79,23 +75,20 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             filter_above(late::limit(*input, limit, offset, est), conds, est)
         }
         Rel::SetOp(mut s) => {
-            let mut conds = conds;
-            if let Some(row) = prune::subqueries_first(&s, &mut conds, est) {
+            if let Some(row) = conds.hoist(|conds| prune::subqueries_first(&s, conds, est)) {
                 let (left, right) = (Box::new(row), Box::new(push_down(Rel::SetOp(s), conds, est)));
                 return Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: true };
             }
             let types: HashMap<ColId, meridian_datum::DataType> = s.left.typed_cols().into_iter().collect();
-            let (below, above): (Vec<_>, Vec<_>) = if s.kind == SetOpKind::Union && s.all {
-                split_volatile(conds)
+            let [l, r] = if s.kind == SetOpKind::Union && s.all {
+                conds.copy_into_both(|_| true)
             } else {
                 // The operands may have different modifiers.
                 let types = s.left_cols.iter().map(|left| types[left].without_modifier());
                 let inexact = Inexact::among(s.cols.iter().copied().zip(types));
                 // A condition must not fail on a row that EXCEPT removes.
                 let is_harmless = |c: &Expr| s.kind != SetOpKind::Except || !c.can_fail();
-                conds
-                    .into_iter()
-                    .partition(|c| !c.calls_volatile() && inexact.are_alike_to(c) && is_harmless(c))
+                conds.copy_into_both(|c| c.may_copy() && inexact.are_alike_to(c) && is_harmless(c))
             };
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
                 s.cols
@@ -106,26 +99,16 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                     .collect()
             };
             let (lmap, rmap) = (side(&s.left_cols), side(&s.right_cols));
-            let moved = |map: &HashMap<ColId, Expr>| -> Vec<Expr> {
-                below
-                    .iter()
-                    .cloned()
-                    .map(|mut c| {
-                        c.substitute(map);
-                        c
-                    })
-                    .collect()
-            };
-            let (l, r) = (moved(&lmap), moved(&rmap));
+            let (l, r) = (l.substituted(&lmap), r.substituted(&rmap));
             s.left = push_down(std::mem::replace(&mut s.left, Rel::single_row()), l, est);
             s.right = push_down(std::mem::replace(&mut s.right, Rel::single_row()), r, est);
             let (no_left, no_right) = (prune::is_nothing(&s.left), prune::is_nothing(&s.right));
             if s.appends && (no_left || no_right) {
                 let (input, map) = if no_left { (s.right, rmap) } else { (s.left, lmap) };
                 let exprs = s.cols.iter().map(|c| (*c, map[c].clone())).collect();
-                return filter_above(Rel::Project { input: Box::new(input), exprs }, above, est);
+                return filter_above(Rel::Project { input: Box::new(input), exprs }, conds, est);
             }
-            filter_above(Rel::SetOp(s), above, est)
+            filter_above(Rel::SetOp(s), conds, est)
         }
         Rel::Modify(mut m) => {
             match &mut m.action {
@@ -134,7 +117,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                 | LogicalAction::Delete { input, .. }
                 | LogicalAction::Merge { input, .. } => {
                     let taken = std::mem::replace(input, Rel::single_row());
-                    *input = scalar::join_target(push_down(taken, Vec::new(), est), est);
+                    *input = scalar::join_target(push_down(taken, Conjuncts::none(), est), est);
                 }
             }
             filter_above(Rel::Modify(m), conds, est)
@@ -145,12 +128,12 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let mut varying = varying_within(&input, &partition);
             varying.extend(functions.iter().map(|(col, _)| *col));
             let movable = |c: &Expr| !c.cols().intersects(&varying);
-            let (below, above) = split_at_groups(conds, &input, movable);
+            let below = below_groups(&mut conds, &input, movable);
             let input = Box::new(push_down(*input, below, est));
-            filter_above(Rel::Window { input, partition, order, functions }, above, est)
+            filter_above(Rel::Window { input, partition, order, functions }, conds, est)
         }
         Rel::Get(get) => {
-            let conds = guards_first(simplify::of_table(&get, conds, est));
+            let conds = guards_first(simplify::of_table(&get, conds.into_vec(), est));
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
                 && est.guide.enabled.has(crate::PlanMethod::ImpliedConditions)
@@ -176,7 +159,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         mut other => {
             other.for_each_input_mut(&mut |r| {
                 let taken = std::mem::replace(r, Rel::single_row());
-                *r = push_down(taken, Vec::new(), est);
+                *r = push_down(taken, Conjuncts::none(), est);
             });
             filter_above(other, conds, est)
         }
@@ -194,22 +177,18 @@ fn varying_within(input: &Rel, partition: &[ColId]) -> ColSet {
     ColSet::from_cols(input.cols().into_iter().filter(|col| !fixed.contains(*col)))
 }
 
-/// The conditions that may move below an operator that groups the rows of `input`, and the others.
-fn split_at_groups(
-    conds: Vec<Expr>,
-    input: &Rel,
-    is_on_keys: impl Fn(&Expr) -> bool,
-) -> (Vec<Expr>, Vec<Expr>) {
+/// Takes the conditions that may move below an operator that groups the rows of `input`.
+fn below_groups(conds: &mut Conjuncts, input: &Rel, is_on_keys: impl Fn(&Expr) -> bool) -> Conjuncts {
     if conds.is_empty() {
-        return Default::default();
+        return Conjuncts::none();
     }
     let inexact = Inexact::among(input.typed_cols());
-    conds.into_iter().partition(|c| is_on_keys(c) && !c.calls_volatile() && inexact.are_alike_to(c))
+    conds.push_below(Crossing::OtherRows, |c| is_on_keys(c) && inexact.are_alike_to(c))
 }
 
 /// A filter with what can become a join taken out of it.
-pub(super) fn filter_above(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
-    let conds = guards_first(conds.into_iter().flat_map(split).collect());
+pub(super) fn filter_above(rel: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
+    let conds = guards_first(conds.into_vec().into_iter().flat_map(split).collect());
     if conds.is_empty() {
         return rel;
     }
@@ -276,24 +255,21 @@ fn factor(arms: Vec<Expr>) -> Vec<Expr> {
     out
 }
 
-fn split_volatile(conds: Vec<Expr>) -> (Vec<Expr>, Vec<Expr>) {
-    conds.into_iter().partition(|c| !c.is_volatile())
-}
-
-fn project(input: Rel, exprs: Vec<(ColId, Expr)>, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
-    let map: HashMap<ColId, Expr> = exprs.iter().cloned().collect();
-    let fixed =
-        ColSet::from_cols(exprs.iter().filter(|(_, e)| e.is_volatile() || e.has_subquery()).map(|(c, _)| *c));
-    // As in PostgreSQL, a row that a volatile condition drops has none of the select list's effects.
-    let has_effects = exprs.iter().any(|(_, e)| e.has_effects());
-    let (mut below, above): (Vec<_>, Vec<_>) =
-        conds.into_iter().partition(|c| (has_effects || !c.is_volatile()) && !c.cols().intersects(&fixed));
-    below.iter_mut().for_each(|c| c.substitute(&map));
+fn project(input: Rel, exprs: Vec<(ColId, Expr)>, mut conds: Conjuncts, est: &Estimator<'_>) -> Rel {
+    let mut below = Conjuncts::none();
+    if !conds.is_empty() {
+        let fixed = ColSet::from_cols(exprs.iter().filter(|(_, e)| !e.is_pure()).map(|(c, _)| *c));
+        // As in PostgreSQL, a row that a volatile condition drops has none of the select list's effects.
+        let has_effects = exprs.iter().any(|(_, e)| e.has_effects());
+        let crossing = if has_effects { Crossing::SameRows } else { Crossing::OtherRows };
+        let map: HashMap<ColId, Expr> = exprs.iter().cloned().collect();
+        below = conds.push_below(crossing, |c| !c.cols().intersects(&fixed)).substituted(&map);
+    }
     let input = push_down(input, below, est);
     let mut exprs = exprs;
     let input = scalar::join(input, exprs.iter_mut().map(|(_, e)| e), est);
     let rel = Rel::Project { input: Box::new(input), exprs };
-    filter_above(rel, above, est)
+    filter_above(rel, conds, est)
 }
 
 /// Joins other than plain inner ones.
@@ -303,7 +279,7 @@ fn join(
     right: Rel,
     on: Vec<Expr>,
     lateral: bool,
-    conds: Vec<Expr>,
+    mut conds: Conjuncts,
     est: &Estimator<'_>,
 ) -> Rel {
     let on: Vec<Expr> = on.into_iter().flat_map(split).collect();
@@ -314,7 +290,7 @@ fn join(
     let (lcols, rcols) = (left.col_set(), right.col_set());
     let only = |c: &Expr, own: &ColSet, other: &ColSet| {
         let cols = c.cols();
-        cols.intersects(own) && !cols.intersects(other) && !c.is_volatile()
+        cols.intersects(own) && !cols.intersects(other)
     };
     let rejects = |cols: &ColSet| conds.iter().any(|c| rejects_nulls(c, cols));
     let stronger = match kind {
@@ -331,47 +307,33 @@ fn join(
         let rel = Rel::Join { kind, left: Box::new(left), right: Box::new(right), on, lateral };
         return push_down(rel, conds, est);
     }
-    match kind {
+    let (of_left, of_right) = (|c: &Expr| only(c, &lcols, &rcols), |c: &Expr| only(c, &rcols, &lcols));
+    let mut on = Conjuncts::new(on);
+    let (to_left, to_right) = match kind {
         JoinKind::Inner => {
             // Lateral: the right side depends on the left, so that the order stands.
-            let mut all = on;
-            all.extend(conds);
-            let (to_left, rest): (Vec<_>, Vec<_>) = all.into_iter().partition(|c| only(c, &lcols, &rcols));
-            let (to_right, rest): (Vec<_>, Vec<_>) = rest.into_iter().partition(|c| only(c, &rcols, &lcols));
-            let (on, above) = subqueries_apart(rest);
-            let left = Box::new(push_down(left, to_left, est));
-            let right = Box::new(push_down(right, to_right, est));
-            filter_above(Rel::Join { kind, left, right, on, lateral }, above, est)
+            let mut all = on.then(conds);
+            let sides = (all.push_below(Crossing::Join, of_left), all.push_below(Crossing::Join, of_right));
+            let (own, above) = subqueries_apart(all.into_vec());
+            (on, conds) = (Conjuncts::new(own), Conjuncts::new(above));
+            sides
         }
         JoinKind::Left => {
-            let (to_left, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(|c| only(c, &lcols, &rcols));
-            let (to_right, on): (Vec<_>, Vec<_>) = on.into_iter().partition(|c| only(c, &rcols, &lcols));
-            let left = Box::new(push_down(left, to_left, est));
-            let right = Box::new(push_down(right, to_right, est));
-            filter_above(Rel::Join { kind, left, right, on, lateral }, above, est)
+            (conds.push_below(Crossing::Join, of_left), on.push_below(Crossing::Join, of_right))
         }
-        JoinKind::Full | JoinKind::Right => {
-            let left = Box::new(push_down(left, Vec::new(), est));
-            let right = Box::new(push_down(right, Vec::new(), est));
-            filter_above(Rel::Join { kind, left, right, on, lateral }, conds, est)
+        JoinKind::Full | JoinKind::Right => (Conjuncts::none(), Conjuncts::none()),
+        JoinKind::Semi => (
+            conds.push_below(Crossing::Join, |_| true).then(on.push_below(Crossing::Join, of_left)),
+            on.push_below(Crossing::Join, of_right),
+        ),
+        JoinKind::Anti => {
+            (conds.push_below(Crossing::Join, |_| true), on.push_below(Crossing::Join, of_right))
         }
-        JoinKind::Semi | JoinKind::Anti | JoinKind::NullAwareAnti => {
-            let (mut to_left, above) = split_volatile(conds);
-            let mut on = on;
-            let mut to_right = Vec::new();
-            if kind != JoinKind::NullAwareAnti {
-                (to_right, on) = on.into_iter().partition(|c| only(c, &rcols, &lcols));
-            }
-            if kind == JoinKind::Semi {
-                let (more, rest): (Vec<_>, Vec<_>) = on.into_iter().partition(|c| only(c, &lcols, &rcols));
-                to_left.extend(more);
-                on = rest;
-            }
-            let left = Box::new(push_down(left, to_left, est));
-            let right = Box::new(push_down(right, to_right, est));
-            filter_above(Rel::Join { kind, left, right, on, lateral }, above, est)
-        }
-    }
+        JoinKind::NullAwareAnti => (conds.push_below(Crossing::Join, |_| true), Conjuncts::none()),
+    };
+    let left = Box::new(push_down(left, to_left, est));
+    let right = Box::new(push_down(right, to_right, est));
+    filter_above(Rel::Join { kind, left, right, on: on.into_vec(), lateral }, conds, est)
 }
 
 /// Conditions with subqueries stay above joins, where they can become joins of their own. Fixed ones are decided
@@ -395,7 +357,7 @@ pub(super) fn rejects_nulls(c: &Expr, cols: &ColSet) -> bool {
 }
 
 /// Whether an expression is NULL wherever all of `cols` are.
-fn is_null_on(e: &Expr, cols: &ColSet) -> bool {
+pub(super) fn is_null_on(e: &Expr, cols: &ColSet) -> bool {
     match e {
         Expr::Column { index, .. } => cols.contains(*index),
         Expr::Call { function, args } => function.def.strict && args.iter().any(|a| is_null_on(a, cols)),

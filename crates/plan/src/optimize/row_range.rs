@@ -16,7 +16,7 @@ fn bound(cond: &Expr) -> Option<(&'static str, &[Expr])> {
     let is_bound = matches!(function.def.name, "<" | "<=" | ">" | ">=")
         && comparable(a, b)
         && strip_relabel(column).as_column().is_some()
-        && !(value.is_volatile() || value.has_subquery());
+        && value.is_pure();
     is_bound.then_some((function.def.name, args.as_slice()))
 }
 

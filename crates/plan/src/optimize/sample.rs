@@ -61,7 +61,7 @@ pub(super) fn settled(e: &Expr, values: &[Datum], eval: &EvalContext) -> Expr {
         let value = match &*e {
             Expr::Const(..) => None,
             Expr::Param { index, .. } => values.get(*index).cloned(),
-            _ if is_constant && !e.is_volatile() && !e.is_slow() => evaluate(e, &[], eval),
+            _ if is_constant && e.may_move() && !e.is_slow() => evaluate(e, &[], eval),
             _ => None,
         };
         if let Some(value) = value {

@@ -17,7 +17,7 @@ use super::estimate::Estimator;
 use super::selectivity::Input;
 use super::{cost, push_down, strip_relabel, unnest};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, LogicalAggregate, Rel, Unplanned, UnplannedKind};
+use crate::logical::{ColId, ColSet, Conjuncts, LogicalAggregate, Rel, Unplanned, UnplannedKind};
 use crate::physical::JoinKind;
 
 /// Aggregates that are NULL of no rows.
@@ -76,7 +76,7 @@ fn join_within(mut rel: Rel, e: &mut Expr, est: &Estimator<'_>) -> Rel {
             return rel;
         }
         *e = made.value;
-        let right = push_down::push_down(made.rel, Vec::new(), est);
+        let right = push_down::push_down(made.rel, Conjuncts::none(), est);
         return Rel::Join {
             kind: JoinKind::Left,
             left: Box::new(rel),
@@ -117,11 +117,7 @@ impl Grouped {
             Rel::Aggregate(a) => (a, Expr::column(*col, u.ty.clone())),
             _ => return None,
         };
-        if !aggregate.keys.is_empty()
-            || aggregate.sets.is_some()
-            || value.has_subquery()
-            || value.is_volatile()
-        {
+        if !aggregate.keys.is_empty() || aggregate.sets.is_some() || !value.is_pure() {
             return None;
         }
         let mut read = ColSet::new();
@@ -149,7 +145,7 @@ impl Grouped {
     }
 
     fn of_exists(u: &Unplanned, outer: &ColSet) -> Option<Grouped> {
-        if !u.rel.reads_table() || u.rel.locks() || u.rel.calls_volatile() {
+        if !u.rel.reads_table() || u.rel.locks() || !u.rel.may_copy() {
             return None;
         }
         let (input, on) = unnest::decorrelate(u.rel.clone(), &[], true)?;
@@ -172,9 +168,9 @@ impl Grouped {
             .map(|(c, ty)| Expr::column(c, ty))
             .collect();
         let values = est.groups(&asked.iter().collect::<Vec<_>>(), Input::Rels(&[outer]), rows);
-        let once = est.cost(&push_down::push_down(u.rel.clone(), Vec::new(), est));
+        let once = est.cost(&push_down::push_down(u.rel.clone(), Conjuncts::none(), est));
         let once = once + cost::RUN;
-        let grouped = push_down::push_down(self.rel.clone(), Vec::new(), est);
+        let grouped = push_down::push_down(self.rel.clone(), Conjuncts::none(), est);
         est.cost(&grouped) + cost::hash(rows, est.rows(&grouped)) < values * once
     }
 }
@@ -201,7 +197,13 @@ pub(super) fn join_target(rel: Rel, est: &Estimator<'_>) -> Rel {
     };
     let (mut by_row, plain): (Vec<Expr>, Vec<Expr>) = conds.iter().cloned().partition(runs_by_row);
     match join(Rel::Get(Box::new(get.clone())).filter(plain), &mut by_row, est) {
-        joined @ Rel::Join { .. } => Rel::Lock { input: Box::new(joined.filter(by_row)), is_limited: false },
+        joined @ Rel::Join { .. } => {
+            let mut input = Box::new(joined.filter(by_row));
+            if matches!(rel, Rel::Guard { .. }) {
+                input = Box::new(Rel::Guard { input });
+            }
+            Rel::Lock { input, is_limited: false }
+        }
         _ => rel,
     }
 }
@@ -211,7 +213,8 @@ fn compared_column(c: &Expr, outer: &ColSet) -> Option<(ColId, DataType)> {
     let Expr::Call { function, args } = c else { return None };
     let [a, b] = args.as_slice() else { return None };
     let [x, y] = function.arg_types.as_slice() else { return None };
-    if function.def.name != "=" || !(x.same_type(y) || x.is_integer() && y.is_integer()) {
+    let is_alike = x.same_type(y) || x.is_integer() && y.is_integer();
+    if function.def.name != "=" || !is_alike || !crate::lower::hashable(&function.arg_types) {
         return None;
     }
     let is_outer = |e: &Expr| {

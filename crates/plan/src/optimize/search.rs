@@ -22,7 +22,7 @@ use super::selectivity::Input;
 use super::unnest::SemiJoin;
 use super::{cost, push_down};
 use crate::expr::Expr;
-use crate::logical::{ColSet, Rel};
+use crate::logical::{ColSet, Conjuncts, Rel};
 use crate::physical::JoinKind;
 
 tunable! {
@@ -69,7 +69,8 @@ impl Conditions {
             return false;
         };
         let is_integer = |t: &DataType| t.is_integer();
-        let is_alike = left.same_type(right) || (is_integer(left) && is_integer(right));
+        // The equality of geometric values allows for rounding, and so is not transitive.
+        let is_alike = left.same_type(right) && left.is_comparable() || is_integer(left) && is_integer(right);
         if !is_alike {
             return false;
         }
@@ -286,9 +287,9 @@ impl Beside {
             };
             let (own, on): (Vec<_>, Vec<_>) = semi.on.into_iter().partition(is_own);
             semi.on = on;
-            semi.right = push_down::push_down(semi.right, own, est);
+            semi.right = push_down::push_down(semi.right, Conjuncts::new(own), est);
         } else {
-            semi.right = push_down::push_down(semi.right, Vec::new(), est);
+            semi.right = push_down::push_down(semi.right, Conjuncts::none(), est);
         }
         semi.is_done = true;
         Beside { rows: est.rows(&semi.right), cost: est.cost(&semi.right), semi }

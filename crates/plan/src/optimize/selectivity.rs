@@ -224,7 +224,7 @@ impl Estimator<'_> {
         let (Some(col), None) = (cols.next(), cols.next()) else { return None };
         let (get, ordinal) = input.origin(col)?;
         self.known(&get.table, ordinal)?;
-        (!c.has_subquery() && !c.is_volatile()).then_some(col)
+        c.is_pure().then_some(col)
     }
 
     /// The part of the rows for which conditions on one column are all true; `None` where that can't be told without values

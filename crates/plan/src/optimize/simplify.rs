@@ -116,7 +116,7 @@ fn compared(function: Arc<ResolvedFunction>, mut args: Vec<Expr>) -> Expr {
     for (constant, other) in [(1, 0), (0, 1)] {
         let is_column = matches!(args[other], Expr::Column { .. });
         match args[constant] {
-            Expr::Const(Datum::Null, _) if !args[other].is_volatile() => return Expr::bool(false),
+            Expr::Const(Datum::Null, _) if args[other].may_drop() => return Expr::bool(false),
             // `column = true` is already a key.
             Expr::Const(Datum::Bool(value), _) if name == "<>" || name == "=" && !is_column => {
                 let input = args.swap_remove(other);

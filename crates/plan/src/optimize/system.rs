@@ -44,6 +44,7 @@ fn distinct(rel: &Rel, col: ColId) -> Option<f64> {
     match rel {
         Rel::Virtual { table, cols } => Some(table.assumed_distinct(cols.iter().position(|c| *c == col)?)),
         Rel::Filter { input, .. }
+        | Rel::Guard { input }
         | Rel::Distinct { input }
         | Rel::Sort { input, .. }
         | Rel::Window { input, .. } => distinct(input, col),

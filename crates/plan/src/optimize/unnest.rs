@@ -10,7 +10,7 @@ use super::estimate::Estimator;
 use super::push_down::push_down;
 use crate::bounds::built_in;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel, Unplanned, UnplannedKind};
+use crate::logical::{ColId, ColSet, Conjuncts, Rel, Unplanned, UnplannedKind};
 use crate::physical::JoinKind;
 
 /// A semi or anti join that stands for a condition.
@@ -32,6 +32,7 @@ pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<Sem
     for c in conds {
         // A condition that reads no column is decided once, by the subquery's first row.
         match semi_join(&c)
+            .filter(|_| c.may_unnest())
             .filter(|semi| !semi.on.is_empty() || !est.guide.enabled.has(crate::PlanMethod::OneTimeFilter))
         {
             Some(s) => semis.push(s),
@@ -53,7 +54,7 @@ pub(super) fn apply(rel: Rel, semis: Vec<SemiJoin>, est: &Estimator<'_>) -> Rel 
             let cols = c.cols();
             s.kind != JoinKind::NullAwareAnti && !cols.is_empty() && cols.is_subset(&rcols)
         });
-        let right = Box::new(push_down(s.right, to_right, est));
+        let right = Box::new(push_down(s.right, Conjuncts::new(to_right), est));
         Rel::Join { kind: s.kind, left: Box::new(left), right, on, lateral: false }
     })
 }
@@ -88,7 +89,7 @@ fn positive(u: &Unplanned) -> Option<SemiJoin> {
         UnplannedKind::Exists => decorrelate(u.rel.clone(), &[], true)?,
         UnplannedKind::Any => {
             let mut condition = u.condition.clone()?;
-            if u.left.iter().any(|l| l.has_subquery() || l.is_volatile()) {
+            if !u.left.iter().all(Expr::is_pure) {
                 return None;
             }
             condition.substitute(&left_map(u));
@@ -140,7 +141,7 @@ fn negative(u: &Unplanned) -> Option<SemiJoin> {
             if !u.is_equality || u.left.len() != 1 || !u.rel.free_cols().is_empty() {
                 return None;
             }
-            if u.left[0].has_subquery() || u.left[0].is_volatile() {
+            if !u.left[0].is_pure() {
                 return None;
             }
             let mut condition = u.condition.clone()?;
@@ -167,6 +168,10 @@ pub(super) fn decorrelate(rel: Rel, keep: &[ColId], as_set: bool) -> Option<(Rel
     if free.is_empty() {
         return Some((rel, Vec::new()));
     }
+    // Without the conditions on the outer row, the calls would see the rows of all outer rows.
+    if !rel.may_move() {
+        return None;
+    }
     match rel {
         Rel::Filter { input, conds } => {
             let below = kept_below(keep, &conds);
@@ -174,7 +179,7 @@ pub(super) fn decorrelate(rel: Rel, keep: &[ColId], as_set: bool) -> Option<(Rel
             let mut stay = Vec::new();
             for c in conds.into_iter().flat_map(super::push_down::split) {
                 if c.cols().intersects(&free) {
-                    if c.has_subquery() || c.is_volatile() {
+                    if !c.is_pure() {
                         return None;
                     }
                     pulled.push(c);
@@ -215,7 +220,7 @@ pub(super) fn decorrelate(rel: Rel, keep: &[ColId], as_set: bool) -> Option<(Rel
             let mut stay = Vec::new();
             for c in on.into_iter().flat_map(super::push_down::split) {
                 if c.cols().intersects(&free) {
-                    if c.has_subquery() || c.is_volatile() {
+                    if !c.is_pure() {
                         return None;
                     }
                     pulled.push(c);

@@ -32,7 +32,7 @@ pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
             return trim(rel, needed);
         }
         Rel::Project { exprs, .. } => {
-            exprs.retain(|(col, e)| needed.contains(*col) || has_effects(e));
+            exprs.retain(|(col, e)| needed.contains(*col) || !e.may_drop());
             needed = ColSet::new();
         }
         Rel::Aggregate(_) => needed = ColSet::new(),
@@ -95,7 +95,7 @@ fn drop_left_joins(rel: &mut Rel, mut needed: ColSet) {
         Rel::Project { .. } => needed = ColSet::new(),
         Rel::Filter { .. } => {}
         Rel::Join { kind: kind @ (JoinKind::Inner | JoinKind::Left), left, right, .. }
-            if !rows_have_effects(right) =>
+            if right.may_drop() =>
         {
             if *kind == JoinKind::Left && !needed.intersects(&right.col_set()) {
                 *rel = std::mem::replace(&mut **left, Rel::single_row());
@@ -111,7 +111,7 @@ fn drop_left_joins(rel: &mut Rel, mut needed: ColSet) {
 
 fn has_own_effects(rel: &Rel) -> bool {
     let mut found = false;
-    rel.for_each_own_expr(&mut |e| found = found || has_effects(e));
+    rel.for_each_own_expr(&mut |e| found = found || !e.may_drop());
     found
 }
 
@@ -121,21 +121,9 @@ fn adds_unread_witness(exprs: &[(ColId, Expr)], needed: &ColSet) -> bool {
     !needed.contains(*col) && rest.iter().all(|(col, e)| e.as_column() == Some(*col))
 }
 
-/// Whether an expression or a subquery in it is volatile or locks rows.
-fn has_effects(e: &Expr) -> bool {
-    e.is_volatile() || e.any(&mut |e| matches!(e, Expr::Unplanned(u) if rows_have_effects(&u.rel)))
-}
-
-/// The same for a tree. Any function in FROM counts, since some of them write.
-fn rows_have_effects(rel: &Rel) -> bool {
-    let mut found = rel.locks() || rel.any(&|rel| matches!(rel, Rel::Function { .. } | Rel::Modify(_)));
-    rel.for_each_expr(&mut |e| found = found || has_effects(e));
-    found
-}
-
 /// Whether the right side of a join matches at most once, and does nothing else.
 fn is_removable(right: &Rel, on: &[Expr]) -> bool {
-    is_single(right, &fixed_by(on, right)) && !rows_have_effects(right) && !on.iter().any(has_effects)
+    is_single(right, &fixed_by(on, right)) && right.may_drop() && on.iter().all(Expr::may_drop)
 }
 
 /// `true` for an aggregate without groups.
@@ -166,13 +154,9 @@ fn fixed_by(conds: &[Expr], rel: &Rel) -> ColSet {
     fixed
 }
 
-/// The column that an expression copies. A cast to `name` may cut it, and so make distinct values equal.
+/// The column that an expression copies.
 fn column(e: &Expr) -> Option<ColId> {
-    let cuts = e.any(&mut |e| matches!(e, Expr::Cast { to: meridian_datum::DataType::Name, .. }));
-    match strip_relabel(e) {
-        Expr::Column { index, .. } if !cuts => Some(*index),
-        _ => None,
-    }
+    strip_relabel(e).as_column()
 }
 
 /// Whether at most one row has given values, none of them NULL, in the `fixed` columns.
@@ -220,7 +204,7 @@ fn make_anti_join(input: &mut Rel, conds: &mut Vec<Expr>, needed: &ColSet) {
     let Expr::Column { index, ty } = &**tested else { return };
     let is_required = get.ordinal(*index).is_some_and(|at| !get.table.columns[at].nullable);
     if !is_row(ty)
-        && !on.iter().any(|c| c.has_subquery() || c.is_volatile())
+        && on.iter().all(Expr::is_pure)
         && (is_required || on.iter().any(|c| rejects_nulls(c, &ColSet::from_cols([*index]))))
     {
         *kind = JoinKind::Anti;

@@ -20,12 +20,27 @@ pub struct Aggregate {
     pub grouping_sets: Option<Vec<Vec<usize>>>,
     /// The aggregates.
     pub aggregates: Vec<AggregateCall>,
+    /// The arguments before WITHIN GROUP that read a key which a grouping set leaves out.
+    pub direct_arguments: Vec<DirectArgument>,
     /// The input comes sorted by the group keys, so that groups may be finished as they end.
     pub input_sorted: bool,
     /// The groups are few and the input is a long scan, with projections at most: its pages may be aggregated one by one.
     pub partial: bool,
     /// What it has in common with equal ones.
     pub twins: Arc<Twins>,
+}
+
+/// What an argument before WITHIN GROUP is in one grouping set.
+#[derive(Clone, Debug)]
+pub struct DirectArgument {
+    /// The position in `grouping_sets`.
+    pub set: usize,
+    /// The position in `aggregates`.
+    pub call: usize,
+    /// The position among the call's arguments.
+    pub position: usize,
+    /// The argument over the input row, with NULL for the keys that the set leaves out.
+    pub value: Expr,
 }
 
 /// Belongs to all equal aggregates of a statement, whose rows are then computed once.

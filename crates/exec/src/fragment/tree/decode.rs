@@ -57,6 +57,7 @@ impl Decoder<'_> {
             args,
             is_volatile: false,
             reads_work: false,
+            shared: None,
             ty,
         })))
     }
@@ -93,6 +94,7 @@ impl Decoder<'_> {
             group_by: self.exprs(&node.exprs, &input.types)?,
             input,
             grouping_sets: None,
+            direct_arguments: Vec::new(),
             aggregates,
             input_sorted: node.flag,
             partial: node.kind() == Kind::MergeGroups,

@@ -120,7 +120,9 @@ impl<'a> Encoder<'a> {
         let of = |form: Form| Some(Sent { form: form.into(), types: types(&[e.ty()])?, ..Sent::default() });
         match e {
             Expr::Outer { index, .. } => Some(Sent { number: *index as u32, ..of(Form::Outer)? }),
-            Expr::Subquery(s) if matches!(s.kind, SubqueryKind::Scalar | SubqueryKind::Exists) => {
+            Expr::Subquery(s)
+                if s.shared.is_none() && matches!(s.kind, SubqueryKind::Scalar | SubqueryKind::Exists) =>
+            {
                 Some(Sent {
                     flag: matches!(s.kind, SubqueryKind::Exists),
                     args: self.exprs(&s.args)?,

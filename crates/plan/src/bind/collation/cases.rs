@@ -72,7 +72,7 @@ fn like_of(ilike: &ResolvedFunction) -> Result<ResolvedFunction> {
 
 /// `true` if an ILIKE in ASCII's cases may be joined by the same in Unicode's, which it implies and indexes serve.
 fn implies_unicode(ilike: &ResolvedFunction, cases: &str, operands: [&Expr; 2]) -> bool {
-    cases == ASCII && ilike.def.name == "~~*" && !operands.iter().any(|e| e.is_volatile() || e.has_subquery())
+    cases == ASCII && ilike.def.name == "~~*" && operands.iter().all(|e| e.is_pure())
 }
 
 impl Binder<'_> {
@@ -155,7 +155,7 @@ impl Binder<'_> {
             let is_plain = matches!(text, Expr::Column { .. } | Expr::Cast { .. })
                 && !text.cols().is_empty()
                 && value.cols().is_empty()
-                && [text, value].iter().all(|e| !e.is_volatile() && !e.has_subquery());
+                && [text, value].iter().all(|e| e.is_pure());
             (is_cased && is_plain && cases.as_const().and_then(Datum::as_str) == Some(ASCII))
                 .then(|| (function.def.name, [text.clone(), value.clone()]))
         });

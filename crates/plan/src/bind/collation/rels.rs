@@ -108,7 +108,7 @@ impl Binder<'_> {
         // Beside its text in one projection, the key can be matched with an index.
         if let Rel::Project { exprs, .. } = rel
             && let Some((_, e)) = exprs.iter().find(|(own, _)| *own == col)
-            && !e.is_volatile()
+            && e.may_copy()
             && !e.any(&mut |e| matches!(e, Expr::Routine { .. } | Expr::Unplanned(_)))
         {
             exprs.push((id, keying.of(e)));

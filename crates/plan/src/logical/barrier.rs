@@ -1,0 +1,127 @@
+//! Security barriers: no expression that may leak sees a row that a policy or a barrier view hides.
+//!
+//! A [`Rel::Guard`] stays in the tree until lowering, also when it holds nothing back. A rewrite that does not know it
+//! stops there. Two operations pass it: `optimize::barrier::cross` takes leakproof conditions below it, and
+//! [`lookup_conditions`] merges a table's conditions with a join's.
+
+use meridian_datum::{Result, SqlError};
+
+use super::{ColSet, Rel, guards_first};
+use crate::expr::Expr;
+
+/// Whether a condition tells nothing of a row by itself: it has neither errors nor effects, and takes no time to speak of.
+/// `is_harmless` may vouch for further operands of comparisons.
+pub(crate) fn is_leakproof(e: &Expr, is_harmless: &dyn Fn(&Expr) -> bool) -> bool {
+    let is_safe = |e: &Expr| is_leakproof(e, is_harmless);
+    let is_operand = |e: &Expr| is_safe(e) || is_harmless(e);
+    let compares =
+        |name: &str| matches!(name, "=" | "<>" | "<" | "<=" | ">" | ">=" | "sort_key" | "^@" | "starts_with");
+    match crate::optimize::strip_relabel(e) {
+        Expr::Const(..) | Expr::Column { .. } | Expr::Param { .. } | Expr::Outer { .. } => true,
+        Expr::Call { function, args } => compares(function.def.name) && args.iter().all(is_operand),
+        Expr::AnyAll { function, left, array, .. } => {
+            compares(function.def.name) && is_operand(left) && is_operand(array)
+        }
+        Expr::And(parts) | Expr::Or(parts) => parts.iter().all(is_safe),
+        Expr::Not(input) | Expr::IsNull { input, .. } | Expr::IsBool { input, .. } => is_safe(input),
+        Expr::InSet { input, .. } => is_safe(input),
+        Expr::IsDistinct { left, right, .. } => is_safe(left) && is_safe(right),
+        _ => false,
+    }
+}
+
+/// `true` if an expression may be evaluated beside the conditions of policies.
+pub(crate) fn is_harmless(e: &Expr) -> bool {
+    is_leakproof(e, &|_| false)
+}
+
+/// The conditions of a `table` and then those of the join that looks its rows up, as the parts of one AND. `None` if
+/// the join's would then see hidden rows. `keys` are the sides of the join's equalities.
+pub(crate) fn lookup_conditions<'e>(
+    table: &'e Rel,
+    keys: impl Iterator<Item = &'e Expr> + Clone,
+    rest: &'e [Expr],
+) -> Option<impl FnOnce(Vec<Expr>) -> Vec<Expr>> {
+    let (_, own) = table.as_table()?;
+    let mut of_join = keys.chain(rest);
+    let may_leak = matches!(table, Rel::Guard { .. }) && !own.is_empty() && !of_join.clone().all(is_harmless);
+    // Beside a volatile part, the executor makes all calls of an AND before it tests any part.
+    if may_leak && !(own.iter().all(Expr::may_copy) && of_join.all(Expr::may_copy)) {
+        return None;
+    }
+    // AND goes on after NULL, but a policy that is NULL hides its row.
+    let enforced = move |cond: &Expr| match may_leak {
+        true => Expr::IsBool { input: Box::new(cond.clone()), value: true, negated: false },
+        false => cond.clone(),
+    };
+    Some(move |on: Vec<Expr>| own.iter().map(enforced).chain(guards_first(on)).collect::<Vec<Expr>>())
+}
+
+impl Rel {
+    /// The tree below the barriers at its root, for estimates and for the choice of indexes.
+    pub(crate) fn unguarded(&self) -> &Rel {
+        match self {
+            Rel::Guard { input } => input.unguarded(),
+            other => other,
+        }
+    }
+
+    /// `true` if a barrier in the tree would stop a leaky condition before it narrows a scan.
+    pub(crate) fn hides_rows(&self) -> bool {
+        match self {
+            Rel::Guard { .. } => return true,
+            // This guard only keeps the checks of a partition's bounds above its scan.
+            Rel::Filter { input, conds }
+                if matches!(**input, Rel::Guard { .. })
+                    && !conds.iter().any(|cond| cond.cols().intersects(&input.col_set()))
+                    && input.unguarded().as_table().is_some_and(|(get, _)| get.places.is_some()) =>
+            {
+                return false;
+            }
+            _ => {}
+        }
+        let mut found = false;
+        self.for_each_input(&mut |input| found = found || input.hides_rows());
+        found
+    }
+}
+
+/// The tables that a tree reads behind a barrier, each by its first column.
+pub(crate) struct Barriers(ColSet);
+
+impl Barriers {
+    pub(crate) fn of(rel: &Rel) -> Barriers {
+        let mut guarded = ColSet::new();
+        for_each_table(rel, false, &mut |col, is_guarded| guarded.extend(is_guarded.then_some(col)));
+        if guarded.is_empty() {
+            return Barriers(guarded);
+        }
+        let mut open = ColSet::new();
+        for_each_table(rel, false, &mut |col, is_guarded| open.extend((!is_guarded).then_some(col)));
+        Barriers(ColSet::from_cols(guarded.iter().filter(|col| !open.contains(*col))))
+    }
+
+    /// Checks that the rewritten tree reads these tables behind a barrier too.
+    ///
+    /// # Errors
+    /// XX000, so that a wrong rewrite fails its statement and shows no row.
+    pub(crate) fn validate(&self, rel: &Rel) -> Result<()> {
+        let mut is_exposed = false;
+        if !self.0.is_empty() {
+            for_each_table(rel, false, &mut |col, is_guarded| {
+                is_exposed |= !is_guarded && self.0.contains(col)
+            });
+        }
+        if is_exposed { Err(SqlError::internal("invalid plan: a security barrier is lost")) } else { Ok(()) }
+    }
+}
+
+fn for_each_table(rel: &Rel, is_guarded: bool, f: &mut dyn FnMut(super::ColId, bool)) {
+    if let Rel::Get(get) = rel
+        && let Some(col) = get.cols.first()
+    {
+        f(*col, is_guarded);
+    }
+    let is_guarded = is_guarded || matches!(rel, Rel::Guard { .. });
+    rel.for_each_input(&mut |input| for_each_table(input, is_guarded, f));
+}
