@@ -39,8 +39,13 @@ fn build() -> cc::Build {
 
 /// Compiles and links what the bindings lack. No code calls `listener.cc`, so the linker is told to keep it.
 pub(crate) fn shims(sources: &Path, library_links_runtime: bool) -> Result<()> {
-    const SOURCES: [&str; 4] =
-        ["build/listener.cc", "build/newest.cc", "build/arc4random.cc", "build/encrypted_env.cc"];
+    const SOURCES: [&str; 5] = [
+        "build/listener.cc",
+        "build/newest.cc",
+        "build/bottommost.cc",
+        "build/arc4random.cc",
+        "build/encrypted_env.cc",
+    ];
     for source in SOURCES {
         println!("cargo::rerun-if-changed={source}");
     }

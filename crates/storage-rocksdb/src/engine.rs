@@ -451,8 +451,9 @@ impl Engine for RocksEngine {
         let mut options = CompactOptions::default();
         // Beside those that RocksDB chooses.
         options.set_exclusive_manual_compaction(false);
-        if family == Family::Data {
-            // A file of deletion markers that overlaps no other would only be moved to the last level.
+        if family != Family::Log {
+            // A file of deletion markers that overlaps no other would only be moved to the last level, and what a
+            // snapshot has kept there would stay.
             options.set_bottommost_level_compaction(rocksdb::BottommostLevelCompaction::ForceOptimized);
         }
         let end = span.end.as_ref().map(|e| e.as_bytes());

@@ -40,6 +40,9 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+// The bindings lack this option.
+#[allow(unsafe_code)]
+mod bottommost;
 mod build_flags;
 mod cursor;
 mod edits;
@@ -48,6 +51,9 @@ mod engine;
 mod failure;
 mod files;
 mod fragments;
+// The bindings keep their handles private.
+#[allow(unsafe_code)]
+mod handles;
 mod manifest;
 mod mend;
 // The bindings have no way to set a collector of properties, or a filter of tables.

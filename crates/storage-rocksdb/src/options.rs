@@ -273,6 +273,7 @@ impl Options {
         let mut options = rocksdb::Options::default();
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_compression_options(WINDOW_BITS, -UPPER_ACCELERATION, 0, 0);
+        crate::bottommost::spare_young_files(&mut options);
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache.0);
         table.set_cache_index_and_filter_blocks(true);

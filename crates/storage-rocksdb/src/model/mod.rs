@@ -173,7 +173,8 @@ fn rearrange(engine: &RocksEngine, rng: &mut SeededRng, stalls: bool) -> &'stati
 fn run_with_drawn_features(seed: u64) {
     let mut rng = SeededRng::new(!seed);
     let features: Vec<Feature> = FEATURES.into_iter().filter(|_| rng.chance(1, 2)).collect();
-    if let Err(wrong) = run(seed, &features, None) {
+    let outcome = std::panic::catch_unwind(|| run(seed, &features, None));
+    if let Err(wrong) = outcome.unwrap_or_else(|_| Err("the panic above".to_owned())) {
         panic!("MERIDIAN_MODEL_SEED={seed}, with {features:?}: {wrong}");
     }
 }

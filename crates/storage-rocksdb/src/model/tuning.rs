@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::ffi::CStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use meridian_keys::version;
 use meridian_storage::Family;
@@ -14,6 +15,9 @@ use rocksdb::{CompactionDecision, WaitForCompactOptions};
 
 use super::Planted;
 use crate::RocksEngine;
+
+/// Compactions of a few kilobytes that take longer go round in a circle.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 thread_local! {
     static TUNING: RefCell<Option<Tuning>> = const { RefCell::new(None) };
@@ -67,7 +71,9 @@ pub(super) fn pause_compactions(engine: &RocksEngine, pauses: bool) {
 }
 
 pub(super) fn await_compactions(engine: &RocksEngine) {
-    engine.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+    let mut options = WaitForCompactOptions::default();
+    options.set_timeout(PATIENCE.as_micros() as u64);
+    engine.db().wait_for_compact(&options).expect("compactions come to rest");
 }
 
 struct Filters(Arc<AtomicU64>);
