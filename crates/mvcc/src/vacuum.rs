@@ -70,6 +70,10 @@ pub struct Expired {
     pub dead_bytes: usize,
     /// The size of the newest versions of the other rows.
     pub kept_bytes: usize,
+    /// The versions that stay until the horizon has passed the one above them. Of a hot row only the newest count.
+    pub waiting: usize,
+    /// Their size.
+    pub waiting_bytes: usize,
     /// The rows that were looked at.
     pub rows: usize,
     /// The bounds at which a later search is due.
@@ -102,6 +106,8 @@ pub fn expired_in<R: Reader + ?Sized>(
         bytes: 0,
         dead_bytes: 0,
         kept_bytes: 0,
+        waiting: 0,
+        waiting_bytes: 0,
         rows: 0,
         pending: Pending::NOTHING,
         sample: Vec::new(),
@@ -179,6 +185,8 @@ impl Search<'_> {
                 return Ok(false);
             }
             self.found.pending.overwrite = self.found.pending.overwrite.min(at);
+            self.found.waiting += 1;
+            self.found.waiting_bytes += self.cursor.key().len() + self.cursor.value().len();
             (at, steps) = (split(self.cursor)?.1, steps + 1);
         }
         Ok(true)
@@ -253,6 +261,15 @@ mod tests {
         assert_eq!(pass(&engine, 50, 0), (vec![90, 70, 50], pending, 1));
         assert_eq!(pass(&engine, 90, 0), (vec![90], Pending::NOTHING, 1));
         assert_eq!(pass(&row([60]), 50, 50), (vec![60], Pending::NOTHING, 1), "an insert shadows nothing");
+    }
+
+    #[test]
+    fn versions_beneath_one_above_the_horizon_count_as_waiting() {
+        let waiting = |versions: &[i64]| {
+            let expiry = Expiry { horizon: ts(50), floor: ts(50) };
+            expired_in(&row(versions.to_vec()), &Span::ALL, None, expiry, 100).unwrap().waiting
+        };
+        assert_eq!([&[60][..], &[10, 40], &[10, 40, -60], &[10, 60, 70]].map(waiting), [0, 0, 1, 2]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use crate::demand::Demand;
 use crate::disk::readers::Admitted;
 use crate::heat::{Heat, Scanned};
+use crate::replicas::churn::Churn;
 use crate::replicas::core_lock::{CoreLock, Traffic};
 use crate::replicas::resting::{NEVER_IDLE, Rest};
 use crate::turn::ApplyJob;
@@ -107,6 +108,8 @@ pub(crate) struct Core {
     /// The last estimate of the shard's size on disk.
     pub(crate) size: Option<Size>,
     pub(crate) vacuumed: Option<Vacuumed>,
+    /// The versions that were applied since the vacuum's last pass began.
+    pub(crate) written: Churn,
 }
 
 impl Core {
@@ -165,6 +168,7 @@ impl Cell {
                 beats_seen: 0,
                 size: None,
                 vacuumed: None,
+                written: Churn::default(),
             }),
             scheduled: AtomicU64::new(u64::MAX),
             writes_queued: AtomicUsize::new(0),

@@ -3,6 +3,7 @@
 pub(crate) mod cell;
 pub(crate) mod cells;
 mod census;
+pub(crate) mod churn;
 pub(crate) mod core_lock;
 pub(crate) mod driver;
 mod early;

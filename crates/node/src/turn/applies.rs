@@ -19,6 +19,7 @@ use crate::disk::SMALL_BYTES;
 use crate::driver::Worker;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core};
+use crate::replicas::churn::Churn;
 
 /// The effects of one step's entries.
 pub(crate) struct ApplyJob {
@@ -94,6 +95,7 @@ impl Turns {
             slot = more.slot;
             batch.append(more.batch);
         }
+        core.written += Churn::of(&batch);
         let job = ApplyJob { slot, batch, create, absorbed: core.absorbed.take() };
         core.applies_queued += 1;
         match &mut core.gathered {

@@ -71,7 +71,19 @@ mod tests {
 
     fn step(bytes: usize, dead_bytes: usize, kept_bytes: usize) -> Expired {
         let (versions, sample, pending) = (Vec::new(), Vec::new(), Pending::NOTHING);
-        Expired { versions, bytes, dead_bytes, kept_bytes, rows: 1, pending, sample, resume: None }
+        let (waiting, waiting_bytes) = (0, 0);
+        Expired {
+            versions,
+            bytes,
+            dead_bytes,
+            kept_bytes,
+            waiting,
+            waiting_bytes,
+            rows: 1,
+            pending,
+            sample,
+            resume: None,
+        }
     }
 
     #[test]

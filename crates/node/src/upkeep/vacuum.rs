@@ -24,6 +24,7 @@ use super::markers::Markers;
 use crate::background::Hurry;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Core, Phase};
+use crate::replicas::churn::Churn;
 use crate::replicas::driver::RequestState;
 
 tunable! {
@@ -40,6 +41,9 @@ const STEP_PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// After a pass, a replica rests for this multiple of the pauses in it.
 const REST_FACTOR: u64 = 10;
+
+/// It rests for this multiple while little of it has changed, and its disk has room.
+const QUIET_REST_FACTOR: u64 = 300;
 
 /// A shard that is being written gets this many passes in each retention period, at most.
 const PASSES_PER_RETENTION: u64 = 8;
@@ -69,8 +73,14 @@ pub(crate) struct Vacuumed {
     /// It covers the commits after the pass, too.
     pending: Pending,
     markers: Markers,
+    /// The rows that have stayed.
+    rows: Churn,
+    /// The versions that had not expired yet.
+    waiting: Churn,
     /// Monotonic time.
-    rests_until: Timestamp,
+    ended: Timestamp,
+    /// Nanoseconds.
+    paused: u64,
 }
 
 /// A pass that is under way.
@@ -80,6 +90,8 @@ struct Pass {
     expiry: Expiry,
     pending: Pending,
     markers: Markers,
+    rows: Churn,
+    waiting: Churn,
     /// Nanoseconds.
     paused: u64,
 }
@@ -124,10 +136,18 @@ impl Upkeep {
         let is_due = last.is_none_or(|last| {
             last.pending.is_due(Expiry { horizon: horizon.min(last_commit), floor })
                 && (horizon >= last_commit || horizon.saturating_sub(step) >= last.horizon)
-                && self.clock.mono() >= last.rests_until
+                && self.has_rested(last, core.written)
         });
         let has_rows = core.phase == Phase::Serving && core.replica.holds_data();
         is_due && has_rows && horizon > Timestamp::ZERO
+    }
+
+    fn has_rested(&self, last: &Vacuumed, written: Churn) -> bool {
+        let mut expiring = last.waiting;
+        expiring += written;
+        let is_quiet = !expiring.is_much_beside(last.rows) && self.disk.rooms().room() == Room::Ample;
+        let factor = if is_quiet { QUIET_REST_FACTOR } else { REST_FACTOR };
+        self.clock.mono() >= last.ended + Duration::from_nanos(last.paused * factor)
     }
 
     /// Starts a pass over each replica that is due.
@@ -190,14 +210,14 @@ impl Upkeep {
             }
             is_whole = false;
         }
-        let Pass { epoch, expiry, mut pending, markers, paused } = pass;
+        let Pass { epoch, expiry, mut pending, markers, rows, mut waiting, paused } = pass;
         if !is_whole {
-            pending.overwrite = Timestamp::ZERO;
+            (pending.overwrite, waiting) = (Timestamp::ZERO, Churn::UNKNOWN);
         }
-        let rests_until = self.clock.mono() + Duration::from_nanos(paused * REST_FACTOR);
+        let (horizon, ended) = (expiry.horizon, self.clock.mono());
         let mut core = cell.core.lock();
         if cell.rows_epoch() == epoch {
-            core.vacuumed = Some(Vacuumed { span, horizon: expiry.horizon, pending, markers, rests_until });
+            core.vacuumed = Some(Vacuumed { span, horizon, pending, markers, rows, waiting, ended, paused });
         }
     }
 
@@ -213,6 +233,8 @@ impl Upkeep {
                 expiry: Expiry { horizon: core.replica.gc_horizon(), floor: Timestamp::ZERO },
                 pending: Pending { overwrite: core.replica.last_commit().next(), ..Pending::NOTHING },
                 markers: core.vacuumed.as_ref().map(|last| last.markers.clone()).unwrap_or_default(),
+                rows: Churn::default(),
+                waiting: Churn::default(),
                 paused: 0,
             };
             (core.replica.descriptor().span.clone(), core.replica.emitted_slot(), pass)
@@ -228,8 +250,12 @@ impl Upkeep {
         if fills.floor > Timestamp::ZERO && self.serves_at(host, cell, &span, fills.known_at).await {
             pass.expiry.floor = fills.floor;
         }
-        let is_due = self.is_due(&cell.core.lock(), pass.expiry.floor);
-        is_due.then_some((span, pass))
+        let mut core = cell.core.lock();
+        if !self.is_due(&core, pass.expiry.floor) {
+            return None;
+        }
+        core.written = Churn::default();
+        Some((span, pass))
     }
 
     /// Returns `false` if the pass can't go on.
@@ -245,6 +271,8 @@ impl Upkeep {
                 Step::Gone => return Ok(false),
             };
             pass.pending = pass.pending.union(expired.pending);
+            pass.rows += Churn { versions: expired.rows, bytes: expired.kept_bytes };
+            pass.waiting += Churn { versions: expired.waiting, bytes: expired.waiting_bytes };
             let start = resume.unwrap_or_else(|| versions.start.clone());
             let end = expired.resume.clone().or_else(|| versions.end.clone());
             pass.markers.note(Span::new(start, end), &expired);
