@@ -553,13 +553,12 @@ fn a_write_over_what_is_newer_than_its_snapshot_is_found_within_20_seeds() {
 }
 
 #[test]
-fn a_row_that_is_dated_below_the_horizon_is_found_within_100_seeds() {
+fn a_locking_read_that_the_horizon_has_passed_is_found_within_100_seeds() {
     let faults = [Fault::Levels, Fault::Load, Fault::Collect, Fault::Loss, Fault::HandOver];
     let faults = faults.into_iter().fold(Faults::NONE, Faults::with);
     let calm = Load { clients: 8, keys: 9, pause: Duration::from_millis(20) };
-    let found = hunt_under(faults, Planted::Driver(DriverBug::DateBelowHorizon), Some(calm), 100);
-    // The collected versions can make the row look unchanged, or give the read another value.
-    assert!(matches!(found.broken, Broken::LostUpdate { .. } | Broken::WrongRead { .. }), "{found}");
+    let found = hunt_under(faults, Planted::Driver(DriverBug::LockPassedByHorizon), Some(calm), 100);
+    assert!(matches!(found.broken, Broken::WrongRead { .. }), "{found}");
 }
 
 /// Nodes and gateways that save rounds.

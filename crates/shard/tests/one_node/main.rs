@@ -687,6 +687,27 @@ fn reads_below_the_horizon_are_refused_and_the_horizon_outlives_splits_and_resta
     }
 }
 
+/// A transaction with an older snapshot would otherwise take the row for unchanged, and write over its deletion.
+#[test]
+fn a_locking_read_dates_a_collected_row_at_the_horizon() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("a", "1")]).unwrap();
+    let deleted = shard.commit(blind(2), vec![Write { key: key("a"), value: None }]).unwrap();
+    shard.pass(Duration::from_secs(1));
+    let horizon = deleted + Duration::from_millis(1);
+    shard.step(Input::Collect(horizon));
+    let expiry = meridian_mvcc::Expiry { horizon, floor: horizon };
+    let expired = meridian_mvcc::expired_in(&shard.engine, &Span::ALL, None, expiry, 100).unwrap();
+    assert_eq!(expired.versions.len(), 2);
+    let mut batch = meridian_storage::WriteBatch::new();
+    expired.versions.into_iter().for_each(|version| batch.delete(Family::Data, version));
+    shard.engine.write(batch, Durability::Buffered).unwrap();
+
+    let id = shard.lock(blind(3), LockMode::Exclusive, get("a"));
+    let Ok(Response::Read { read_ts, .. }) = shard.answer(id) else { panic!("the read was refused") };
+    assert_eq!(read_ts, horizon);
+}
+
 #[test]
 fn a_fill_lies_beneath_what_is_newer_and_meets_nobody() {
     let mut shard = Shard::new();

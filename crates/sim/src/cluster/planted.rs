@@ -46,8 +46,8 @@ pub enum DriverBug {
     SweepTooMuch,
     /// A read is answered although the horizon has passed it since it was let in (breaks I-8).
     ReadPassedByHorizon,
-    /// A locking read tells how old its rows are although the horizon has passed them (breaks REPEATABLE READ and READ COMMITTED).
-    DateBelowHorizon,
+    /// The same for a locking read (breaks I-8).
+    LockPassedByHorizon,
     /// A snapshot begins a replica in a span that is still being erased.
     ErasesUnderSnapshot,
     /// Recovery of a staged decision counts a participant that is not prepared (breaks atomicity).

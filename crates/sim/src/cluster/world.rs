@@ -285,7 +285,7 @@ impl Cluster {
                 let answer = meridian_shard::serve(&node.engine, &serve).expect("memory can be read");
                 let is_locking = serve.registration.is_some();
                 let bug =
-                    if is_locking { DriverBug::DateBelowHorizon } else { DriverBug::ReadPassedByHorizon };
+                    if is_locking { DriverBug::LockPassedByHorizon } else { DriverBug::ReadPassedByHorizon };
                 let horizon = node.replicas[&group].replica.gc_horizon();
                 let answer =
                     if self.has_bug(bug) { Ok(answer) } else { serve.check_horizon(answer, horizon) };
