@@ -12,7 +12,7 @@ use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
 use crate::func::access::{date, interval, stamp, text, time};
-use crate::func::datetime::zone_named;
+use crate::func::datetime::{in_range, zone_named};
 use crate::func::registry::Ty::{Date, Float8, Interval, Numeric, Text, Time, Timestamp, TimestampTz};
 use crate::func::registry::{FunctionDef, def};
 use crate::interval::Interval as Span;
@@ -421,17 +421,19 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     }),
     def("date_trunc", &[Text, Timestamp], Timestamp, |ctx, a| {
         check_unit(ctx, a, TIMESTAMP)?;
-        truncated(text(&a[0]), stamp(&a[1]), TIMESTAMP).map(Datum::Timestamp)
+        truncated(text(&a[0]), stamp(&a[1]), TIMESTAMP).and_then(in_range).map(Datum::Timestamp)
     }),
     def("date_trunc", &[Text, TimestampTz], TimestampTz, |ctx, a| {
         check_unit(ctx, a, INSTANT)?;
-        truncated_instant(text(&a[0]), stamp(&a[1]), &ctx.time_zone).map(Datum::TimestampTz)
+        truncated_instant(text(&a[0]), stamp(&a[1]), &ctx.time_zone)
+            .and_then(in_range)
+            .map(Datum::TimestampTz)
     })
     .stable(),
     def("date_trunc", &[Text, TimestampTz, Text], TimestampTz, |ctx, a| {
         let zone = zone_named(ctx, text(&a[2]))?;
         check_unit(ctx, a, INSTANT)?;
-        truncated_instant(text(&a[0]), stamp(&a[1]), &zone).map(Datum::TimestampTz)
+        truncated_instant(text(&a[0]), stamp(&a[1]), &zone).and_then(in_range).map(Datum::TimestampTz)
     }),
     def("date_trunc", &[Text, Interval], Interval, |_, a| {
         truncated_interval(text(&a[0]), interval(&a[1])).map(Datum::Interval)

@@ -117,7 +117,7 @@ pub(crate) fn divided(a: Span, by: f64) -> Result<Span> {
 }
 
 /// Moves a local timestamp by months and days, keeping its time of day; the day is cut to the month's length.
-fn shift_local(us: i64, months: i32, by_days: i32) -> Result<i64> {
+pub(super) fn shift_local(us: i64, months: i32, by_days: i32) -> Result<i64> {
     let (mut day, time) = split(us);
     if months != 0 {
         let c = civil(day);
@@ -153,12 +153,17 @@ pub(super) fn add_to_instant(zone: &TimeZone, us: i64, s: Span) -> Result<i64> {
     if is_infinite(us) || !s.is_finite() {
         return infinite_sum(us, s);
     }
-    let moved = if s.months == 0 && s.days == 0 {
-        us
-    } else {
-        zone.to_utc(shift_local(zone.to_local(us), s.months, s.days)?)
-    };
+    // The months give an instant of their own, which is an hour later if they end in a gap of the wall clock.
+    let mut moved = us;
+    for (months, by_days) in [(s.months, 0), (0, s.days)].into_iter().filter(|step| *step != (0, 0)) {
+        moved = zone.to_utc(shift_local(zone.to_local(moved), months, by_days)?);
+    }
     check_timestamp(moved.checked_add(s.us))
+}
+
+/// Refuses a timestamp that an offset or a truncation has moved out of its type's range.
+pub(super) fn in_range(us: i64) -> Result<i64> {
+    if is_infinite(us) { Ok(us) } else { check_timestamp(Some(us)) }
 }
 
 /// The difference of timestamps of which at least one is infinite. It is an error before PostgreSQL 17.
@@ -585,10 +590,14 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("overlaps", &[Timestamp, Interval, Timestamp, Timestamp], Bool, overlaps_with_lengths).on_null(),
     def("overlaps", &[Timestamp, Interval, Timestamp, Interval], Bool, overlaps_with_lengths).on_null(),
     def("overlaps", &[TimestampTz, TimestampTz, TimestampTz, Interval], Bool, overlaps_with_lengths)
-        .on_null(),
+        .on_null()
+        .stable(),
     def("overlaps", &[TimestampTz, Interval, TimestampTz, TimestampTz], Bool, overlaps_with_lengths)
-        .on_null(),
-    def("overlaps", &[TimestampTz, Interval, TimestampTz, Interval], Bool, overlaps_with_lengths).on_null(),
+        .on_null()
+        .stable(),
+    def("overlaps", &[TimestampTz, Interval, TimestampTz, Interval], Bool, overlaps_with_lengths)
+        .on_null()
+        .stable(),
     def("timestamp", &[Date, Time], Timestamp, |_, a| date_plus_time(date(&a[0]), time(&a[1]))),
     def("now", &[], TimestampTz, |ctx, _| Ok(tz(ctx.now()))).stable(),
     def("transaction_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.now()))).stable(),
@@ -621,12 +630,12 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     }),
     def("make_timestamp", &[Int4, Int4, Int4, Int4, Int4, Float8], Timestamp, |_, a| timestamp_of(a).map(ts)),
     def("make_timestamptz", &[Int4, Int4, Int4, Int4, Int4, Float8], TimestampTz, |ctx, a| {
-        timestamp_of(a).map(|us| tz(ctx.time_zone.to_utc(us)))
+        in_range(ctx.time_zone.to_utc(timestamp_of(a)?)).map(tz)
     })
     .stable(),
     def("make_timestamptz", &[Int4, Int4, Int4, Int4, Int4, Float8, Text], TimestampTz, |ctx, a| {
         let zone = zone_or_offset(ctx, text(&a[6]))?;
-        timestamp_of(a).map(|us| tz(zone.to_utc(us)))
+        in_range(zone.to_utc(timestamp_of(a)?)).map(tz)
     })
     .stable(),
     def("make_interval", &[], Interval, make_interval),
@@ -639,16 +648,16 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("make_interval", &[Int4, Int4, Int4, Int4, Int4, Int4, Float8], Interval, make_interval),
     def("to_timestamp", &[Float8], TimestampTz, to_timestamp),
     def("timezone", &[Text, TimestampTz], Timestamp, |ctx, a| {
-        Ok(ts(zone_named(ctx, text(&a[0]))?.to_local(stamp(&a[1]))))
+        in_range(zone_named(ctx, text(&a[0]))?.to_local(stamp(&a[1]))).map(ts)
     }),
     def("timezone", &[Text, Timestamp], TimestampTz, |ctx, a| {
-        Ok(tz(zone_named(ctx, text(&a[0]))?.to_utc(stamp(&a[1]))))
+        in_range(zone_named(ctx, text(&a[0]))?.to_utc(stamp(&a[1]))).map(tz)
     }),
     def("timezone", &[Interval, TimestampTz], Timestamp, |_, a| {
-        Ok(ts(zone_of_interval(interval(&a[0]))?.to_local(stamp(&a[1]))))
+        in_range(zone_of_interval(interval(&a[0]))?.to_local(stamp(&a[1]))).map(ts)
     }),
     def("timezone", &[Interval, Timestamp], TimestampTz, |_, a| {
-        Ok(tz(zone_of_interval(interval(&a[0]))?.to_utc(stamp(&a[1]))))
+        in_range(zone_of_interval(interval(&a[0]))?.to_utc(stamp(&a[1]))).map(tz)
     }),
     def("isfinite", &[Date], Bool, |_, a| {
         let d = date(&a[0]);

@@ -21,11 +21,11 @@ impl Algorithm {
     pub(super) fn named(name: &str) -> Option<Algorithm> {
         Some(match name.to_ascii_lowercase().as_str() {
             "md5" => Self::of::<Md5>(),
-            "sha1" => Self::of::<Sha1>(),
-            "sha224" => Self::of::<Sha224>(),
-            "sha256" => Self::of::<Sha256>(),
-            "sha384" => Self::of::<Sha384>(),
-            "sha512" => Self::of::<Sha512>(),
+            "sha1" | "sha-1" => Self::of::<Sha1>(),
+            "sha224" | "sha-224" | "sha2-224" => Self::of::<Sha224>(),
+            "sha256" | "sha-256" | "sha2-256" => Self::of::<Sha256>(),
+            "sha384" | "sha-384" | "sha2-384" => Self::of::<Sha384>(),
+            "sha512" | "sha-512" | "sha2-512" => Self::of::<Sha512>(),
             _ => return None,
         })
     }

@@ -31,23 +31,23 @@ fn base64(input: &[u8]) -> String {
     let mut out = String::with_capacity(input.len() * 4 / 3 + input.len() / 57 + 4);
     let mut column = 0;
     for chunk in input.chunks(3) {
-        if column == LINE {
-            out.push('\n');
-            column = 0;
-        }
         let word = chunk.iter().fold(0u32, |n, b| n << 8 | u32::from(*b)) << (8 * (3 - chunk.len()));
         for i in 0..4 {
             let digit = BASE64[(word >> (18 - 6 * i) & 63) as usize];
             out.push(if i <= chunk.len() { char::from(digit) } else { '=' });
         }
         column += 4;
+        if column == LINE && chunk.len() == 3 {
+            out.push('\n');
+            column = 0;
+        }
     }
     out
 }
 
 fn unbase64(s: &str) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(s.len() * 3 / 4);
-    let (mut word, mut have, mut padding) = (0u32, 0, 0);
+    let (mut word, mut have, mut padding) = (0u32, 0, 0_usize);
     for c in s.bytes() {
         if matches!(c, b' ' | b'\t' | b'\n' | b'\r') {
             continue;
@@ -56,10 +56,11 @@ fn unbase64(s: &str) -> Result<Vec<u8>> {
             if padding == 0 && have < 2 {
                 return Err(SqlError::invalid_parameter("unexpected \"=\" while decoding base64 sequence"));
             }
-            padding += 1;
+            // As in PostgreSQL, the first padding also shortens all later groups.
+            padding = if padding == 0 { 4 - have } else { padding };
             0
         } else {
-            let found = BASE64.iter().position(|d| *d == c).filter(|_| padding == 0);
+            let found = BASE64.iter().position(|d| *d == c);
             found.ok_or_else(|| {
                 SqlError::invalid_parameter(format!(
                     "invalid symbol \"{}\" found while decoding base64 sequence",
@@ -70,7 +71,7 @@ fn unbase64(s: &str) -> Result<Vec<u8>> {
         word = word << 6 | digit;
         have += 1;
         if have == 4 {
-            out.extend_from_slice(&word.to_be_bytes()[1..4 - padding.min(2)]);
+            out.extend_from_slice(&word.to_be_bytes()[1..4 - padding]);
             (word, have) = (0, 0);
         }
     }
@@ -97,7 +98,7 @@ fn unrecognized(format: &str) -> SqlError {
     SqlError::invalid_parameter(format!("unrecognized encoding: \"{format}\""))
 }
 
-fn encode(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+pub(super) fn encode(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let (input, format) = (bytes(&a[0]), text(&a[1]));
     Ok(Datum::from(match format.to_ascii_lowercase().as_str() {
         "hex" => hex(input),

@@ -186,6 +186,12 @@ fn plain(a: &[Datum], f: fn(f64) -> f64) -> Result<Datum> {
     Ok(Datum::Float8(f(f8(&a[0]))))
 }
 
+/// `asinh` or `acosh`. The library's overflow for the greatest doubles, where both are the logarithm of `2|x|`.
+fn inverse_hyperbolic(x: f64, f: fn(f64) -> f64) -> f64 {
+    let value = f(x);
+    if value.is_infinite() { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { value }
+}
+
 fn sign(v: f64) -> f64 {
     match compare_f64(v, 0.0) {
         _ if v.is_nan() => 0.0,
@@ -244,8 +250,10 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("sinh", &[Float8], Float8, |_, a| plain(a, f64::sinh)),
     def("cosh", &[Float8], Float8, |_, a| plain(a, f64::cosh)),
     def("tanh", &[Float8], Float8, |_, a| plain(a, f64::tanh)),
-    def("asinh", &[Float8], Float8, |_, a| plain(a, f64::asinh)),
-    def("acosh", &[Float8], Float8, |_, a| within(a, |x| x >= 1.0 || x.is_nan(), f64::acosh)),
+    def("asinh", &[Float8], Float8, |_, a| plain(a, |x| inverse_hyperbolic(x, f64::asinh))),
+    def("acosh", &[Float8], Float8, |_, a| {
+        within(a, |x| x >= 1.0 || x.is_nan(), |x| inverse_hyperbolic(x, f64::acosh))
+    }),
     def("atanh", &[Float8], Float8, |_, a| {
         within(a, |x| x.is_nan() || (-1.0..=1.0).contains(&x), f64::atanh)
     }),

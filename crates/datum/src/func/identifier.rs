@@ -17,6 +17,11 @@ fn is_start(c: char) -> bool {
 
 /// `parse_ident(text [, strict])`
 fn parse_ident(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    parsed_names(a, str::to_ascii_lowercase)
+}
+
+/// The parts of a qualified name. `fold` is applied to those without quotes.
+pub(super) fn parsed_names(a: &[Datum], fold: fn(&str) -> String) -> Result<Datum> {
     let text = a[0].as_str().unwrap_or_default();
     let is_strict = a.get(1).and_then(Datum::as_bool).unwrap_or(true);
     let invalid = |detail: &'static str| {
@@ -37,7 +42,7 @@ fn parse_ident(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
             rest = tail;
         } else if rest.starts_with(is_start) {
             let end = rest.find(|c| !is_start(c) && !matches!(c, '0'..='9' | '$')).unwrap_or(rest.len());
-            names.push(Datum::from(rest[..end].to_lowercase()));
+            names.push(Datum::from(fold(&rest[..end])));
             rest = &rest[end..];
         } else if rest.starts_with('.') {
             return Err(invalid("No valid identifier before \".\"."));

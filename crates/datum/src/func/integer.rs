@@ -5,7 +5,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::access::int;
-use crate::func::registry::Ty::{Float8, Int2, Int4, Int8, Text};
+use crate::func::registry::Ty::{Int2, Int4, Int8, Text};
 use crate::func::registry::{FunctionDef, Ty, def};
 
 fn bound(width: IntWidth, v: Option<i64>) -> Result<Datum> {
@@ -149,48 +149,6 @@ fn radix_hex(v: u64) -> Datum {
     Datum::text(format!("{v:x}"))
 }
 
-fn width_bucket(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    use crate::func::access::f8;
-    use crate::state::SqlState;
-    let (operand, low, high, count) = (f8(&a[0]), f8(&a[1]), f8(&a[2]), int(&a[3]));
-    let invalid = |m: &'static str| SqlError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, m);
-    if count <= 0 {
-        return Err(invalid("count must be greater than zero"));
-    }
-    if operand.is_nan() || low.is_nan() || high.is_nan() {
-        return Err(invalid("operand, lower bound, and upper bound cannot be NaN"));
-    }
-    if low.is_infinite() || high.is_infinite() {
-        return Err(invalid("lower and upper bounds must be finite"));
-    }
-    let within = || {
-        // The halves of two doubles are never too far apart for a double.
-        let part = if (high - low).is_finite() { 1.0 } else { 0.5 };
-        let share = (operand * part - low * part) / (high * part - low * part);
-        ((share * count as f64) as i64).min(count - 1) + 1
-    };
-    let bucket = if low < high {
-        if operand < low {
-            0
-        } else if operand >= high {
-            count + 1
-        } else {
-            within()
-        }
-    } else if low > high {
-        if operand > low {
-            0
-        } else if operand <= high {
-            count + 1
-        } else {
-            within()
-        }
-    } else {
-        return Err(invalid("lower bound cannot equal upper bound"));
-    };
-    bound(IntWidth::Int4, Some(bucket))
-}
-
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("abs", &[Int2], Int2, |_, a| bound(IntWidth::Int2, int(&a[0]).checked_abs())),
     def("abs", &[Int4], Int4, |_, a| bound(IntWidth::Int4, int(&a[0]).checked_abs())),
@@ -208,5 +166,4 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("to_oct", &[Int8], Text, |_, a| Ok(Datum::text(format!("{:o}", int(&a[0]))))),
     def("to_hex", &[Int4], Text, |_, a| Ok(radix_hex(u64::from(int(&a[0]) as u32)))),
     def("to_hex", &[Int8], Text, |_, a| Ok(radix_hex(int(&a[0]) as u64))),
-    def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, width_bucket),
 ];

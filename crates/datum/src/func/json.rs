@@ -62,6 +62,30 @@ fn build_array(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::text(format!("[{}]", items.join(", "))))
 }
 
+/// The elements of an array of any dimensions, each as JSON.
+fn json_elements(ctx: &EvalContext, array: &Datum) -> Vec<Datum> {
+    let array = super::access::array(array);
+    let written = |element: &Datum| {
+        meridian_budget::tick(16);
+        if element.is_null() {
+            return Datum::Null;
+        }
+        let mut out = String::new();
+        write_json(ctx, element, array.element_type(), &mut out);
+        Datum::text(out)
+    };
+    array.elements().iter().map(written).collect()
+}
+
+/// `json_build_object` or `json_build_array` of the array behind VARIADIC.
+pub fn built_of_array(is_object: bool) -> &'static FunctionDef {
+    static BUILDERS: [FunctionDef; 2] = [
+        def("json_build_array", &[], Json, |ctx, a| build_array(ctx, &json_elements(ctx, &a[0]))).stable(),
+        def("json_build_object", &[], Json, |ctx, a| build_object(ctx, &json_elements(ctx, &a[0]))).stable(),
+    ];
+    &BUILDERS[usize::from(is_object)]
+}
+
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("json_build_array", &[], Json, build_array),
     def("json_build_array", &[Any], Json, build_array).variadic().on_null().stable(),

@@ -1,6 +1,7 @@
 //! Looking into JSON: the operators `->`, `->>`, `#>`, `#>>`, and the functions that `json` and `jsonb` have alike.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use crate::column::kernels::Kernel;
 use crate::column::{Column, TextVector};
@@ -29,6 +30,10 @@ pub(super) trait Document<'a>: Copy {
     }
     fn members(self) -> Result<Vec<(Cow<'a, str>, Self)>>;
     fn member(self, key: &str) -> Result<Option<Self>>;
+    /// The members with these keys.
+    fn members_named<'k>(self, keys: impl Iterator<Item = &'k str>) -> Result<Vec<Option<Self>>> {
+        keys.map(|key| self.member(key)).collect()
+    }
     /// As a value of its own.
     fn datum(self) -> Datum;
     /// Its text without quotes; NULL for null.
@@ -98,6 +103,12 @@ impl<'a> Document<'a> for Written<'a> {
         }
         // Of several with one key the last counts.
         Ok(Document::members(self)?.into_iter().rev().find(|(k, _)| k == key).map(|(_, value)| value))
+    }
+
+    fn members_named<'k>(self, keys: impl Iterator<Item = &'k str>) -> Result<Vec<Option<Self>>> {
+        let mut members = BTreeMap::new();
+        members.extend(Document::members(self)?);
+        Ok(keys.map(|key| members.get(key).copied()).collect())
     }
 
     fn datum(self) -> Datum {
@@ -196,31 +207,56 @@ fn array_length<'a, D: Document<'a>>(document: D) -> Result<Datum> {
     }
 }
 
-/// The text of a `json` without the members that are null; with `in_arrays`, also without such elements.
-fn strip_written(document: Written<'_>, in_arrays: bool, out: &mut String) -> Result<()> {
-    match document.kind() {
-        Kind::Object => {
-            out.push('{');
-            let members = Document::members(document)?;
-            for (i, (key, value)) in members.iter().filter(|(_, v)| v.kind() != Kind::Null).enumerate() {
-                out.push_str(if i > 0 { "," } else { "" });
-                quote_json(key, out);
-                out.push(':');
-                strip_written(*value, in_arrays, out)?;
-            }
-            out.push('}');
+/// Takes the next token off a valid `json`. Commas and colons count as white space.
+fn next_token<'a>(rest: &mut &'a str) -> Option<&'a str> {
+    let is_gap = |c: char| c.is_ascii_whitespace() || matches!(c, ',' | ':');
+    let text = rest.trim_start_matches(is_gap);
+    let length = match text.bytes().next()? {
+        b'{' | b'}' | b'[' | b']' => 1,
+        b'"' => {
+            let mut is_escaped = true;
+            let is_end = |byte: u8| {
+                let was_escaped = is_escaped;
+                is_escaped = !was_escaped && byte == b'\\';
+                !was_escaped && byte == b'"'
+            };
+            text.bytes().position(is_end)? + 1
         }
-        Kind::Array => {
-            out.push('[');
-            let kept = document.items().into_iter().filter(|item| !in_arrays || item.kind() != Kind::Null);
-            for (i, item) in kept.enumerate() {
-                out.push_str(if i > 0 { "," } else { "" });
-                strip_written(item, in_arrays, out)?;
+        _ => text.find(|c| is_gap(c) || matches!(c, '}' | ']')).unwrap_or(text.len()),
+    };
+    meridian_budget::tick(length + 8);
+    *rest = &text[length..];
+    Some(&text[..length])
+}
+
+/// The text of a `json` without the members that are null; with `in_arrays`, also without such elements. It does not
+/// recurse, because a `json` may be nested to any depth.
+fn strip_written(mut rest: &str, in_arrays: bool, out: &mut String) -> Result<()> {
+    // For each open container, whether it is an object.
+    let (mut open, mut key) = (Vec::new(), None);
+    while let Some(token) = next_token(&mut rest) {
+        match (token, open.last().copied()) {
+            ("}" | "]", _) => open.truncate(open.len().saturating_sub(1)),
+            (_, Some(true)) if key.is_none() => {
+                key = Some(token);
+                continue;
             }
-            out.push(']');
+            ("null", Some(is_object)) if is_object || in_arrays => {
+                key = None;
+                continue;
+            }
+            (_, container) => {
+                if container.is_some() && !out.ends_with(['{', '[']) {
+                    out.push(',');
+                }
+                if let Some(key) = key.take() {
+                    quote_json(&unescaped(key)?, out);
+                    out.push(':');
+                }
+                open.extend(matches!(token, "{" | "[").then_some(token == "{"));
+            }
         }
-        Kind::String => quote_json(&unescaped(document.0)?, out),
-        _ => out.push_str(document.0),
+        if token.starts_with('"') { quote_json(&unescaped(token)?, out) } else { out.push_str(token) }
     }
     Ok(())
 }
@@ -241,7 +277,7 @@ fn strip(document: Node<'_>, in_arrays: bool) -> Value<'_> {
 
 fn json_strip_nulls(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let mut out = String::new();
-    strip_written(Document::of(&a[0]), a.get(1) == Some(&Datum::Bool(true)), &mut out)?;
+    strip_written(a[0].as_str().unwrap_or_default(), a.get(1) == Some(&Datum::Bool(true)), &mut out)?;
     Ok(Datum::from(out))
 }
 

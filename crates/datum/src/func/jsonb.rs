@@ -85,6 +85,14 @@ fn without(document: Node<'_>, keys: &[&str]) -> Result<Datum> {
     }
 }
 
+/// `jsonb_delete` with keys. Several are a variadic array in PostgreSQL, which passes over NULLs.
+pub(super) fn without_keys(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    if matches!(a, [Datum::Null, ..] | [_, Datum::Null]) {
+        return Ok(Datum::Null);
+    }
+    without(node(&a[0]), &a[1..].iter().filter_map(Datum::as_str).collect::<Vec<_>>())
+}
+
 fn without_element(document: Node<'_>, at: i64) -> Result<Datum> {
     match Value::open(document) {
         Value::Array(mut items) => {
@@ -440,10 +448,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         change(a, Change::Insert { after: flag(a, 3, false) })
     }),
     def("jsonb_concat", &[Jsonb, Jsonb], Jsonb, |_, a| concatenated(a)),
-    def("jsonb_delete", &[Jsonb, Text], Jsonb, |_, a| {
-        without(node(&a[0]), &a[1..].iter().filter_map(Datum::as_str).collect::<Vec<_>>())
-    })
-    .variadic(),
+    def("jsonb_delete", &[Jsonb, Text], Jsonb, without_keys).variadic().on_null(),
     def("jsonb_delete", &[Jsonb, Int4], Jsonb, |_, a| {
         without_element(node(&a[0]), a[1].as_int().unwrap_or_default())
     }),

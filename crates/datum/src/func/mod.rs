@@ -9,6 +9,7 @@
 
 mod access;
 mod array;
+mod bucket;
 mod bytes;
 mod cipher;
 mod compare;
@@ -17,6 +18,7 @@ mod date_part;
 mod datetime;
 mod degrees;
 mod digest;
+mod earlier;
 mod encode;
 mod float;
 mod format;
@@ -66,13 +68,15 @@ mod zoned;
 pub(crate) use crate::format::natural_type as untyped;
 pub(crate) use date_part::of_timetz;
 pub(crate) use datetime::{add_spans, check_finite_zone, divided, scaled_by, time_shift, zone_named};
+pub use earlier::before_version_6;
 pub(crate) use float::apply as float_op;
+pub use json::built_of_array;
 pub(crate) use json_access::json_texts;
 pub(crate) use json_strings::{EachString, Leaves, changed_strings, each_string, flags};
 pub use newer::is_newer_than_15;
 pub(crate) use pattern::LikePattern;
-pub use populate::json_records;
 pub(crate) use populate::populated;
+pub use populate::{json_records, populating};
 pub(crate) use regexp::{operator_regex, regex_with};
 pub(crate) use registry::def;
 pub use registry::{FunctionDef, Operand, ResolvedFunction, ScalarFn, Ty, Volatility};
@@ -90,6 +94,7 @@ pub(crate) use unaccent::unaccented;
 /// Every table of functions.
 const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     array::FUNCTIONS,
+    bucket::FUNCTIONS,
     bytes::FUNCTIONS,
     cipher::FUNCTIONS,
     openpgp::FUNCTIONS,

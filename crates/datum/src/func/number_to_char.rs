@@ -263,7 +263,7 @@ fn no_digits(template: &Template) -> Datum {
 
 fn of_numeric(ctx: &crate::EvalContext, format: &str, value: &Decimal) -> Result<Datum> {
     if format.is_empty() {
-        return Ok(Datum::Null);
+        return Ok(Datum::from(""));
     }
     let template = Template::parse(format)?;
     if template.roman {
@@ -317,7 +317,7 @@ fn scientific_digits(coefficient: &str, scale: u32, places: usize) -> String {
 
 fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
     if format.is_empty() {
-        return Ok(Datum::Null);
+        return Ok(Datum::from(""));
     }
     let mut template = Template::parse(format)?;
     if template.roman {

@@ -1,5 +1,6 @@
 //! NUMERIC arithmetic and functions.
 
+use crate::cast::{CastContext, cast};
 use crate::column::kernels::{Kernel, NumericOp};
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -10,6 +11,7 @@ use crate::func::integer::identity;
 use crate::func::registry::Ty::{Int4, Numeric};
 use crate::func::registry::{FunctionDef, Ty, def};
 use crate::state::SqlState;
+use crate::types::DataType;
 
 fn binary(a: &[Datum], f: impl Fn(&Decimal, &Decimal) -> Result<Decimal>) -> Result<Datum> {
     f(num(&a[0]), num(&a[1])).map(Datum::Numeric)
@@ -104,6 +106,9 @@ fn lcm(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("factorial", &[Ty::Int8], Numeric, factorial),
+    def("int4", &[Numeric], Int4, |ctx, a| {
+        cast(ctx, a[0].clone(), &DataType::Numeric(None), &DataType::Int4, CastContext::Explicit)
+    }),
     def("lcm", &[Numeric, Numeric], Numeric, lcm),
     def("abs", &[Numeric], Numeric, |_, a| unary(a, Decimal::abs)),
     def("ceil", &[Numeric], Numeric, |_, a| unary(a, Decimal::ceil)),

@@ -215,6 +215,10 @@ fn next_packet(input: &mut &[u8]) -> Option<(u8, Vec<u8>)> {
 
 fn encrypt(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let mut options = Options::read(a.get(2))?;
+    // Decryption takes an empty key, because releases up to 0.5 have encrypted with it.
+    if text(&a[1]).is_empty() {
+        return Err(failed("Illegal argument to function"));
+    }
     let (kind, data) = match &a[0] {
         Datum::Bytea(data) => (b'b', data.to_vec()),
         data => {

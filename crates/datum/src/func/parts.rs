@@ -282,7 +282,7 @@ fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
             let at = path[0].parse().map_err(|_| not_a_number(0, path[0]))?;
             Value::Array(behind_gap(Vec::new(), at, created(&path[1..], new)?)?)
         }
-        Datum::Null => created(&path, new)?,
+        Datum::Null => Value::Object(vec![(Cow::Borrowed(path[0]), created(&path[1..], new)?)]),
         document => placed(Document::of(document), &path, 0, new)?,
     };
     document.finish().map(Datum::Jsonb)

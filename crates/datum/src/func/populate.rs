@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::array::{ArrayValue, Dimension};
+use crate::array::{ArrayValue, Dimension, check_dimensions};
 use crate::cast::{CastContext, cast};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::json_access::Document;
+use crate::func::registry::{FunctionDef, Ty, def};
 use crate::func::sets::SetRows;
 use crate::jsonb::parse::Written;
 use crate::jsonb::{Jsonb, Kind, Node};
@@ -34,6 +35,28 @@ pub fn json_records(
         Datum::Jsonb(document) => rows(ctx, name, document.root(), &base, fields, is_set),
         text => rows::<Written<'_>>(ctx, name, Document::of(text), &base, fields, is_set),
     }
+}
+
+/// The function that fills one row, if this is its name. Its arguments are the row with the defaults, the document, and
+/// a `record` without values that knows the row's type.
+pub fn populating(name: &str) -> Option<&'static FunctionDef> {
+    static FUNCTIONS: [FunctionDef; 2] = [
+        def("json_populate_record", &[], Ty::Record, populated_row).on_null().stable(),
+        def("jsonb_populate_record", &[], Ty::Record, populated_row).on_null().stable(),
+    ];
+    FUNCTIONS.iter().find(|def| def.name == name)
+}
+
+fn populated_row(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let [base, document, Datum::Record(typed)] = args else {
+        return Err(SqlError::internal("a row is populated without its type"));
+    };
+    if document.is_null() {
+        return Ok(base.clone());
+    }
+    let fields = typed.type_within(&DataType::Record).fields();
+    let mut rows = json_records(ctx, "populate_composite", document, base, fields, false)?;
+    Ok(rows.pop().map_or(Datum::Null, |values| Datum::Record(values.into())))
 }
 
 /// A part of a document as a value of a type. The fields that an object lacks come from `base`.
@@ -81,11 +104,12 @@ fn row<'a, D: Document<'a>>(
     base: &[Datum],
     fields: &[Field],
 ) -> Result<Vec<Datum>> {
-    let value = |(field, old): (&Field, &Datum)| match object.member(&field.name)? {
+    let members = object.members_named(fields.iter().map(|field| field.name.as_str()))?;
+    let value = |((field, old), member): ((&Field, &Datum), Option<D>)| match member {
         Some(found) => value(ctx, found, &field.ty, old),
         None => Ok(old.clone()),
     };
-    fields.iter().zip(base).map(value).collect()
+    fields.iter().zip(base).zip(members).map(value).collect()
 }
 
 fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &Datum) -> Result<Datum> {
@@ -108,8 +132,8 @@ fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &
             document => Ok(document),
         },
         DataType::Array(element) if kind != Kind::String => {
-            let (mut dimensions, mut elements) = (Vec::new(), Vec::new());
-            gather(ctx, found, element, 0, &mut dimensions, &mut elements)?;
+            let (mut dimensions, mut elements) = (lengths_of(found)?, Vec::new());
+            gather(ctx, found, element, &dimensions, &mut elements)?;
             if elements.is_empty() {
                 dimensions.clear();
             }
@@ -129,38 +153,40 @@ fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &
     }
 }
 
-/// The elements of nested arrays, all of one size at each level.
+fn malformed(message: &'static str) -> SqlError {
+    SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+}
+
+/// The length of each dimension of an array. As in PostgreSQL, the first element at each level decides.
+fn lengths_of<'a, D: Document<'a>>(array: D) -> Result<Vec<i32>> {
+    let (mut lengths, mut first) = (Vec::new(), Some(array));
+    while let Some(level) = first.filter(|found| found.kind() == Kind::Array) {
+        lengths.push(level.count() as i32);
+        check_dimensions(lengths.len())?;
+        first = level.nth(0);
+    }
+    if lengths.is_empty() { Err(malformed("expected JSON array")) } else { Ok(lengths) }
+}
+
+/// Adds the elements of nested arrays that must have these lengths.
 fn gather<'a, D: Document<'a>>(
     ctx: &EvalContext,
     found: D,
     element: &DataType,
-    level: usize,
-    dimensions: &mut Vec<i32>,
+    lengths: &[i32],
     elements: &mut Vec<Datum>,
 ) -> Result<()> {
-    let malformed = |message: &'static str| SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
+    let Some((length, inner)) = lengths.split_first() else {
+        elements.push(value(ctx, found, element, &Datum::Null)?);
+        return Ok(());
+    };
     if found.kind() != Kind::Array {
         return Err(malformed("expected JSON array"));
     }
     let items = found.items();
-    let len = items.len() as i32;
-    match dimensions.get(level) {
-        None => dimensions.push(len),
-        Some(known) if *known != len => {
-            return Err(malformed("malformed JSON array")
-                .with_detail("Multidimensional arrays must have sub-arrays with matching dimensions."));
-        }
-        Some(_) => {}
+    if items.len() as i32 != *length {
+        return Err(malformed("malformed JSON array")
+            .with_detail("Multidimensional arrays must have sub-arrays with matching dimensions."));
     }
-    for item in items {
-        let is_nested = item.kind() == Kind::Array && !matches!(element, DataType::Json | DataType::Jsonb);
-        if is_nested {
-            gather(ctx, item, element, level + 1, dimensions, elements)?;
-        } else if dimensions.len() > level + 1 {
-            return Err(malformed("expected JSON array"));
-        } else {
-            elements.push(value(ctx, item, element, &Datum::Null)?);
-        }
-    }
-    Ok(())
+    items.into_iter().try_for_each(|item| gather(ctx, item, element, inner, elements))
 }

@@ -221,7 +221,7 @@ fn translate(a: &[Datum]) -> Result<Datum> {
     string(mapped)
 }
 
-fn split_part(a: &[Datum]) -> Result<Datum> {
+pub(super) fn split_part(a: &[Datum]) -> Result<Datum> {
     let (s, delimiter, n) = (text(&a[0]), text(&a[1]), int(&a[2]));
     if n == 0 {
         return Err(SqlError::invalid_parameter("field position must not be zero"));
@@ -230,8 +230,9 @@ fn split_part(a: &[Datum]) -> Result<Datum> {
         return string(if n == 1 || n == -1 { s } else { "" });
     }
     let index = n.unsigned_abs() as usize - 1;
-    let part = if n > 0 { s.split(delimiter).nth(index) } else { s.rsplit(delimiter).nth(index) };
-    string(part.unwrap_or(""))
+    // A search from the end would split elsewhere if delimiters overlap, as `--` does in `---`.
+    let index = if n > 0 { Some(index) } else { s.matches(delimiter).count().checked_sub(index) };
+    string(index.and_then(|index| s.split(delimiter).nth(index)).unwrap_or(""))
 }
 
 fn initcap(s: &str) -> String {

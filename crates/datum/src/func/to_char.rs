@@ -149,9 +149,9 @@ impl Shown {
             Field::Hour24 => number(self.hour, 2, fill),
             Field::Minute => number(self.minute, 2, fill),
             Field::Second => number(self.second, 2, fill),
-            Field::Millisecond => number(self.us / 1000, 3, false),
-            Field::Microsecond => number(self.us, 6, false),
-            Field::Fraction(n) => number(self.us / 10i64.pow(6 - n), n as usize, false),
+            Field::Millisecond => signed_within(self.us / 1000, 3, false),
+            Field::Microsecond => signed_within(self.us, 6, false),
+            Field::Fraction(n) => signed_within(self.us / 10i64.pow(6 - n), n as usize, false),
             Field::SecondOfDay => (self.hour * 3600 + self.minute * 60 + self.second).to_string(),
             Field::Meridiem(case, points) => {
                 let name = match (self.hour % 24 >= 12, points) {

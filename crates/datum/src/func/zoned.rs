@@ -1,7 +1,7 @@
 //! Arithmetic in a named zone, and conversions to the session's zone (`AT LOCAL`).
 
 use super::access::{interval, stamp, text};
-use super::datetime::{add_to_instant, negated, zone_named};
+use super::datetime::{add_to_instant, in_range, negated, zone_named};
 use super::registry::Ty::{Interval, Text, Timestamp, TimestampTz};
 use super::registry::{FunctionDef, def};
 use crate::context::EvalContext;
@@ -23,11 +23,11 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("date_subtract", &[TimestampTz, Interval], TimestampTz, |ctx, a| moved(ctx, a, true)).stable(),
     def("date_subtract", &[TimestampTz, Interval, Text], TimestampTz, |ctx, a| moved(ctx, a, true)),
     def("timezone", &[TimestampTz], Timestamp, |ctx, a| {
-        Ok(Datum::Timestamp(ctx.time_zone.to_local(stamp(&a[0]))))
+        in_range(ctx.time_zone.to_local(stamp(&a[0]))).map(Datum::Timestamp)
     })
     .stable(),
     def("timezone", &[Timestamp], TimestampTz, |ctx, a| {
-        Ok(Datum::TimestampTz(ctx.time_zone.to_utc(stamp(&a[0]))))
+        in_range(ctx.time_zone.to_utc(stamp(&a[0]))).map(Datum::TimestampTz)
     })
     .stable(),
 ];

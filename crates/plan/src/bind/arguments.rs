@@ -158,6 +158,17 @@ impl Binder<'_> {
             }
             _ => {}
         }
+        let is_written_out = match &array {
+            Expr::Array { elements, .. } => {
+                !elements.is_empty() && !elements.iter().any(|e| e.ty().is_array())
+            }
+            Expr::Const(value, _) => value.as_array().is_none_or(|array| !array.is_empty()),
+            _ => false,
+        };
+        if !is_written_out && let Some(call) = self.json_variadic(name, &args, &array, at)? {
+            self.check_stored_call(&format!("VARIADIC with such an array, for function {name}"), at)?;
+            return Ok(call);
+        }
         match array {
             Expr::Const(Datum::Null, _) => {
                 let two = vec![Expr::Const(Datum::text(""), DataType::Text); 2];

@@ -301,6 +301,7 @@ impl Writer<'_> {
             }
             // The planner has added all values of the type.
             ("enum_range", [from, to, _]) => self.call(name, &[from.clone(), to.clone()]),
+            ("json_populate_record" | "jsonb_populate_record", [written @ .., _]) => self.call(name, written),
             _ => self.call(&function_name(name), args),
         }
     }

@@ -192,8 +192,8 @@ impl Binder<'_> {
         }
         let is_set =
             super::table_function::is_set_returning(&call.name) && !self.resolver.is_free_name(&call.name);
-        let is_populated = JsonRows::named(&call.name).is_some() && cx.functions.is_some();
-        if is_set || is_populated || self.yields_rows(&call.written) {
+        let is_of_json = JsonRows::named(&call.name).is_some_and(JsonRows::needs_rows);
+        if is_set || is_of_json || self.yields_rows(&call.written) {
             return match &cx.functions {
                 Some(_) => self.set_returning(&call, cx),
                 None => Err(super::set_functions::misplaced(cx, at)),
@@ -255,6 +255,12 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
                 .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
                 .at(at));
+        }
+        if let Some(function) = meridian_datum::func::populating(&call.name) {
+            if cx.functions.is_none() {
+                self.check_stored_call(&format!("{} outside of a select list", call.name), at)?;
+            }
+            return self.populated_row(function, args, at);
         }
         if call.variadic {
             return self.variadic_call(&call.name, args.into_iter().map(|(a, _)| a).collect(), at);
@@ -323,6 +329,10 @@ impl Binder<'_> {
                 let is_asked = self.ctx.snapshot.sequence(id).is_some_and(|s| {
                     sets || !matches!(s.owned_by, Some((.., meridian_catalog::Bond::Internal)))
                 });
+                if self.ctx.snapshot.is_elsewhere(id.0, self.ctx.database) {
+                    let message = format!("relation with OID {} does not exist", id.0);
+                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(at));
+                }
                 if is_asked {
                     use meridian_catalog::Privileges;
                     use meridian_introspection::CatalogFunction;

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use meridian_catalog::CastDesc;
+use meridian_datum::func::built_of_array;
 use meridian_datum::sql_json::BuildOptions;
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility, is_aggregate, lookup_function,
+    CastContext, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, can_cast, is_aggregate, lookup_function, lookup_operator,
 };
 use sqlparser::ast;
 
@@ -51,6 +52,11 @@ impl JsonRows {
             _ => return None,
         };
         Some(JsonRows { has_definitions, is_set })
+    }
+
+    /// `false` for the functions that are also expressions with one value.
+    pub(super) fn needs_rows(self) -> bool {
+        self.has_definitions || self.is_set
     }
 }
 
@@ -194,6 +200,74 @@ impl Binder<'_> {
     fn jsonb_of(&mut self, json: Expr, at: u32) -> Result<Expr> {
         let function = lookup_function("to_jsonb", &[DataType::Json]).at(at)?;
         self.call(function, vec![json], at)
+    }
+
+    /// `json_populate_record` or `jsonb_populate_record` as an expression.
+    pub(super) fn populated_row(
+        &mut self,
+        def: &'static FunctionDef,
+        args: Vec<(Expr, u32)>,
+        at: u32,
+    ) -> Result<Expr> {
+        let one = JsonRows { has_definitions: false, is_set: false };
+        let (_, mut args, outputs) = self.json_rows(def.name, one, args, None, at)?;
+        let declared = Some(args[0].ty().base()).filter(DataType::is_composite);
+        let ty = declared.unwrap_or_else(|| super::row::of_columns(&outputs));
+        let rules = if let Expr::Domain { rules, .. } = &args[0] { Some(rules.clone()) } else { None };
+        args.push(Expr::Const(Datum::Record(RecordValue::of_type(Vec::new(), ty.clone())), DataType::Record));
+        let arg_types = args.iter().map(Expr::ty).collect();
+        let row = self.folded(ResolvedFunction { def, arg_types, result_type: ty.clone() }, args);
+        // Values from JSON have met no check of a domain yet.
+        let row = self.check_fields(row, &ty)?;
+        Ok(match rules {
+            Some(rules) => Expr::Domain { input: Box::new(row), rules },
+            None => row,
+        })
+    }
+
+    /// A JSON function with an array behind VARIADIC that is known only at run time; `None` for other functions.
+    pub(super) fn json_variadic(
+        &mut self,
+        name: &str,
+        args: &[Expr],
+        array: &Expr,
+        at: u32,
+    ) -> Result<Option<Expr>> {
+        let (texts, is_binary) = (DataType::array(DataType::Text), name.starts_with("jsonb"));
+        let (symbol, document) = match (name, args) {
+            ("json_extract_path" | "jsonb_extract_path", [document]) => ("#>", document),
+            ("json_extract_path_text" | "jsonb_extract_path_text", [document]) => ("#>>", document),
+            ("jsonb_delete", [document]) => ("-", document),
+            // The text of a constraint would lose the word VARIADIC.
+            ("json_build_array" | "jsonb_build_array" | "json_build_object" | "jsonb_build_object", [])
+                if !self.verbatim =>
+            {
+                let (is_object, element) = (name.ends_with("object"), array.ty().element());
+                if let Some(key) = element.as_ref().filter(|_| is_object) {
+                    self.check_json_key(key).at(at)?;
+                }
+                let array = match element {
+                    Some(ty) if self.needs_cast_to_json(&ty) => return Ok(None),
+                    Some(ty) if ty.is_oid_like() => {
+                        self.coerce(array.clone(), &texts, CastContext::Explicit, at)?
+                    }
+                    _ => self.with_object_names(array.clone(), at)?,
+                };
+                let (def, arg_types) = (built_of_array(is_object), vec![array.ty()]);
+                let made = self
+                    .folded(ResolvedFunction { def, arg_types, result_type: DataType::Json }, vec![array]);
+                return if is_binary { self.jsonb_of(made, at).map(Some) } else { Ok(Some(made)) };
+            }
+            _ => return Ok(None),
+        };
+        let ty = if is_binary { DataType::Jsonb } else { DataType::Json };
+        if !can_cast(&document.ty(), &ty, CastContext::Implicit)
+            || !can_cast(&array.ty(), &texts, CastContext::Implicit)
+        {
+            return Err(super::user_type::no_function(name, &[document.ty(), array.ty()]).at(at));
+        }
+        let function = lookup_operator(symbol, Some(&ty), &texts).at(at)?;
+        self.call(function, vec![document.clone(), array.clone()], at).map(Some)
     }
 
     /// A function in FROM that makes rows of JSON.

@@ -1,11 +1,11 @@
 //! Functions and values that PostgreSQL 15 and the release before lack.
 
-use meridian_datum::func::is_newer_than_15;
+use meridian_datum::func::{before_version_6, is_newer_than_15};
 use meridian_datum::xml::is_xml_function;
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, FunctionDef, Result, SqlError};
 use meridian_types::Gate;
 
-use super::{Binder, Resolver};
+use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 
 impl Resolver<'_> {
@@ -30,6 +30,20 @@ impl Binder<'_> {
     /// Like [`Self::check_upgraded`], for syntax that other nodes see only if the statement is stored.
     pub(super) fn check_stored_syntax(&self, what: &str) -> Result<()> {
         if self.only_defines { self.check_upgraded(what) } else { Ok(()) }
+    }
+
+    /// A function, or its earlier form while some nodes may still compute that.
+    pub(super) fn as_all_nodes_have(&self, function: &'static FunctionDef) -> &'static FunctionDef {
+        before_version_6(function).filter(|_| !self.ctx.snapshot.has(Gate::Replication6)).unwrap_or(function)
+    }
+
+    /// Refuses to store a call that nodes of version 5 could not bind.
+    pub(super) fn check_stored_call(&self, what: &str, at: u32) -> Result<()> {
+        let is_new = self.resolver.stored.is_none() && !self.ctx.database.is_empty();
+        if (self.only_defines || self.verbatim) && is_new && !self.ctx.snapshot.has(Gate::Replication6) {
+            return Err(until(Gate::Replication6, what).at(at));
+        }
+        Ok(())
     }
 
     /// Refuses a function that older nodes lack.
@@ -65,6 +79,10 @@ impl Binder<'_> {
 
 /// 0A000 for a feature that waits for [`Gate::Sql4`].
 pub fn during_upgrade(what: &str) -> SqlError {
-    let hint = format!("Upgrade all nodes, then run SET CLUSTER SETTING version = {}.", Gate::Sql4.version());
+    until(Gate::Sql4, what)
+}
+
+fn until(gate: Gate, what: &str) -> SqlError {
+    let hint = format!("Upgrade all nodes, then run SET CLUSTER SETTING version = {}.", gate.version());
     SqlError::unsupported(format!("{what} during an upgrade")).with_hint(hint)
 }

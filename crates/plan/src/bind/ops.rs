@@ -272,6 +272,7 @@ impl Binder<'_> {
             let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
             return Err(undefined(function.def.name, &types).at(at));
         }
+        function.def = self.as_all_nodes_have(function.def);
         let mut cast = Vec::with_capacity(args.len());
         let is_text = function.result_type == DataType::Text;
         let row_type = args.iter().map(Expr::ty).find(|ty| ty.is_composite() || *ty == DataType::Record);

@@ -206,6 +206,8 @@ pub(in crate::bind) fn is_immutable(e: &Expr) -> bool {
                     || ty.is_composite()
             })
         }
+        // PostgreSQL labels it immutable although it reads the time zone, which an index records.
+        Expr::Call { function, args } if function.def.name == "age" && args.len() == 2 => false,
         Expr::Call { function, .. } | Expr::AnyAll { function, .. } => {
             function.def.volatility != Volatility::Immutable
         }

@@ -1,0 +1,76 @@
+//! Functions whose results have changed with cluster version 6, as they were before.
+//!
+//! A writer finds a row's old index entries by computing them again, so all nodes must compute alike. The planner calls
+//! these until the upgrade is finished. They are not in the registry, so no fragment takes them to another node.
+
+use super::access::{int, interval, stamp, text};
+use super::datetime::{add_to_instant, negated, shift_local, zone_named};
+use super::registry::Ty::{Bool, Bytea, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz};
+use super::registry::{FunctionDef, def};
+use super::{bucket, encode, identifier, jsonb, string};
+use crate::calendar::{check_timestamp, is_infinite};
+use crate::cast::{CastContext, cast};
+use crate::context::EvalContext;
+use crate::datum::Datum;
+use crate::error::Result;
+use crate::interval::Interval as Span;
+use crate::types::DataType;
+
+/// The earlier form of a function, if it has one.
+pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
+    EARLIER.iter().find(|earlier| earlier.args == function.args && earlier.name == function.name)
+}
+
+static EARLIER: &[FunctionDef] = &[
+    def("+", &[TimestampTz, Interval], TimestampTz, |ctx, a| moved(ctx, &a[0], interval(&a[1]), None))
+        .stable(),
+    def("+", &[Interval, TimestampTz], TimestampTz, |ctx, a| moved(ctx, &a[1], interval(&a[0]), None))
+        .stable(),
+    def("-", &[TimestampTz, Interval], TimestampTz, |ctx, a| {
+        moved(ctx, &a[0], negated(interval(&a[1]))?, None)
+    })
+    .stable(),
+    def("date_add", &[TimestampTz, Interval, Text], TimestampTz, |ctx, a| {
+        moved(ctx, &a[0], interval(&a[1]), a.get(2))
+    }),
+    def("date_subtract", &[TimestampTz, Interval, Text], TimestampTz, |ctx, a| {
+        moved(ctx, &a[0], negated(interval(&a[1]))?, a.get(2))
+    }),
+    def("encode", &[Bytea, Text], Text, |ctx, a| {
+        let encoded = encode::encode(ctx, a)?;
+        let is_base64 = text(&a[1]).eq_ignore_ascii_case("base64");
+        Ok(if is_base64 { Datum::from(text(&encoded).trim_end()) } else { encoded })
+    }),
+    def("int4", &[Numeric], Int4, |ctx, a| {
+        cast(ctx, double(ctx, &a[0])?, &DataType::Float8, &DataType::Int4, CastContext::Explicit)
+    }),
+    def("jsonb_delete", &[Jsonb, Text], Jsonb, jsonb::without_keys).variadic(),
+    def("parse_ident", &[Text], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
+    def("parse_ident", &[Text, Bool], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
+    def("split_part", &[Text, Text, Int4], Text, |_, a| match (text(&a[1]), int(&a[2])) {
+        ("", _) | (_, 0..) => string::split_part(a),
+        (delimiter, n) => Ok(Datum::from(text(&a[0]).rsplit(delimiter).nth((-1 - n) as usize).unwrap_or(""))),
+    }),
+    def("width_bucket", &[Numeric, Numeric, Numeric, Int4], Int4, |ctx, a| {
+        bucket::of_doubles(
+            ctx,
+            &[double(ctx, &a[0])?, double(ctx, &a[1])?, double(ctx, &a[2])?, a[3].clone()],
+        )
+    }),
+];
+
+fn double(ctx: &EvalContext, numeric: &Datum) -> Result<Datum> {
+    cast(ctx, numeric.clone(), &DataType::Numeric(None), &DataType::Float8, CastContext::Explicit)
+}
+
+/// Adds months and days in one step, in the named zone or else in the session's.
+fn moved(ctx: &EvalContext, from: &Datum, by: Span, zone: Option<&Datum>) -> Result<Datum> {
+    let zone = zone.map_or_else(|| Ok((*ctx.time_zone).clone()), |name| zone_named(ctx, text(name)))?;
+    let us = stamp(from);
+    let moved = if is_infinite(us) || !by.is_finite() || by.months == 0 {
+        add_to_instant(&zone, us, by)
+    } else {
+        check_timestamp(zone.to_utc(shift_local(zone.to_local(us), by.months, by.days)?).checked_add(by.us))
+    };
+    moved.map(Datum::TimestampTz)
+}
