@@ -39,7 +39,7 @@ pub(crate) async fn without_roles(sides: &mut Sides, findings: &mut Findings) ->
     let schema = Schema::without_roles(&sides.source, &sides.target.address.user).await?;
     let mut scratch = open_scratch(sides).await?;
     let tried = async {
-        for refusal in schema.restore(&scratch, &findings.ids(Weight::Omission)).await? {
+        for refusal in schema.restore(&sides.source, &scratch, &findings.ids(Weight::Omission)).await? {
             // A constant of the type `regrole` needs its role.
             let weight = if refusal.why.starts_with("role \"") { Weight::Note } else { Weight::Omission };
             refusal.report(weight, findings);
@@ -65,7 +65,7 @@ pub(crate) async fn fill(
     findings: &mut Findings,
 ) -> Result<Schema> {
     schema
-        .restore(empty, listed)
+        .restore(source, empty, listed)
         .await?
         .iter()
         .for_each(|refusal| refusal.report(Weight::Omission, findings));

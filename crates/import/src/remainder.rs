@@ -18,7 +18,8 @@ pub(crate) async fn copy_table(
     table: &Table,
 ) -> Result<()> {
     let (name, columns) = (name.sql(), table.written_columns());
-    target.run("BEGIN; SET LOCAL import_rows = on").await?;
+    // Generated columns are computed in the time zone of the database. The copied instants have their offsets.
+    target.run("BEGIN; SET LOCAL import_rows = on; SET LOCAL timezone TO DEFAULT").await?;
     target.run(&format!("DELETE FROM ONLY {name}")).await?;
     let rows = source
         .copy_to(target, &if columns.is_empty() { name } else { format!("{name} ({columns})") })

@@ -72,8 +72,13 @@ impl Schema {
     }
 
     /// Creates what a database lacks, except for the indexes that are `listed` for their long keys.
-    pub(crate) async fn restore(&self, database: &Server, listed: &Ids) -> Result<Vec<Refusal>> {
-        let mut session = database.open_for_rows().await?;
+    pub(crate) async fn restore(
+        &self,
+        source: &Server,
+        database: &Server,
+        listed: &Ids,
+    ) -> Result<Vec<Refusal>> {
+        let mut session = database.open_for_schema(source).await?;
         session.run("SET check_function_bodies = off").await?;
         let mut refusals = Vec::new();
         for Entry { subject, statements } in &self.0 {

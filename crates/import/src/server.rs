@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_publisher::{Connection, PublisherError, Target};
 
 use crate::error::{ImportError, Result};
+use crate::sql::literal;
 
 /// Overrides what the server, the database or the role may have set. An empty path keeps users' functions and
 /// operators out of the import's queries, and a policy must fail a query instead of hiding rows.
@@ -17,6 +18,16 @@ const SETTINGS: &str = "SET search_path = ''; SET standard_conforming_strings = 
 /// With the formats that each connection starts with, these give a value the same text on both sides.
 const FORMATS: &str =
     "SET timezone = 'UTC'; SET bytea_output = 'hex'; SET lc_monetary = 'C'; SET xmloption = 'content'";
+
+/// The settings that an index records if its expressions read them (docs/decisions/0171).
+const OF_VALUES: [&str; 6] = [
+    "TimeZone",
+    "DateStyle",
+    "IntervalStyle",
+    "extra_float_digits",
+    "bytea_output",
+    "default_text_search_config",
+];
 
 pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
@@ -65,6 +76,17 @@ impl Server {
     pub(crate) async fn open_for_rows(&self) -> Result<Server> {
         let mut server = self.open_another().await?;
         server.run(FORMATS).await?;
+        Ok(server)
+    }
+
+    /// Another session, which computes values as the clients of `source` do.
+    pub(crate) async fn open_for_schema(&self, source: &Server) -> Result<Server> {
+        let (mut server, mut client) = (self.open_for_rows().await?, source.open_as_client().await?);
+        for name in OF_VALUES {
+            let value = literal(&client.value(&format!("SHOW {name}")).await?);
+            // The copy of the settings reports a value that the cluster refuses.
+            server.refusal(&format!("SET {name} = {value}")).await?;
+        }
         Ok(server)
     }
 

@@ -80,7 +80,7 @@ async fn copy_schema(sides: &mut Sides, is_empty: bool, listed: &Ids, findings: 
             .map(drop);
     }
     // The target may refuse a statement only because of its older contents. That must not count as left behind.
-    let refusals = schema.restore(&sides.target, listed).await?;
+    let refusals = schema.restore(&sides.source, &sides.target, listed).await?;
     rehearsal::compare(sides, (&schema, &mut source), listed, findings).await?;
     refusals.iter().for_each(|refusal| refusal.report(Weight::Note, findings));
     Ok(())

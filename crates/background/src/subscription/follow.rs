@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_catalog::{FOLLOW_LEASE, Followed, Regions, Subscription, quote_ident};
+use meridian_catalog::{FOLLOW_LEASE, Followed, Regions, Subscription, quote_ident, settings_in};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_kv_api::Kv;
@@ -122,6 +122,9 @@ async fn follow(
         // A policy must refuse a change, and not hide its row.
         setting("row_security", "off"),
     ];
+    // Generated columns and defaults are computed in the time zone of the database's clients, as in PostgreSQL.
+    let own = catalog.database_by_id(subscription.database).map(|d| settings_in(&d.notes.hints));
+    settings.extend(own.into_iter().flatten().filter(|(name, _)| name.eq_ignore_ascii_case("timezone")));
     if import::is_import(subscription, &catalog) {
         settings.extend(import::SETTINGS.map(|(name, value)| setting(name, value)));
     }
