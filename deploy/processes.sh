@@ -3,8 +3,21 @@
 spawn() { # name, arguments
     local name=$1
     shift
+    refuse_taken_ports "$name" "$@" || exit 1
     setsid "$BIN" "$@" </dev/null >>"$DIR/$name.out" 2>>"$DIR/$name.log" &
     echo $! >"$DIR/$name.pid"
+}
+
+# Otherwise the process that has the port would be initialised, and would answer for the new one.
+refuse_taken_ports() { # name, arguments
+    local name=$1
+    while shift && [ $# -gt 1 ]; do
+        case $1 in --listen | --pg | --http) ;; *) continue ;; esac
+        if (exec 3<>"/dev/tcp/${2%:*}/${2##*:}") 2>/dev/null; then
+            echo "$name can't start: another process listens on $2" >&2
+            return 1
+        fi
+    done
 }
 
 alive() { [ -f "$DIR/$1.pid" ] && kill -0 "$(cat "$DIR/$1.pid")" 2>/dev/null; }

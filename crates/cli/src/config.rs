@@ -19,6 +19,7 @@ pub(crate) enum ConfigError {
     Unreadable { path: PathBuf, error: std::io::Error },
     Malformed { path: PathBuf, error: String },
     BadValue { path: PathBuf, key: String },
+    BadSwitch { path: PathBuf, key: String },
 }
 
 impl std::fmt::Display for ConfigError {
@@ -26,6 +27,9 @@ impl std::fmt::Display for ConfigError {
         match self {
             ConfigError::Unreadable { path, error } => write!(f, "cannot read {}: {error}", path.display()),
             ConfigError::Malformed { path, error } => write!(f, "{}: {error}", path.display()),
+            ConfigError::BadSwitch { path, key } => {
+                write!(f, "{}: {key} must be true or false, without quotes", path.display())
+            }
             ConfigError::BadValue { path, key } => {
                 write!(
                     f,
@@ -73,6 +77,9 @@ fn expand_with(
         if is_variable(&flag) || rival.is_some_and(|r| is_variable(r) || has_flag(own, r)) {
             continue;
         }
+        if !value.is_bool() && is_switch(&flag) {
+            return Err(ConfigError::BadSwitch { path, key });
+        }
         let flag = format!("--{flag}");
         match flag_value(&value) {
             Some(None) => flags.push(flag.into()),
@@ -85,6 +92,13 @@ fn expand_with(
     expanded.extend(flags);
     expanded.extend_from_slice(own);
     Ok(expanded)
+}
+
+/// `true` for a flag of `start` that takes no value.
+fn is_switch(flag: &str) -> bool {
+    let cli = Cli::command();
+    let of_start = cli.find_subcommand("start").into_iter().flat_map(clap::Command::get_arguments);
+    of_start.chain(cli.get_arguments()).any(|a| a.get_long() == Some(flag) && !a.get_action().takes_values())
 }
 
 /// An error with its line, and that line's key. The value is left out, since it may be a secret.
@@ -169,6 +183,11 @@ mod tests {
             placed(text, &text.parse::<toml::Table>().unwrap_err()),
             "line 3 (old_key): duplicate key"
         );
+    }
+
+    #[test]
+    fn a_switch_is_told_from_a_flag_with_a_value() {
+        assert!(is_switch("insecure") && !is_switch("zone"));
     }
 
     #[test]

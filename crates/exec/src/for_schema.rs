@@ -17,5 +17,8 @@ pub use crate::dml::{Triggers, fill_table, refill_table};
 pub use crate::dml::key_text;
 pub use crate::ops::timestamptz;
 
+// Expressions in the tasks of a job.
+pub use crate::supervisor::job_step;
+
 // Large values of existing rows.
 pub use crate::large::{inline_page, load_row};

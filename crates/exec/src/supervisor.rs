@@ -266,6 +266,47 @@ impl Turn {
     }
 }
 
+/// The step of a job that runs on this thread.
+struct JobStep {
+    cancel: CancelHandle,
+    begun: Instant,
+    /// As in a [`Turn`].
+    patience: Duration,
+}
+
+thread_local! {
+    static JOB_STEP: RefCell<Option<JobStep>> = const { RefCell::new(None) };
+}
+
+/// Runs a step of a job's task, which has no session. Its expressions stop at `cancel`, and a long one hands the
+/// thread's other tasks over, among which is the one that cancels it.
+pub fn job_step<T>(cancel: &CancelHandle, step: impl FnOnce() -> T) -> T {
+    struct EndStep;
+    impl Drop for EndStep {
+        fn drop(&mut self) {
+            meridian_budget::set_check(None);
+            JOB_STEP.set(None);
+        }
+    }
+    assert!(TURN.with_borrow(Option::is_none), "a job's task is no turn of a session");
+    JOB_STEP.set(Some(JobStep { cancel: cancel.clone(), begun: Instant::now(), patience: LONG_TURN }));
+    meridian_budget::set_check(Some(|_| on_job_tick().map_err(|error| Box::new(error) as _)));
+    let _end = EndStep;
+    step()
+}
+
+fn on_job_tick() -> Result<()> {
+    JOB_STEP.with_borrow_mut(|step| {
+        let Some(step) = step else { return Ok(()) };
+        let age = step.begun.elapsed();
+        if age >= step.patience {
+            step.patience = 4 * age;
+            hand_over();
+        }
+        step.cancel.check()
+    })
+}
+
 /// `false` in the simulation, which runs everything on one thread.
 fn has_threads() -> bool {
     Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)

@@ -203,6 +203,10 @@ impl CopyIn {
             Some(tuples) => tuples.finish()?,
             None => self.take_records(true).await?,
         }
+        // An empty file has an empty header, which matches no columns.
+        if self.needs_header && parts(&self.statement).format.header == CopyHeader::Match {
+            self.take_header(0..0).map_err(|e| self.explain(e, 1, &[]))?;
+        }
         self.flush().await
     }
 

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_datum::{Datum, Result, SqlError, SqlState, tick};
+use meridian_datum::{Datum, Result, SqlError, SqlState, reserve, tick};
 use meridian_plan::physical::{
     Aggregate, AggregateCall, Aggregation, JoinKind, RecursiveUnion, SetFunction, SetOpKind, SortKey,
     TableFunction,
@@ -265,7 +265,12 @@ impl Computer<'_> {
         }
         inputs.sort_by(|a, b| compare(&call.order_by, &a.0, &b.0));
         let mut state = function.init();
-        inputs.iter().try_for_each(|(_, args)| function.update(&mut state, args))?;
+        for (_, args) in &inputs {
+            // The inputs may share one allocation, which the state copies for each of them.
+            reserve(16 + args.iter().map(Datum::heap_size).sum::<usize>());
+            function.update(&mut state, args)?;
+        }
+        reserve(state.heap_size());
         function.finish(self.scope.eval, &state)
     }
 }

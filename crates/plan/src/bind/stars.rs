@@ -20,6 +20,7 @@ pub(super) fn is_table_star(e: &ast::Expr) -> bool {
 
 /// `t.*` or `(value).*` with a name in the place of its star.
 pub(super) fn for_star(e: &ast::Expr, name: ast::Ident) -> ast::Expr {
+    meridian_datum::tick(256);
     let mut named = e.clone();
     match &mut named {
         ast::Expr::QualifiedWildcard(table, _) => {

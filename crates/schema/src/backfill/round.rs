@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_datum::{Result, SqlError};
-use meridian_exec::for_schema::inline_page;
-use meridian_exec::sql_error;
+use meridian_exec::for_schema::{inline_page, job_step};
+use meridian_exec::{CancelHandle, sql_error};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest, check_sizes};
 use meridian_tuning::tunable;
 use meridian_types::{KeyValues, Span, Timestamp};
@@ -54,6 +54,17 @@ struct Reading {
     rows: AtomicU64,
     bytes: AtomicUsize,
     is_over: AtomicBool,
+    /// Stops a worker within a row's expressions.
+    cancel: CancelHandle,
+}
+
+/// Stops the workers when dropped, since an aborted task would finish its expression first.
+struct Interrupt<'a>(&'a CancelHandle);
+
+impl Drop for Interrupt<'_> {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
 }
 
 impl Reading {
@@ -62,7 +73,7 @@ impl Reading {
         let (mut runs, mut gathered, mut bytes, mut pages) = (Vec::new(), Vec::new(), 0, 0);
         for place in first..first + self.spans.len() {
             while let Some(page) = self.page(place % self.spans.len(), pages).await? {
-                let (rows, entries) = self.encoder.encode(&page)?;
+                let (rows, entries) = job_step(&self.cancel, || self.encoder.encode(&page))?;
                 // A fill takes any size, because RESTORE must bring back what releases up to 0.5 have stored.
                 entries.iter().try_for_each(|(key, value)| check_sizes(key, value)).map_err(sql_error)?;
                 self.rows.fetch_add(rows, Ordering::Relaxed);
@@ -126,8 +137,9 @@ pub(super) async fn run(
         rows: AtomicU64::new(0),
         bytes: AtomicUsize::new(0),
         is_over: AtomicBool::new(false),
+        cancel: CancelHandle::default(),
     });
-    let runs = read(services, watch, &reading).await?;
+    let Some(runs) = read(services, watch, &reading).await? else { return Ok((0, 0)) };
     // The entries are written even on a pause, so their rows need not be read again.
     if let Some(at) = reading.snapshot.read_timestamp()
         && write(services, watch, at, Merge::new(runs)).await?
@@ -141,7 +153,9 @@ pub(super) async fn run(
     Ok((0, 0))
 }
 
-async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> Result<Vec<Run>> {
+/// The runs of the round; `None` if the job was cancelled.
+async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> Result<Option<Vec<Run>>> {
+    let _interrupt = Interrupt(&reading.cancel);
     let mut workers = JoinSet::new();
     for worker in 0..WORKERS {
         workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / WORKERS));
@@ -152,12 +166,15 @@ async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> 
         if let Ok(Some(ended)) = tokio::time::timeout(LOOK, workers.join_next()).await {
             runs.extend(outcome(ended)?);
         }
+        if watch.orders().directive == Directive::Cancel {
+            return Ok(None);
+        }
         let age = if services.pace.is_throttled() { AGE_MIN } else { unthrottled };
         if begun.elapsed() >= age || watch.is_stopped() {
             reading.is_over.store(true, Ordering::Relaxed);
         }
     }
-    Ok(runs)
+    Ok(Some(runs))
 }
 
 /// Writes entries at `at`. Returns `false` if the job was cancelled before the last one.

@@ -167,6 +167,7 @@ impl DdlBinder<'_> {
         match s {
             SearchSyntax::Create(options) | SearchSyntax::Options(options) => {
                 for new in options.iter().map(option) {
+                    meridian_datum::tick(4 * own.options.len());
                     own.options.retain(|old| old.name != new.name);
                     own.options.extend(Some(new).filter(|new| !new.value.is_empty()));
                 }
