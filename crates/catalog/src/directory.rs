@@ -6,7 +6,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeSetSync};
 
 use crate::derived_oids::{default_oid, interleave_name, interleave_oid, primary_key_oid, rule_oid};
 use crate::descriptor::{TableDesc, TableRef};
-use crate::ids::{ColumnId, ObjectId, TableId};
+use crate::ids::{ColumnId, FIRST_USER_OID, ObjectId, SchemaId, TableId};
 use crate::object::Object;
 use crate::objects::{derived_oid, identity_sequences};
 use crate::row_type;
@@ -128,6 +128,21 @@ impl CatalogSnapshot {
     /// The tables that may hold an entry.
     pub fn tables_with(&self, entry: u32) -> impl Iterator<Item = &TableRef> {
         self.holders(entry).filter_map(|id| self.table(TableId(id)))
+    }
+
+    /// `true` if the oid is that of a schema of another database than this one, or of something in such a database.
+    /// Oids are unique in the cluster, but a session must treat those as if nothing had them.
+    pub fn is_elsewhere(&self, oid: u32, database: &str) -> bool {
+        if oid < FIRST_USER_OID {
+            return false;
+        }
+        let Some(here) = self.database(database) else { return false };
+        let of_schema =
+            |id: SchemaId| Some(self.schema_by_id(id).filter(|_| id != SchemaId::TEMPORARY)?.database);
+        let of_tables = self.tables_with(oid).map(|table| of_schema(table.schema));
+        let of_objects = self.objects_with(oid).map(|o| o.database().or_else(|| of_schema(o.head().schema)));
+        let mut homes = of_tables.chain(of_objects).chain(of_schema(SchemaId(oid)).map(Some)).peekable();
+        homes.peek().is_some() && homes.all(|home| home.is_some_and(|home| home != here.id))
     }
 
     /// The family of each table that has one.

@@ -7,6 +7,7 @@ use meridian_datum::DataType;
 use meridian_datum::func::extension_of_function;
 
 use crate::ids::{ObjectId, SchemaId};
+use crate::role::RoleId;
 use crate::snapshot::CatalogSnapshot;
 
 /// An extension whose functions are there in every database.
@@ -134,6 +135,15 @@ impl CatalogSnapshot {
     pub fn extension_schema(&self, database: &str, extension: &Extension) -> Option<SchemaId> {
         self.database(database)?.notes.extensions.get(extension.name).copied()
     }
+
+    /// The role that may drop or move an extension of a database.
+    pub fn extension_owner(&self, database: &str, extension: &Extension) -> RoleId {
+        let made_in = self.database(database).filter(|_| extension.oid.is_none());
+        made_in.map_or(RoleId::ROOT, |database| {
+            let recorded = database.notes.extension_owners.get(extension.name).copied();
+            recorded.unwrap_or_else(|| self.roles().id_of(&database.owner))
+        })
+    }
 }
 
 /// The beginning of a name in stored SQL that is the name of such a function. The extension's schema may have another name by the
@@ -164,8 +174,15 @@ impl Extension {
 
     /// `true` if the extension has a function of this name in PostgreSQL, whether or not it can be called here.
     pub fn declares(&self, function: &str) -> bool {
+        self.declared(function).is_some()
+    }
+
+    /// The name, if the extension [declares](Self::declares) it.
+    pub fn declared(&self, function: &str) -> Option<&'static str> {
         let mut paragraphs = include_str!("extension_functions.txt").split("\n\n").map(str::split_whitespace);
-        paragraphs.any(|mut words| words.next() == Some(self.name) && words.any(|word| word == function))
+        paragraphs
+            .find_map(|mut words| (words.next() == Some(self.name)).then_some(words))?
+            .find(|word| *word == function)
     }
 
     /// One of its infix operators or set-returning functions in stored SQL.

@@ -64,6 +64,8 @@ pub struct Notes {
     pub lineage: Lineage,
     /// Of a database: the extensions that were made in it, and in which schema.
     pub extensions: BTreeMap<String, SchemaId>,
+    /// The owners of those extensions. One without an entry is the database's owner's, as all are below version 6.
+    pub extension_owners: BTreeMap<String, RoleId>,
     /// Of a table: what PostgreSQL is told of how to keep it. Of a database: how many may connect to it.
     pub hints: BTreeMap<(Part, Hint), String>,
     /// Of a database: the regions of its rows. Without them, rows may be anywhere.
@@ -161,6 +163,7 @@ impl Notes {
         self.grants.values().any(|list| list.mentions(role))
             || self.security.policies.iter().any(|policy| policy.roles.contains(&role))
             || self.defaults.iter().any(|((of, _), list)| *of == role || list.mentions(role))
+            || self.extension_owners.values().any(|owner| *owner == role)
     }
 
     /// Takes a role out of all lists.
@@ -168,6 +171,7 @@ impl Notes {
         self.grants.values_mut().for_each(|list| list.forget(role));
         self.defaults.retain(|(of, _), _| *of != role);
         self.defaults.values_mut().for_each(|list| list.forget(role));
+        self.extension_owners.retain(|_, owner| *owner != role);
         // A policy that was about nobody else goes with its last role.
         self.security.policies.iter_mut().for_each(|policy| policy.roles.retain(|other| *other != role));
         self.security.policies.retain(|policy| !policy.roles.is_empty());
@@ -307,6 +311,8 @@ struct ExtensionRecord {
     name: String,
     #[prost(uint32, tag = "2")]
     schema: u32,
+    #[prost(uint32, optional, tag = "3")]
+    owner: Option<u32>,
 }
 
 /// The access list of a part. It may be empty, which is not the same as none.
@@ -384,8 +390,11 @@ impl NotesRecord {
             kind: *kind as u32,
             entries: grant_records(list),
         };
-        let extension =
-            |(name, schema): (&String, &SchemaId)| ExtensionRecord { name: name.clone(), schema: schema.0 };
+        let extension = |(name, schema): (&String, &SchemaId)| ExtensionRecord {
+            name: name.clone(),
+            schema: schema.0,
+            owner: notes.extension_owners.get(name).map(|role| role.0),
+        };
         Some(NotesRecord {
             extensions: notes.extensions.iter().map(extension).collect(),
             triggers: notes.triggers.iter().map(TriggerRecord::of).collect(),
@@ -441,6 +450,10 @@ impl NotesRecord {
             skips_keys,
             walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,
+            extension_owners: extensions
+                .iter()
+                .filter_map(|e| Some((e.name.clone(), RoleId(e.owner?))))
+                .collect(),
             extensions: extensions.into_iter().map(|e| (e.name, SchemaId(e.schema))).collect(),
             triggers: triggers.into_iter().map(TriggerRecord::trigger).collect::<Result<_, _>>()?,
             switched: switched.iter().map(SwitchRecord::switch).collect(),

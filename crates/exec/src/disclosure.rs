@@ -49,6 +49,7 @@ impl Statement {
 /// Shows keys of the store to one role.
 pub(crate) struct KeyViewer<'a> {
     catalog: &'a CatalogSnapshot,
+    database: &'a str,
     who: Authority,
     sees_all: bool,
 }
@@ -56,7 +57,8 @@ pub(crate) struct KeyViewer<'a> {
 impl<'a> KeyViewer<'a> {
     pub(crate) fn of(stmt: &'a Statement) -> Self {
         let who = stmt.authority();
-        KeyViewer { catalog: &stmt.catalog, sees_all: who.is_member_of(&stmt.catalog, "pg_monitor"), who }
+        let sees_all = who.is_member_of(&stmt.catalog, "pg_monitor");
+        KeyViewer { catalog: &stmt.catalog, database: stmt.session.database(), sees_all, who }
     }
 
     /// A key as text; NULL where it has values of a table that the role may not read in full.
@@ -75,13 +77,17 @@ impl<'a> KeyViewer<'a> {
         // A tenant without a member may come from a row of any table of the family.
         family::of(key.as_bytes()).is_none_or(|id| {
             let mut tables = self.catalog.family_tables(TableId(id.get() as u32)).peekable();
-            tables.peek().is_some() && tables.all(|table| reads_all(&self.who, self.catalog, table))
+            tables.peek().is_some() && tables.all(|table| self.reads(table))
         })
+    }
+
+    /// Keys come from all databases, and no name of the table has been resolved.
+    fn reads(&self, table: &TableDesc) -> bool {
+        reads_all(&self.who, self.catalog, table) && self.who.may_reach(self.catalog, self.database, table)
     }
 
     /// The key may be that of a row which is interleaved in the table.
     fn reads_with_children(&self, table: &TableDesc) -> bool {
-        reads_all(&self.who, self.catalog, table)
-            && self.catalog.children(table.id).all(|child| self.reads_with_children(child))
+        self.reads(table) && self.catalog.children(table.id).all(|child| self.reads_with_children(child))
     }
 }

@@ -84,7 +84,7 @@ impl ObjectNames for CatalogNames {
         parse_reg(
             &self.catalog,
             session.database(),
-            &session.search_path(),
+            &meridian_introspection::open_path(&self.catalog, session),
             (&session.user(), session.is_unlisted()),
             name,
             ty,

@@ -20,6 +20,7 @@ mod pg_catalog;
 #[cfg(test)]
 mod test_session;
 
+pub use built_in::procs::is_built_in_function;
 pub use built_in::{
     OperatorFunction, built_in_routines, callable, fixed_type, has_definition, is_built_in_object,
     is_defined_set, is_defined_with, listed_type_named, named_parameters, operator_functions,
@@ -29,7 +30,8 @@ pub use dumps::{check_dump_of_catalog, check_dump_of_subscriptions, check_dump_o
 pub use functions::{
     AdvisoryAction, AdvisoryCall, CatalogFunction, Pretty, SEQUENCE_PARAMETERS, SYSTEM_USER, SessionInfo,
     access_items, access_list_of, bytes_per_row, evaluate, has_large_object_privilege, in_version,
-    lookup_catalog_function, parse_reg, reg_input, reg_output, reg_text, shows_regions, split_name,
+    lookup_catalog_function, open_path, parse_reg, reg_input, reg_output, reg_text, shows_regions,
+    split_name, within_database,
 };
 pub use pg_catalog::constraints::constraint_oid;
 pub use pg_catalog::identity::{Identified, identified};

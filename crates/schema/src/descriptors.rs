@@ -94,7 +94,11 @@ impl DdlServices {
                 catalog.annotated(*object, notes).into_iter().collect()
             }
             Ddl::Grant(granted) => roles::grant(catalog, granted)?,
-            Ddl::ChangeOwner { objects, owner, .. } => roles::change_owner(catalog, objects, owner)?,
+            Ddl::ChangeOwner { objects, owner, from } => {
+                let mut changes = roles::change_owner(catalog, objects, owner)?;
+                roles::reassign_extensions(catalog, &self.job_session.database, (from, owner), &mut changes);
+                changes
+            }
             Ddl::DropOwned { dropped, roles, members, .. } => {
                 let mut changes = self.drop_all(dropped, catalog).await?;
                 let tables = dropped.tables.iter().map(|t| t.id.into());
@@ -169,6 +173,13 @@ impl DdlServices {
             }
             Ddl::Extensions { database, extensions } => {
                 let mut notes = catalog.notes((*database).into()).ok_or_else(outdated_plan)?.clone();
+                notes.extension_owners.retain(|name, _| extensions.contains_key(name));
+                // An older node would drop the owners when it next writes the descriptor.
+                if catalog.has(meridian_types::Gate::Replication6) {
+                    let new = extensions.keys().filter(|name| !notes.extensions.contains_key(*name));
+                    let owner = catalog.roles().id_of(&self.owner);
+                    notes.extension_owners.extend(new.map(|name| (name.clone(), owner)));
+                }
                 notes.extensions.clone_from(extensions);
                 catalog.annotated((*database).into(), notes).into_iter().collect()
             }
@@ -253,6 +264,7 @@ impl DdlServices {
         for database in catalog.databases().filter(|d| d.notes.extensions.values().any(is_dropped)) {
             let mut notes = database.notes.clone();
             notes.extensions.retain(|_, schema| !is_dropped(schema));
+            notes.extension_owners.retain(|name, _| notes.extensions.contains_key(name));
             changes.extend(catalog.annotated(database.id.into(), notes));
         }
         changes.extend(dropped.schemas.iter().copied().map(CatalogChange::DropSchema));

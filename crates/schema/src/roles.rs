@@ -1,10 +1,11 @@
 //! Changes of roles, and of what names them: owners and access lists.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use meridian_catalog::{
-    AccessList, CatalogChange, CatalogSnapshot, HasDependents, Notes, ObjectId, Part, Privileges, RoleDesc,
-    RoleId, Securable,
+    AccessList, CatalogChange, CatalogSnapshot, DatabaseDesc, HasDependents, Notes, ObjectId, Part,
+    Privileges, RoleDesc, RoleId, Securable,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use meridian_exec::outdated_plan;
@@ -116,6 +117,30 @@ pub(crate) fn change_owner(
     Ok(changes)
 }
 
+/// Adds to the changes of REASSIGN OWNED that the extensions of these roles in a database pass to `owner`.
+pub(crate) fn reassign_extensions(
+    catalog: &CatalogSnapshot,
+    database: &str,
+    (from, owner): (&[RoleId], &str),
+    changes: &mut Vec<CatalogChange>,
+) {
+    let is_concerned =
+        |d: &&Arc<DatabaseDesc>| d.notes.extension_owners.values().any(|role| from.contains(role));
+    let Some(database) = catalog.database(database).filter(is_concerned) else { return };
+    // The database itself may be among the reassigned objects.
+    let mut next = DatabaseDesc::clone(database);
+    changes.retain(|change| match change {
+        CatalogChange::ReplaceDatabase(changed) if changed.id == database.id => {
+            next.clone_from(changed);
+            false
+        }
+        _ => true,
+    });
+    let owners = next.notes.extension_owners.values_mut().filter(|role| from.contains(role));
+    owners.for_each(|role| *role = catalog.roles().id_of(owner));
+    changes.push(CatalogChange::ReplaceDatabase(next));
+}
+
 /// Applies GRANT and REVOKE to the lists as they are now.
 pub(crate) fn grant(catalog: &CatalogSnapshot, granted: &[Granted]) -> Result<Vec<CatalogChange>> {
     let mut objects: Vec<ObjectId> = granted.iter().map(|g| g.object).collect();
@@ -202,11 +227,23 @@ pub(crate) fn forget_roles(
     let all = databases.chain(schemas).chain(tables).chain(objects).filter(|id| !gone.contains(id));
     let changed = all.filter_map(|id| {
         let mut notes = catalog.notes(id)?.clone();
-        if !roles.iter().any(|role| notes.mention(*role)) {
+        let is_database = catalog.securable(id) == Some(Securable::Database);
+        // Another database's default privileges and extensions lie within it. Only the grants on it are shared.
+        let is_shared = is_database && Some(id) != here.map(ObjectId::from);
+        let is_named = |role: &RoleId| match is_shared {
+            true => notes.grants.values().any(|list| list.mentions(*role)),
+            false => notes.mention(*role),
+        };
+        if !roles.iter().any(is_named) {
             return None;
         }
-        roles.iter().for_each(|role| notes.forget(*role));
-        let is_database = catalog.securable(id) == Some(Securable::Database);
+        for &role in roles {
+            if is_shared {
+                notes.grants.values_mut().for_each(|list| list.forget(role))
+            } else {
+                notes.forget(role)
+            }
+        }
         notes.defaults.retain(|(of, kind), list| *list != initial_defaults(*of, *kind, is_database));
         notes.revocations += 1;
         catalog.annotated(id, notes)

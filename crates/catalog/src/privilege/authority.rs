@@ -221,7 +221,10 @@ impl Authority {
                 let written = if writes { P::INSERT.and(P::UPDATE).and(P::DELETE) } else { P::NONE };
                 read.and(written).and(if self.roles.contains(&MAINTAIN) { P::MAINTAIN } else { P::NONE })
             }
-            Securable::Sequence if reads => P::SELECT,
+            Securable::Sequence => {
+                let read = if reads { P::SELECT } else { P::NONE };
+                read.and(if writes { P::UPDATE } else { P::NONE })
+            }
             Securable::Schema if reads || writes => P::USAGE,
             _ => P::NONE,
         }
@@ -242,6 +245,18 @@ impl Authority {
             true => Ok(()),
             false => Err(super::permission_denied("schema", name)),
         }
+    }
+
+    /// `true` if a session of the role in `database` can name the table, or one in the table's own database can.
+    pub fn may_reach(&self, snapshot: &CatalogSnapshot, database: &str, table: &crate::TableDesc) -> bool {
+        let has = |id: ObjectId, wanted| self.may(snapshot, id, Part::Whole).has(wanted);
+        let may_connect = || {
+            let schema = snapshot.schema_by_id(table.schema);
+            schema.is_some_and(|schema| has(schema.database.into(), Privileges::CONNECT))
+        };
+        self.is_superuser()
+            || has(table.schema.into(), Privileges::USAGE)
+                && (!snapshot.is_elsewhere(table.id.0, database) || may_connect())
     }
 
     /// The search path of the role `user` without the schemas that it may not look into.

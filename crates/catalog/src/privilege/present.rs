@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{AccessList, Grant, Privileges};
-use crate::descriptor::TableDesc;
+use crate::descriptor::{DatabaseDesc, TableDesc};
 use crate::notes::Notes;
 use crate::object::Object;
 use crate::snapshot::CatalogSnapshot;
@@ -62,6 +62,15 @@ impl CatalogSnapshot {
                 );
             }
         }
+        for database in ids.iter().filter_map(|id| self.database_by_id(crate::DatabaseId(*id))) {
+            let mut guarded = DatabaseDesc { name: present_name(database, present), ..(**database).clone() };
+            if let Some(guards) = self.guards(database.id.into(), present, why, |_| {}) {
+                (guarded.owner, guarded.notes) = guards;
+            }
+            if guarded != **database {
+                put(database.id.0, Descriptor::Database(guarded), None);
+            }
+        }
         if changes.is_empty() && self.roles().differing(present.roles()).next().is_none() {
             return None;
         }
@@ -86,6 +95,15 @@ impl CatalogSnapshot {
         let differs = owner_now != owner || guards.grants != own.grants || now.security != own.security;
         let notes = || Notes { grants: guards.grants, security: now.security.clone(), ..own.clone() };
         differs.then(|| (owner_now.to_owned(), notes()))
+    }
+}
+
+/// The name under which sessions of the present find a database. They must never find its earlier namesake instead, so
+/// a dropped one gets a name that no client can send.
+fn present_name(then: &DatabaseDesc, present: &CatalogSnapshot) -> String {
+    match present.database_by_id(then.id) {
+        Some(now) => now.name.clone(),
+        None => format!("{}\0{}", then.name, then.id.0),
     }
 }
 

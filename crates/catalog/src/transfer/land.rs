@@ -10,7 +10,7 @@ use meridian_types::Timestamp;
 use super::choose::{Choice, Chooser};
 use super::families::lay_apart;
 use super::renumber::Renumber;
-use super::roles::{addition, with_addition};
+use super::roles::{addition, successor, with_addition};
 use super::{Carried, Wanted};
 use crate::descriptor::{TableDesc, TableRef};
 use crate::foreign_key::ForeignKeyDesc;
@@ -264,15 +264,24 @@ impl Landing {
         }));
     }
 
-    /// Roles are known by their names. A backup of the whole cluster brings those that are not there.
+    /// This cluster's own roles are known by their ids, and others by their names. A backup of the whole cluster brings
+    /// those that are not there.
     fn find_roles(&mut self, carried: &Carried, now: &CatalogSnapshot, brings_roles: bool) {
         let mut missing = Vec::new();
         let databases = self.descriptors.iter().filter(|d| matches!(d, Descriptor::Database(_)));
         let databases: BTreeSet<u32> = databases.map(Descriptor::id).collect();
         let built_in = Roles::default();
+        let own = |role: &RoleDesc| successor(role, now.roles()).filter(|_| carried.is_own);
+        let taken: BTreeSet<RoleId> =
+            carried.snapshot.roles().iter().filter_map(|role| Some(own(role)?.id)).collect();
+        // Objects know their owners by name. All are renamed at once, since roles may have exchanged their names.
+        let mut owners: BTreeMap<&str, String> = BTreeMap::new();
         for role in carried.snapshot.roles().iter() {
-            if let Some(same) = now.roles().named(&role.name) {
+            let namesake =
+                now.roles().named(&role.name).filter(|same| brings_roles || !taken.contains(&same.id));
+            if let Some(same) = own(role).or(namesake.map(|same| &**same)) {
                 self.roles.insert(role.id, same.id);
+                owners.insert(&role.name, same.name.clone());
                 let (name, added) = (&role.name, addition(role, &databases, brings_roles));
                 let verifier = added.as_ref().and_then(|added| added.verifier.as_ref());
                 if verifier.is_some_and(|new| same.verifier.as_ref() != Some(new)) {
@@ -291,10 +300,16 @@ impl Landing {
                     self.roles.insert(role.id, role.id);
                 }
                 self.new_roles.push((**role).clone());
-            } else if self.descriptors.iter_mut().any(|d| *owner_of(d) == role.name) {
-                self.add_custodian(role, carried, now);
+            } else if self.descriptors.iter_mut().any(|d| *owner_of(d) == role.name || restricts(d, role.id))
+            {
+                owners.insert(&role.name, self.add_custodian(role, carried, now));
             } else {
                 missing.push(&**role);
+            }
+        }
+        for owner in self.descriptors.iter_mut().map(owner_of) {
+            if let Some(name) = owners.get(owner.as_str()) {
+                owner.clone_from(name);
             }
         }
         let with_settings = missing.iter().filter(|role| addition(role, &databases, false).is_some());
@@ -315,8 +330,9 @@ impl Landing {
     }
 
     /// Gives the objects of a missing owner to a new role that can do nothing else. Views, SECURITY DEFINER functions and
-    /// row TTL run with their owner's rights, so they must not pass to the superuser who restores.
-    fn add_custodian(&mut self, owner: &RoleDesc, carried: &Carried, now: &CatalogSnapshot) {
+    /// row TTL run with their owner's rights, so they must not pass to the superuser who restores. The role also keeps
+    /// restrictive policies from being lost. Returns its name.
+    fn add_custodian(&mut self, owner: &RoleDesc, carried: &Carried, now: &CatalogSnapshot) -> String {
         let numbered = |n: u32| {
             let end = if n == 0 { "_restored".to_owned() } else { format!("_restored{n}") };
             format!("{}{end}", &owner.name[..owner.name.floor_char_boundary(NAME_BYTES_MAX - end.len())])
@@ -326,16 +342,12 @@ impl Landing {
                 && self.new_roles.iter().all(|role| role.name != *name)
         };
         let name = (0..u32::MAX).map(numbered).find(is_free).expect("there are more numbers than roles");
-        self.descriptors
-            .iter_mut()
-            .map(owner_of)
-            .filter(|of| **of == owner.name)
-            .for_each(|of| of.clone_from(&name));
         self.choice.notices.push(format!(
-            "role \"{}\" does not exist: its objects and grants go to the new role \"{name}\", which cannot log in",
+            "role \"{}\" does not exist: its objects, grants and policies go to the new role \"{name}\", which cannot log in",
             owner.name
         ));
         self.new_roles.push(RoleDesc::new(owner.id, &name, Attributes::PLAIN));
+        name
     }
 
     /// Notes all numbers that are not known yet.
@@ -419,6 +431,12 @@ impl Landing {
         let tables = tables.into_iter().map(|(old, new)| (old, made(new))).collect();
         Landed { changes, tables, snapshot, databases, roles, oids: ids, numbers: new, additions }
     }
+}
+
+/// `true` if a restrictive policy of the descriptor names the role.
+fn restricts(descriptor: &Descriptor, role: RoleId) -> bool {
+    matches!(descriptor, Descriptor::Table(table)
+        if table.notes.security.policies.iter().any(|policy| !policy.permissive && policy.roles.contains(&role)))
 }
 
 fn notes_of(descriptor: &mut Descriptor) -> &mut Notes {

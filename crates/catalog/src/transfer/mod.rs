@@ -8,7 +8,7 @@
 //! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
 //! | `families.rs` | which restored tables lie in a family |
-//! | `roles.rs` | what roles that are there already get of the backup |
+//! | `roles.rs` | which roles that are there already stand for those of the backup, and what they get |
 //! | `renumber.rs` | a descriptor with other numbers |
 
 mod choose;
@@ -45,6 +45,8 @@ pub struct Carried {
     descriptors: Vec<Descriptor>,
     /// The same with their names, types and references.
     snapshot: CatalogSnapshot,
+    /// The backup is this cluster's, so a role that has been renamed since has the same id.
+    pub is_own: bool,
 }
 
 impl CatalogSnapshot {
@@ -112,7 +114,15 @@ impl Carried {
         let roles = roles.into_iter().map(|(name, row)| RoleDesc::decode(name, row));
         let roles = Roles::new(roles.collect::<Result<Vec<_>, _>>()?);
         let snapshot = CatalogSnapshot::of(0, Timestamp::ZERO, descriptors.clone()).with_roles(roles);
-        Ok(Carried { descriptors, snapshot })
+        Ok(Carried { descriptors, snapshot, is_own: false })
+    }
+
+    /// The present name of a role of this cluster's past; `None` if it was dropped, and nothing has taken its place.
+    pub fn present_role<'a>(&self, id: RoleId, now: &'a CatalogSnapshot) -> Option<&'a str> {
+        let then = self.snapshot.roles().get(id)?;
+        let namesake =
+            || now.roles().named(&then.name).filter(|role| self.snapshot.roles().get(role.id).is_none());
+        Some(&roles::successor(then, now.roles()).or_else(|| namesake().map(|role| &**role))?.name)
     }
 
     /// The catalog as it was.

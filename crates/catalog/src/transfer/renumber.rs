@@ -153,6 +153,7 @@ impl Renumber<'_> {
             triggers,
             switched,
             extensions,
+            extension_owners,
             hints,
             revocations,
             barriers,
@@ -185,6 +186,7 @@ impl Renumber<'_> {
             triggers: triggers.into_iter().map(|trigger| self.trigger(trigger)).collect(),
             switched: switched.into_iter().map(|(oid, enabled)| ((self.id)(oid), enabled)).collect(),
             extensions: extensions.into_iter().map(|(name, schema)| (name, self.schema(schema))).collect(),
+            extension_owners: extension_owners.into_iter().map(|(name, r)| (name, (self.role)(r))).collect(),
             hints: hints
                 .into_iter()
                 .map(|((part, hint), text)| {

@@ -2,7 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::role::{RoleDesc, Roles};
+use crate::role::{RoleDesc, RoleId, Roles};
+
+/// The present form of a role of this cluster's past, under whatever name.
+pub(super) fn successor<'a>(then: &RoleDesc, now: &'a Roles) -> Option<&'a RoleDesc> {
+    let has_first_name = |role: &RoleDesc| role.id == RoleId::of_name(&role.name);
+    // An id follows from the first name. So a new role may have that of one which was renamed and then dropped.
+    now.get(then.id).map(|role| &**role).filter(|role| has_first_name(then) || !has_first_name(role))
+}
 
 /// What a role of the backup adds to the one of its name here, if anything.
 ///

@@ -244,7 +244,9 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         return advisory::call(stmt, call, args).await;
     }
     if function.is_about_counts() {
-        return Box::pin(crate::monitors::call(stmt, function, args)).await;
+        let args =
+            meridian_introspection::within_database(function, args, &stmt.catalog, stmt.session.database());
+        return Box::pin(crate::monitors::call(stmt, function, &args)).await;
     }
     if function.is_about_large_objects() {
         return Box::pin(crate::large_object::call(stmt, function, args)).await;
@@ -301,6 +303,9 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
 /// Refuses a role that may not use a sequence of which only the running statement knows which it is.
 fn check_sequence(stmt: &Statement, function: CatalogFunction, oid: &Datum) -> Result<()> {
     let Some(oid) = oid.as_int() else { return Ok(()) };
+    if stmt.catalog.is_elsewhere(oid as u32, stmt.session.database()) {
+        return Err(no_relation(oid as u32));
+    }
     let (who, id) = (stmt.authority(), ObjectId(oid as u32));
     let may = who.may(&stmt.catalog, id, Part::Whole);
     let is_enough = match function {
@@ -338,6 +343,10 @@ pub(crate) fn sequence(stmt: &Statement, oid: u32) -> Result<Arc<SequenceDesc>> 
     }
     Err(match meridian_catalog::relation_name(&stmt.catalog, oid) {
         Some(name) => SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")),
-        None => SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist")),
+        None => no_relation(oid),
     })
+}
+
+fn no_relation(oid: u32) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {oid} does not exist"))
 }

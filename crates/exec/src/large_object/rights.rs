@@ -79,13 +79,24 @@ async fn next_of(heads: &mut Entries<'_>, roles: &[RoleId]) -> Result<Option<u32
     Ok(None)
 }
 
+/// The objects of the statement's database; `None` if it has never had one, so that its region need not be reached.
+async fn unless_vacant(stmt: &Statement) -> Result<Option<Objects<'_>>> {
+    if let Some(database) =
+        stmt.catalog.database(stmt.session.database()).filter(|database| database.has_home())
+        && stmt.wait(super::vacancy::is_vacant(&*stmt.txn, database.id)).await?
+    {
+        return Ok(None);
+    }
+    Objects::of(stmt).map(Some)
+}
+
 /// Runs REASSIGN OWNED on the objects of the statement's database.
 ///
 /// # Errors
 /// Errors of the store.
 #[boxed]
 pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()> {
-    let objects = Objects::of(stmt)?;
+    let Some(objects) = unless_vacant(stmt).await? else { return Ok(()) };
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
     while let Some(oid) = next_of(&mut heads, from).await? {
         let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;
@@ -103,7 +114,7 @@ pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()>
 /// Errors of the store.
 #[boxed]
 pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
-    let objects = Objects::of(stmt)?;
+    let Some(objects) = unless_vacant(stmt).await? else { return Ok(()) };
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
     while let Some(oid) = next_of(&mut heads, roles).await? {
         let mut head = objects.head(oid, Privileges::NONE, Locking::EXCLUSIVE).await?;

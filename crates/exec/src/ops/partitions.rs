@@ -117,6 +117,7 @@ pub(super) async fn rows(stmt: &Statement, relation: &Datum) -> Result<Vec<Vec<D
     let (catalog, Datum::Int(oid)) = (&stmt.catalog, relation) else { return Ok(Vec::new()) };
     let root = catalog
         .table(TableId(*oid as u32))
+        .filter(|table| !catalog.is_elsewhere(table.id.0, stmt.session.database()))
         .filter(|table| !catalog.schema_name(table).starts_with("pg_temp"));
     let root = root.ok_or_else(|| {
         SqlError::new(

@@ -210,11 +210,53 @@ fn registered() -> &'static [Proc] {
         });
         // Other names belong to the schema `meridian`, or stand for syntax.
         let is_plain = |p: &Proc| p.name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-        let all = of_catalog.chain(all_functions().map(scalar)).filter(is_plain);
+        let of_types = DataType::all_scalars().iter().flat_map(type_functions).flatten();
+        let all = of_catalog.chain(all_functions().map(scalar)).chain(of_types).filter(is_plain);
         let mut seen = HashSet::new();
         all.map(|p| Proc { oid: p.derived_oid(), ..p }).filter(|p| seen.insert(p.oid)).collect()
     });
     &ALL
+}
+
+/// The input, output, receive and send functions of an extension's type, as far as it has them in PostgreSQL. They are
+/// only listed: drivers choose their codecs by these names.
+fn type_functions(ty: &DataType) -> [Option<Proc>; 4] {
+    const CSTRING: u32 = 2275;
+    const INTERNAL: u32 = 2281;
+    let (own, bytea) = (ty.oid(), DataType::Bytea.oid());
+    let kinds = [("in", CSTRING, own), ("out", own, CSTRING), ("recv", INTERNAL, own), ("send", own, bytea)];
+    kinds.map(|(kind, argument, result)| {
+        let extension = meridian_catalog::extension_of_type(ty)?;
+        let name = extension.declared(&match &*ty.pg_name() {
+            "citext" => format!("citext{kind}"),
+            "ltxtquery" => format!("ltxtq_{kind}"),
+            "query_int" => format!("bqarr_{kind}"),
+            name => format!("{name}_{kind}"),
+        })?;
+        let (args, extension) = (vec![argument], Some(extension.object));
+        Some(Proc {
+            oid: 0,
+            name,
+            args,
+            result,
+            volatility: "i",
+            strict: true,
+            variadic: 0,
+            extension,
+            line: None,
+        })
+    })
+}
+
+/// The oids of those functions, with 0 for one that the type lacks.
+pub(crate) fn of_type(ty: &DataType) -> [u32; 4] {
+    type_functions(ty).map(|function| function.map_or(0, |function| function.derived_oid()))
+}
+
+/// `true` if `pg_catalog` has a function or an aggregate of this name, and with these arguments if there are any.
+pub fn is_built_in_function(name: &str, args: Option<&[DataType]>) -> bool {
+    let fits = |p: &Proc| args.is_none_or(|args| args.iter().map(DataType::oid).eq(p.args.iter().copied()));
+    by_name(name).any(|p| p.extension.is_none() && fits(p))
 }
 
 pub(super) fn type_oid(ty: Ty) -> u32 {

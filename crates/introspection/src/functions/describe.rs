@@ -132,7 +132,8 @@ pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum
 /// `oidvectortypes`
 pub(super) fn type_names(oids: &Datum, scope: Scope<'_>) -> Datum {
     let oids = oids.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_int);
-    let names =
-        oids.map(|oid| super::reg::type_text_in(oid as u32, scope).unwrap_or_else(|| "???".to_owned()));
+    let is_here = |oid: &u32| !scope.snapshot.is_elsewhere(*oid, scope.session.database());
+    let name = |oid: i64| super::reg::type_text_in(Some(oid as u32).filter(is_here)?, scope);
+    let names = oids.map(|oid| name(oid).unwrap_or_else(|| "???".to_owned()));
     Datum::from(names.collect::<Vec<_>>().join(", "))
 }

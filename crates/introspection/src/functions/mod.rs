@@ -44,9 +44,9 @@ pub use reg::{in_version, parse_reg, reg_input, reg_output, reg_text, split_name
 pub(crate) use reg::{search_schemas, stored_text};
 pub use registry::CatalogFunction;
 pub(crate) use session::UTF8;
-pub use session::{SYSTEM_USER, SessionInfo, shows_regions};
-pub use signature::lookup_catalog_function;
+pub use session::{SYSTEM_USER, SessionInfo, open_path, shows_regions};
 pub(crate) use signature::signatures;
+pub use signature::{lookup_catalog_function, within_database};
 pub use size::bytes_per_row;
 pub(crate) use view::{as_view, materialized_def, shown, view_def};
 
@@ -103,7 +103,8 @@ pub fn evaluate(
     use CatalogFunction as F;
     let is_definition =
         matches!(function, F::GetIndexdef | F::GetConstraintdef | F::GetTriggerDef | F::GetArgumentDefault);
-    match evaluate_in(function, args, scope, pretty)? {
+    let args = within_database(function, args, snapshot, session.database());
+    match evaluate_in(function, &args, scope, pretty)? {
         Datum::Text(text) if is_definition || meridian_catalog::types::has_marks(&text) => {
             Ok(Datum::from(stored_text(&text, scope)))
         }

@@ -180,7 +180,7 @@ fn named_object(
     let oid = match of {
         Datum::Int(oid) => *oid as u32,
         name => {
-            let (name, path) = (name.as_str().unwrap_or_default(), session.search_path());
+            let (name, path) = (name.as_str().unwrap_or_default(), super::open_path(snapshot, session));
             super::reg::parse_reg(
                 snapshot,
                 session.database(),

@@ -83,6 +83,7 @@ pub fn reg_output(from: &DataType) -> CatalogFunction {
 pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> String {
     let scope = Scope { snapshot, session };
     let found = match ty {
+        _ if snapshot.is_elsewhere(oid, session.database()) => None,
         DataType::RegOper | DataType::RegOperator => signed::operator_text(oid, ty, scope),
         _ if oid == 0 => Some("-".to_owned()),
         DataType::RegProcedure => signed::procedure_text(oid, scope),
@@ -219,7 +220,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         let oid = args[0].as_int().unwrap_or_default() as u32;
         Ok(Datum::from(reg_text(oid, ty, scope.snapshot, scope.session)))
     };
-    let path = scope.session.search_path();
+    let path = super::open_path(scope.snapshot, scope.session);
     let user = scope.session.user();
     let names = Names {
         snapshot: scope.snapshot,

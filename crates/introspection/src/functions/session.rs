@@ -102,11 +102,17 @@ const ENCODINGS: &str = "SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8
     ISO_8859_6 ISO_8859_7 ISO_8859_8 WIN1250 WIN1253 WIN1254 WIN1255 WIN1257 KOI8U SJIS BIG5 GBK UHC GB18030 JOHAB \
     SHIFT_JIS_2004";
 
-/// The search path with `$user` replaced, without schemas that do not exist.
+/// The search path without the schemas that the current role may not use, which statements skip too.
+pub fn open_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<String> {
+    let who = Scope { snapshot, session }.authority();
+    who.open_path(snapshot, session.database(), &session.user(), session.search_path())
+}
+
+/// The open search path with `$user` replaced, without schemas that do not exist.
 pub(crate) fn effective_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<String> {
     let user = session.user();
     let mut path: Vec<String> = Vec::new();
-    for entry in session.search_path() {
+    for entry in open_path(snapshot, session) {
         let name = if entry == "$user" { user.clone().into_owned() } else { entry };
         if snapshot.has_schema(session.database(), &name) && !path.contains(&name) {
             path.push(name);

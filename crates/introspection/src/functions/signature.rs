@@ -1,6 +1,9 @@
 //! The types in the signatures of catalog functions, and the choice among overloads.
 
-use meridian_datum::DataType;
+use std::borrow::Cow;
+
+use meridian_catalog::{CatalogSnapshot, FIRST_USER_OID};
+use meridian_datum::{DataType, Datum};
 
 use super::registry::{CatalogFunction, SIGNATURES};
 
@@ -178,6 +181,32 @@ pub fn lookup_catalog_function(name: &str, args: &[DataType]) -> Option<(Catalog
     let signature = candidates.first()?;
     let types = signature.args.iter().cycle().zip(args).map(|(f, t)| f.data_type(t)).collect();
     Some((signature.function, types))
+}
+
+/// An oid that nothing has: the last one below those of users.
+const UNUSED_OID: u32 = FIRST_USER_OID - 1;
+
+/// The arguments with an unused oid in the place of each that belongs to another database.
+pub fn within_database<'a>(
+    function: CatalogFunction,
+    args: &'a [Datum],
+    snapshot: &CatalogSnapshot,
+    database: &str,
+) -> Cow<'a, [Datum]> {
+    let is_oid = |at: usize| {
+        // The output functions print the number of such an object.
+        let mut own = SIGNATURES.iter().filter(|s| s.function == function && !s.name.starts_with("reg"));
+        own.any(|s| {
+            s.args.len() == args.len() && matches!(s.args[at], A::Oid | A::Class | A::RegType | A::Object)
+        })
+    };
+    let mut within = Cow::Borrowed(args);
+    for (at, arg) in args.iter().enumerate() {
+        if matches!(arg, Datum::Int(oid) if snapshot.is_elsewhere(*oid as u32, database)) && is_oid(at) {
+            within.to_mut()[at] = Datum::Int(UNUSED_OID.into());
+        }
+    }
+    within
 }
 
 /// All names with their argument and result types, for `pg_proc`.

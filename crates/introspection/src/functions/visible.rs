@@ -73,7 +73,7 @@ pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
             Ok(objects::relation(scope.snapshot, oid).is_some().then_some(oid))
         }
         other => {
-            let path = scope.session.search_path();
+            let path = super::open_path(scope.snapshot, scope.session);
             let (snapshot, session) = (scope.snapshot, scope.session);
             let text = other.as_str().unwrap_or_default();
             parse_reg(
@@ -181,7 +181,7 @@ pub(super) fn resolve_class<'a>(d: &Datum, scope: Scope<'a>) -> Result<Option<Re
 
 /// Whether a name resolves at all; used where PostgreSQL reports a missing relation.
 pub(super) fn find_relation(scope: Scope<'_>, schema: Option<&str>, name: &str) -> Option<Relation> {
-    let path = scope.session.search_path();
+    let path = super::open_path(scope.snapshot, scope.session);
     let session = scope.session;
     scope.snapshot.resolve(session.database(), &path, &session.user(), schema, name)
 }

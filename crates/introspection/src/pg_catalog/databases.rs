@@ -103,7 +103,8 @@ pub(super) fn cron_members(ctx: Context<'_>) -> Vec<(u32, meridian_catalog::Obje
 pub(super) fn pg_extension(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "oid extname extowner extnamespace extrelocatable extversion");
     for (e, id, schema) in extensions(ctx) {
-        rows.push([oid(id), text(e.name), oid(ROOT_OID), oid(schema), flag(false), text(e.version)]);
+        let owner = ctx.scope.snapshot.extension_owner(ctx.scope.session.database(), e);
+        rows.push([oid(id), text(e.name), oid(owner.0), oid(schema), flag(false), text(e.version)]);
         if let Some(cron) =
             ctx.scope.snapshot.cron(ctx.scope.session.database()).filter(|_| e.name == PG_CRON)
         {

@@ -12,6 +12,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, TypeCategory};
 use super::maker::{Maker, flag, int, oid, text};
 use super::{PG_CATALOG, ROOT_OID, Rows};
 use crate::built_in::listing::{CLASSES, Line, TYPES};
+use crate::built_in::procs;
 use crate::functions::UTF8;
 
 /// The types of extensions that have an order, each with its class of btree.
@@ -74,7 +75,8 @@ pub(super) fn collation_of(ty: &DataType) -> u32 {
 
 /// The functions that write values of a built-in type: output, send.
 pub(super) fn output_functions(ty: &DataType) -> [u32; 2] {
-    TYPES.line(ty.oid()).map_or([0; 2], |line| [line.number("typoutput"), line.number("typsend")])
+    let [_, output, _, send] = procs::of_type(ty);
+    TYPES.line(ty.oid()).map_or([output, send], |line| [line.number("typoutput"), line.number("typsend")])
 }
 
 /// The operator class that a column of this type has in an index that names none, 0 where there is none.
@@ -205,7 +207,8 @@ pub(super) fn of_extension(table: &VirtualTable, extension: &'static Extension, 
     for ty in types_of(extension).flat_map(|ty| [ty.clone(), DataType::array(ty.clone())]) {
         let (info, element) = (ty.info(), ty.element());
         let is_array = element.is_some();
-        let functions = if is_array { OF_ARRAYS } else { [0; 6] };
+        let [input, output, receive, send] = procs::of_type(&ty);
+        let functions = if is_array { OF_ARRAYS } else { [input, output, receive, send, 0, 0] };
         let [input, output, receive, send, analyze, subscript] = functions.map(oid);
         let is_string = info.category == TypeCategory::String;
         rows.push([

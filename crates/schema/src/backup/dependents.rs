@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use meridian_backup::{LostPart, RestorePlan};
 use meridian_catalog::{
-    Carried, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, TableDesc, TableId,
+    Carried, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, RoleId, TableDesc, TableId,
     TableRef, quote_ident, virtual_table,
 };
 use meridian_datum::{Datum, Result};
@@ -213,12 +213,19 @@ impl Dependents<'_> {
         };
         let key = [then.schema_name(old), &old.name, &policy.name].map(Datum::from);
         let rows = virtual_rows(&view, then, &*self.services.session)?;
-        let Some([.., kind, Datum::Array(roles), command, using, check]) =
+        let Some([.., kind, _, command, using, check]) =
             rows.iter().find(|row| row.starts_with(&key)).map(Vec::as_slice)
         else {
             return Ok(None);
         };
-        let roles: Vec<String> = roles.elements().iter().filter_map(Datum::as_str).map(quote_ident).collect();
+        let name = |role: &RoleId| match *role == RoleId::PUBLIC {
+            true => Some("PUBLIC".to_owned()),
+            false => self.carried.present_role(*role, self.now).map(quote_ident),
+        };
+        let roles: Vec<String> = policy.roles.iter().filter_map(name).collect();
+        if roles.is_empty() {
+            return Ok(None);
+        }
         let clause =
             |words: &str, e: &Datum| e.as_str().map(|e| format!(" {words} ({e})")).unwrap_or_default();
         Ok(Some(format!(

@@ -55,6 +55,17 @@ pub(super) fn carried(manifest: &Manifest) -> Result<Carried> {
     })
 }
 
+/// The same for a restore, which must know whether the backup's roles are this cluster's.
+pub(super) fn carried_to(services: &DdlServices, manifest: &Manifest) -> Result<Carried> {
+    let mut carried = carried(manifest)?;
+    carried.is_own = match &manifest.provenance {
+        Some(provenance) => provenance.lineage == services.kv.site().lineage.to_be_bytes(),
+        // The cluster's own past has no origin.
+        None => manifest.origin.is_empty(),
+    };
+    Ok(carried)
+}
+
 /// What a plan asks for.
 pub(super) fn wanted(plan: &RestorePlan) -> Wanted {
     let name = || plan.name.clone().unwrap_or_default();
@@ -223,7 +234,7 @@ async fn land_anew(
 pub(crate) async fn prepare(services: &DdlServices, job: &Job) -> Result<Arc<dyn Work>> {
     let plan: RestorePlan = decode(job.plan.clone())?;
     let origin = Arc::new(Origin::open(services, &plan).await?);
-    let (carried, now) = (carried(origin.manifest())?, services.committed().await?);
+    let (carried, now) = (carried_to(services, origin.manifest())?, services.committed().await?);
     let landed = land_again(services, &plan, &carried, &now)?;
     let landed =
         landed.ok_or_else(|| SqlError::internal("the catalog has changed since the restore began"))?;
@@ -236,7 +247,7 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
     }
     let origin = Arc::new(Origin::open(services, &plan).await?);
     let last = origin.manifest();
-    let carried = carried(last)?;
+    let carried = carried_to(services, last)?;
     let now = services.committed().await?;
     let wanted = wanted(&plan);
     let (mut landed, is_resumed) = match land_again(services, &plan, &carried, &now)? {

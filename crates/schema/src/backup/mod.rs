@@ -328,7 +328,7 @@ impl DdlServices {
         place: Option<&str>,
         now: &CatalogSnapshot,
     ) -> Result<Vec<Datum>> {
-        let carried = load::carried(manifest)?;
+        let carried = load::carried_to(self, manifest)?;
         (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
         (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
         // What is wrong with names is said before there is a job.
@@ -374,7 +374,7 @@ impl DdlServices {
                         let (manifest, now) = (write::past(self, last).await?, self.committed().await?);
                         let mut plan = names.of_backup(&things, name, &manifest, names.database, &now)?;
                         plan.owner = self.owner.to_string();
-                        let carried = load::carried(&manifest)?;
+                        let carried = load::carried_to(self, &manifest)?;
                         let (.., tables) = names.of_cluster(&things, carried.snapshot())?;
                         let dependents =
                             dependents::Dependents { services: self, carried: &carried, now: &now };

@@ -346,6 +346,7 @@ impl DdlBinder<'_> {
         }
         let ConstraintKind::UsingIndex { index, is_primary } = &constraint.kind else {
             self.constraint(constraint, not_valid, d)?;
+            self.may_create_indexes(table, d)?;
             return flush_constraints(table, d, out);
         };
         let (index, name) = self.adopted_index(table, constraint, index, d, out)?;
@@ -412,6 +413,7 @@ impl DdlBinder<'_> {
         };
         out.push(AlterAction::AddColumn { column, default });
         self.look_for_virtual_nulls(d.columns.len() - 1, d, out)?;
+        self.may_create_indexes(table, d)?;
         flush_constraints(table, d, out)
     }
 

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{AccessMethod, EXTENSIONS, Extension, ObjectId, PG_CRON, SchemaId, TableId};
+use meridian_catalog::{
+    AccessMethod, EXTENSIONS, Extension, ObjectId, PG_CRON, SchemaId, TableId, must_be_owner,
+};
 use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -49,6 +51,9 @@ impl DdlBinder<'_> {
             schema => schema.clone(),
         };
         self.may_change_cron(&name)?;
+        if let Some(database) = self.ctx.snapshot.database(self.ctx.database) {
+            self.may_create(database.id.into())?;
+        }
         let schema = self.extension_schema(schema.as_ref())?;
         if let Some(required) = extension.requires().filter(|required| !made.contains_key(*required)) {
             if !c.cascade {
@@ -68,18 +73,25 @@ impl DdlBinder<'_> {
         self.have_extensions(made)
     }
 
-    fn installed_extension(&self, name: &str) -> Result<&'static Extension> {
+    /// An extension of the database that the role may change.
+    fn own_extension(&self, name: &str) -> Result<&'static Extension> {
         let found = EXTENSIONS
             .iter()
             .find(|e| e.name == name && (e.oid.is_some() || self.made_extensions().contains_key(name)));
-        found.ok_or_else(|| {
+        let extension = found.ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist"))
-        })
+        })?;
+        let owner = self.ctx.snapshot.extension_owner(self.ctx.database, extension);
+        if self.resolver.authority().is_member(owner) {
+            Ok(extension)
+        } else {
+            Err(must_be_owner("extension", name))
+        }
     }
 
     /// Extensions are built in, so each has its only version already.
     pub(super) fn update_extension(&mut self, name: &str, version: Option<&str>) -> Result<Ddl> {
-        let own = self.installed_extension(name)?.version;
+        let own = self.own_extension(name)?.version;
         if let Some(other) = version.filter(|version| *version != own) {
             return Err(SqlError::invalid_parameter(format!(
                 "extension \"{name}\" has no update path from version \"{own}\" to version \"{other}\""
@@ -92,11 +104,9 @@ impl DdlBinder<'_> {
     pub(super) fn move_extension(&mut self, name: &str, schema: &ast::Ident) -> Result<Ddl> {
         let has_objects =
             name == PG_CRON || !self.ctx.snapshot.library_members(self.ctx.database, name).is_empty();
-        if self.installed_extension(name)?.oid.is_some() || has_objects {
+        if self.own_extension(name)?.oid.is_some() || has_objects {
             return Err(SqlError::unsupported(format!("SET SCHEMA of the extension {name}")));
         }
-        // Extensions have no owners here, and a move changes the names that all users of the database see.
-        self.own_database(self.ctx.database)?;
         let (schema, mut made) = (self.extension_schema(Some(schema))?, self.made_extensions());
         self.may_create(schema.into())?;
         made.insert(name.to_owned(), schema);
@@ -213,9 +223,9 @@ impl DdlBinder<'_> {
             }
             if made.remove(&name).is_some() {
                 self.may_change_cron(&name)?;
-                let extension = EXTENSIONS.iter().find(|e| e.name == name);
-                gone.extend(extension.map(|e| ObjectId(e.object)));
-                gone.extend(extension.and_then(Extension::trigger_function));
+                let extension = self.own_extension(&name)?;
+                gone.push(ObjectId(extension.object));
+                gone.extend(extension.trigger_function());
                 continue;
             }
             let message = format!("extension \"{name}\" does not exist");

@@ -79,7 +79,15 @@ impl DdlBinder<'_> {
                         self.grant_in_system_schema(g, kind, schema, &to)?;
                         continue;
                     }
-                    objects.extend(self.all_in(kind, self.schema_named(schema)?));
+                    let schema = self.schema_named(schema)?;
+                    if g.revoke
+                        && !g.options
+                        && to.contains(&RoleId::PUBLIC)
+                        && matches!(*kind, "FUNCTION" | "ROUTINE")
+                    {
+                        self.warn_of_built_in_functions(schema);
+                    }
+                    objects.extend(self.all_in(kind, schema));
                 }
                 self.grant_on(g, &objects, &to, &who)?
             }
@@ -132,9 +140,12 @@ impl DdlBinder<'_> {
                     .flatten()
                     .map(|ty| self.routine_type(ty))
                     .collect::<Result<Vec<_>>>()?;
-                Ok(own.is_none()
-                    && is_in("pg_catalog")
-                    && meridian_datum::lookup_function(name, &types).is_ok())
+                let is_listed = meridian_introspection::is_built_in_function(
+                    name,
+                    of.arguments.as_ref().map(|_| &types[..]),
+                );
+                Ok(is_in("pg_catalog")
+                    && (is_listed || own.is_none() && meridian_datum::lookup_function(name, &types).is_ok()))
             }
             _ => Ok(false),
         }
@@ -153,6 +164,19 @@ impl DdlBinder<'_> {
         }
         self.effects.notices.push(format!("every role may use {kind} {}, skipping", of.name.parts.join(".")));
         Ok(())
+    }
+
+    /// Warns of the extensions that a REVOKE on all functions of their schema does not reach. A refusal would leave the
+    /// schema's other functions open too.
+    fn warn_of_built_in_functions(&mut self, schema: SchemaId) {
+        for Extension { name, .. } in self.extensions_in(schema) {
+            let has_objects = *name == meridian_catalog::PG_CRON
+                || !self.ctx.snapshot.library_members(self.ctx.database, name).is_empty();
+            if !has_objects {
+                let message = format!("every role may still use the functions of extension \"{name}\"");
+                self.effects.tell(SqlState::PRIVILEGE_NOT_REVOKED, message);
+            }
+        }
     }
 
     fn schema_named(&self, name: &str) -> Result<SchemaId> {

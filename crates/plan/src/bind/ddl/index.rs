@@ -29,6 +29,7 @@ impl DdlBinder<'_> {
 
     /// Binds CREATE INDEX for one table, without its partitions.
     pub(super) fn index_on(&mut self, c: &CreateIndex, table: &TableRef) -> Result<Ddl> {
+        self.may_create(table.schema.into())?;
         let method = access_method(c)?;
         if method != AccessMethod::Btree && c.buckets > 0 {
             return Err(SqlError::unsupported("an inverted index USING HASH"));

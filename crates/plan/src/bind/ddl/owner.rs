@@ -28,6 +28,20 @@ impl DdlBinder<'_> {
                     roles.push(from.id);
                 }
                 objects.iter().try_for_each(|id| self.check_event_trigger_owner(*id, &to))?;
+                // As in PostgreSQL, relations and types pass without CREATE on their schema.
+                for &id in objects.iter().filter(|_| !who.is_superuser()) {
+                    if let Some(
+                        Object::Routine(_)
+                        | Object::Operator(_)
+                        | Object::Collation(_)
+                        | Object::Statistics(_)
+                        | Object::TextSearch(_),
+                    ) = self.ctx.snapshot.object(id)
+                        && self.schema_of(id).is_some_and(|schema| !objects.contains(&schema.into()))
+                    {
+                        self.check_new_owner(id, &to)?;
+                    }
+                }
                 Ok(Ddl::ChangeOwner { from: roles, objects, owner: to.name.clone() })
             }
             OwnerSyntax::Drop { of, cascade } => self.drop_owned(of, *cascade),
@@ -92,6 +106,14 @@ impl DdlBinder<'_> {
             return Err(must_be_owner(kind, name));
         }
         who.check_gives_to(snapshot, &to.name, self.postgres_version())?;
+        if let Some(schema) = snapshot.schema_by_id(SchemaId(id.0)) {
+            return self.may_create(schema.database.into());
+        }
+        if snapshot.database_by_id(meridian_catalog::DatabaseId(id.0)).is_some() && !who.attributes.create_db
+        {
+            let message = "permission denied to change owner of database";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         if let Some(schema) = self.schema_of(id) {
             let owner = meridian_catalog::Authority::of(snapshot, &to.name, self.ctx.database, true);
             if let Some(Object::Publication(publication)) = snapshot.object(id) {

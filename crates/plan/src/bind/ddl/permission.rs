@@ -7,6 +7,7 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
+use crate::bind::definition::Definition;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
 
 impl DdlBinder<'_> {
@@ -55,6 +56,16 @@ impl DdlBinder<'_> {
         }
     }
 
+    /// Refuses the indexes of new constraints without CREATE on their schema. Those that a change only rebuilds, or
+    /// that an attached partition gets, need none.
+    pub(super) fn may_create_indexes(&self, table: &TableRef, d: &Definition) -> Result<()> {
+        if d.primary.is_none() && d.indexes.is_empty() {
+            Ok(())
+        } else {
+            self.may_create(table.schema.into())
+        }
+    }
+
     /// Refuses a foreign key to a table that the role may not refer to.
     fn may_refer(&self, key: &NewForeignKey) -> Result<()> {
         let Some(parent) = &key.parent else { return Ok(()) };
@@ -81,7 +92,7 @@ impl DdlBinder<'_> {
     }
 
     /// Refuses a schema change that the role may not make. DROP has looked at its objects, GRANT and the statements about
-    /// roles and owners at theirs.
+    /// roles, owners and extensions at theirs.
     pub(super) fn permit(&self, ddl: &Ddl) -> Result<()> {
         let who = self.resolver.authority();
         if who.is_superuser() {
@@ -109,7 +120,6 @@ impl DdlBinder<'_> {
                 self.may_create(schema.database.into())
             }
             Ddl::Comment { object, .. } => self.owner_of(*object),
-            Ddl::Extensions { database, .. } => self.may_create((*database).into()),
             Ddl::Regions { database, .. } => self.owner_of((*database).into()),
             Ddl::Locality { table: object, .. } | Ddl::Placement { object, part: Part::Whole, .. } => {
                 self.owner_of(*object)?;
@@ -127,7 +137,13 @@ impl DdlBinder<'_> {
             Ddl::ReplaceObject(object) => {
                 self.owner_of(object.id())?;
                 let schema = object.head().schema;
-                if self.schema_of(object.id()) == Some(schema) {
+                let old = self.ctx.snapshot.object(object.id()).map(meridian_catalog::Object::head);
+                // As in PostgreSQL, a type is renamed without CREATE. An object of the database has no schema.
+                let is_exempt =
+                    matches!(object, meridian_catalog::Object::Type(_)) || object.database().is_some();
+                if old
+                    .is_some_and(|old| old.schema == schema && (is_exempt || old.name == object.head().name))
+                {
                     Ok(())
                 } else {
                     self.may_create(schema.into())
@@ -139,24 +155,36 @@ impl DdlBinder<'_> {
                 table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.owner_of((*parent).into()))?;
                 table.interleave.as_ref().map_or(Ok(()), |i| self.owner_of(i.parent.into()))
             }
-            Ddl::Truncate { tables, .. } => tables.iter().try_for_each(|t| {
-                let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
-                // The privilege on a partitioned table covers its partitions, and that on a parent its children.
-                let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
-                let is_covered = parents.any(|parent| tables.iter().any(|other| other.id == *parent));
-                let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
-                if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
-            }),
+            Ddl::Truncate { tables, restart } => {
+                tables.iter().try_for_each(|t| {
+                    let may = who.may(self.ctx.snapshot, t.id.into(), Part::Whole);
+                    // The privilege on a partitioned table covers its partitions, and that on a parent its children.
+                    let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
+                    let is_covered = parents.any(|parent| tables.iter().any(|other| other.id == *parent));
+                    let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
+                    if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
+                })?;
+                restart.iter().try_for_each(|sequence| self.owner_of(sequence.head.id))
+            }
             Ddl::Refresh { table, .. } if self.may_use(table.id.into(), Privileges::MAINTAIN).is_ok() => {
                 Ok(())
             }
             Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } => self.owner_of(table.id.into()),
             Ddl::DropIndex { indexes } => indexes.iter().try_for_each(|(t, id)| owns_index(t, *id)),
-            Ddl::RenameIndex { table, index, .. } => owns_index(table, *index),
+            Ddl::RenameIndex { table, index, .. } => {
+                owns_index(table, *index)?;
+                self.may_create(table.schema.into())
+            }
             Ddl::AlterTable { table, actions } => {
                 self.owner_of(table.id.into())?;
                 actions.iter().try_for_each(|action| match action {
                     AlterAction::SetSchema { schema } => self.may_create((*schema).into()),
+                    AlterAction::RenameTable { .. } | AlterAction::SetIdentity { sequence: Some(_), .. } => {
+                        self.may_create(table.schema.into())
+                    }
+                    AlterAction::AddColumn { column, .. } if column.sequence.is_some() => {
+                        self.may_create(table.schema.into())
+                    }
                     AlterAction::AddForeignKey(key) => self.may_refer(key),
                     AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } => {
                         self.owner_of(parent.id.into())
@@ -171,6 +199,7 @@ impl DdlBinder<'_> {
             | Ddl::DropOwned { .. }
             | Ddl::ChangeOwner { .. }
             | Ddl::Grant(_)
+            | Ddl::Extensions { .. }
             | Ddl::Secure { .. }
             | Ddl::Triggers { .. }
             | Ddl::Hint { .. }

@@ -392,6 +392,7 @@ impl DdlBinder<'_> {
                     .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
             }
         }
+        self.may_create(old.head.schema.into())?;
         self.check_replaceable(&old, &desc)?;
         desc.head = old.head.clone();
         Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(desc))))

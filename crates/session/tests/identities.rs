@@ -1,0 +1,102 @@
+//! A session sees one database, and no name stands in for the identity of a database or a role.
+
+use std::time::Duration;
+
+use meridian_session::{Session, SessionParams};
+use meridian_types::Gate;
+
+use super::backups::in_database;
+use super::walks::{run, value};
+use super::{World, run_block};
+
+async fn session_of(world: &World, user: &str, database: &str) -> Session {
+    let params = SessionParams { user: user.into(), database: database.into(), ..Default::default() };
+    world.factory.open(params).await.unwrap()
+}
+
+async fn fails(session: &mut Session, sql: &str, state: &str) {
+    let out = run_block(session, sql).await;
+    assert!(out.contains(&format!("ERROR {state}")), "{sql}: {out}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_oids_of_another_database_name_nothing() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create database other").await;
+    let mut other = in_database(&world, "other").await;
+    run(&mut other, "create view v as select 1; create sequence s; create type e as enum ('a')").await;
+    let view = value(&mut other, "select 'v'::regclass::oid").await;
+    let sequence = value(&mut other, "select 's'::regclass::oid").await;
+    let ty = value(&mut other, "select 'e'::regtype::oid").await;
+    let shown =
+        format!("select pg_get_viewdef({view}) is null, {view}::regclass::text, format_type({ty}, null)");
+    assert_eq!(value(&mut root, &shown).await, format!("t | {view} | ???"));
+    assert_eq!(value(&mut other, &shown).await, "f | v | e");
+    fails(&mut root, &format!("select nextval({sequence})"), "42P01").await;
+    fails(&mut root, &format!("select setval(id, 5) from unnest('{{{sequence}}}'::oid[]) id"), "42P01").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_past_of_a_database_follows_it_through_a_rename() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create database first").await;
+    run(&mut in_database(&world, "first").await, "create table t as select 7 as n").await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let then = value(&mut root, "select clock_timestamp()").await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    run(&mut root, "alter database first rename to second").await;
+    run(&mut root, "create database first").await;
+    let query = format!("select n from t as of system time '{then}'");
+    assert_eq!(value(&mut in_database(&world, "second").await, &query).await, "7");
+    fails(&mut in_database(&world, "first").await, &query, "42P01").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drop_owned_keeps_the_default_privileges_of_other_databases() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create role maker").await;
+    run(&mut root, "create database other").await;
+    run(&mut root, "alter default privileges for role maker revoke usage on types from public").await;
+    run(&mut in_database(&world, "other").await, "drop owned by maker").await;
+    assert_eq!(value(&mut root, "select count(*) from pg_default_acl").await, "1");
+}
+
+#[tokio::test]
+async fn undrop_finds_roles_that_have_exchanged_their_names() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    for sql in [
+        "create user ann; create user bob",
+        "create table t as select 1 as n; grant select on t to public; alter table t enable row level security",
+        "create policy every on t using (true); create policy never on t as restrictive to ann using (false)",
+        "drop table t",
+        "alter role ann rename to carl",
+        "alter role bob rename to ann",
+        "undrop table t",
+    ] {
+        run(&mut root, sql).await;
+    }
+    for (user, rows) in [("carl", "0"), ("ann", "1")] {
+        assert_eq!(
+            value(&mut session_of(&world, user, "defaultdb").await, "select count(*) from t").await,
+            rows
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    let query = "select split_part('xaaay', 'aa', -1), int4(0.5), width_bucket(0.57, 0, 1, 100)";
+    let view = "create view v as select 1 where jsonb_populate_record(null::t, '{}') is null";
+    run(&mut root, "create table t (n int)").await;
+    assert_eq!(value(&mut root, query).await, "y | 0 | 57");
+    fails(&mut root, view, "0A000").await;
+    world.factory.services().open_gate(Gate::Replication6).await.unwrap();
+    assert_eq!(value(&mut root, query).await, "ay | 1 | 58");
+    run(&mut root, view).await;
+}
