@@ -21,7 +21,8 @@
 
 use std::collections::BTreeSet;
 
-use meridian_keys::local;
+use meridian_keys::home::{self, Home, Kind};
+use meridian_keys::{change_log, local};
 use meridian_mvcc::erase_span;
 use meridian_storage::{Family, WriteBatch};
 use meridian_types::{GroupId, Span, SpanSet, Timestamp};
@@ -36,6 +37,15 @@ use crate::{ReadOp, RequestId, ScanParts, ShardDescriptor, ShardError};
 /// Meets whatever touches the span.
 fn all_of(span: &Span) -> ReadOp {
     ReadOp::Scan { span: span.clone(), reverse: false, limit_rows: 0, limit_bytes: 0 }
+}
+
+/// `true` for abandoned entries of the change log: those in its lanes, and the rows that lie apart in their regions.
+pub(crate) fn is_trim(span: &Span) -> bool {
+    let start = span.start.as_bytes();
+    let lies_apart = |key: home::Parsed| {
+        Home::of_database(key.database, &key.region).section(Kind::Changes).contains_span(span)
+    };
+    change_log::contains(start) || home::parse(start).is_some_and(lies_apart)
 }
 
 impl Replica {

@@ -15,6 +15,7 @@
 
 use meridian_types::{Slot, Timestamp};
 
+use crate::abandon::is_trim;
 use crate::command::Command;
 use crate::replica::{Replica, Step};
 
@@ -59,8 +60,7 @@ impl Replica {
     /// change log do not count: subscribers read them for all of the ordinary retention.
     pub fn would_purge(&self, horizon: Timestamp) -> bool {
         let mut due = self.state.released_by(horizon);
-        horizon > self.state.gc_horizon
-            && due.any(|span| !meridian_keys::change_log::contains(span.start.as_bytes()))
+        horizon > self.state.gc_horizon && due.any(|span| !is_trim(span))
     }
 
     /// The greatest commit timestamp that was handed to the data engine.

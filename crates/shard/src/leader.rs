@@ -27,6 +27,7 @@ use crate::overlay::{Dependant, Overlay};
 use crate::patience::Patience;
 use crate::quiet::Quieting;
 use crate::recent::Recent;
+use crate::roll_call::RollCall;
 use crate::{Outcome, ReadOp, ReadSet, Registration, Request, RequestId, TxnRef, Vote, WaitPolicy, Write};
 
 /// Where a transaction stands at this shard.
@@ -336,6 +337,7 @@ pub(crate) struct Leader {
     pub(crate) quieting: Option<Quieting>,
     /// How long it may hold new transactions back.
     pub(crate) patience: Patience,
+    pub(crate) roll_call: Option<RollCall>,
     pub(crate) splitting: Option<Splitting>,
     pub(crate) merging: Option<Merging>,
     pub(crate) handing_over: Option<HandingOver>,
@@ -392,6 +394,7 @@ impl Leader {
             recovery: BTreeMap::new(),
             quieting: None,
             patience: Patience::new(),
+            roll_call: None,
             splitting: None,
             merging: None,
             handing_over: None,

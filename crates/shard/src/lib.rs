@@ -92,6 +92,7 @@ mod reads;
 mod recent;
 mod replica;
 mod resting;
+mod roll_call;
 mod scrub;
 pub mod shift;
 mod sift;

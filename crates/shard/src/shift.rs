@@ -9,11 +9,12 @@
 //! A transaction's id keeps its `first_start`, which is only a name and an age.
 
 use bytes::Bytes;
-use meridian_keys::{change_log, local};
+use meridian_keys::local;
 use meridian_storage::StorageError;
-use meridian_types::{Duration, Span, Timestamp, TxnId};
+use meridian_types::{Duration, Timestamp, TxnId};
 
 use crate::Outcome;
+use crate::abandon::is_trim;
 use crate::absorb::Seal;
 use crate::codec::CodecError;
 use crate::command::{Command, OutcomeRecord, PrepareRecord};
@@ -36,10 +37,6 @@ fn shift_outcome(outcome: &mut Outcome, by: Duration) {
     if let Outcome::Committed(s) = outcome {
         shift([s], by);
     }
-}
-
-fn is_trim(span: &Span) -> bool {
-    change_log::contains(span.start.as_bytes())
 }
 
 /// A log entry's command with all timestamps `by` earlier.
@@ -140,8 +137,9 @@ pub fn record(key: Bytes, value: Bytes, by: Duration) -> Result<Option<(Bytes, B
 
 #[cfg(test)]
 mod tests {
-    use meridian_keys::change_log::{Lane, Section};
-    use meridian_types::{Ballot, GroupId, Key, NodeId};
+    use meridian_keys::change_log::{Lane, Section, apart_before};
+    use meridian_keys::home::Home;
+    use meridian_types::{Ballot, GroupId, Key, NodeId, Span};
 
     use super::*;
     use crate::marks::HiddenChunk;
@@ -213,5 +211,15 @@ mod tests {
         let trim = Command::Abandon { at: at(9), span, unread: false }.encode(Ballot::ZERO);
         let shifted = Command::decode(entry(trim, UNIT, &Ok).unwrap()).unwrap().1;
         assert_eq!(shifted, Command::ForgetAll { txns: Vec::new() });
+    }
+
+    #[test]
+    fn a_trim_of_rows_in_their_region_is_forgotten_but_not_a_dropped_region() {
+        let home = Home::of_database(1, "eu");
+        let is_kept =
+            |span| record(local::abandoned(GROUP, at(9), &span), Bytes::new(), UNIT).unwrap().is_some();
+        let trim = apart_before(home, at(9));
+        assert!(is_kept(home.span()) && is_kept(home.span().starting_at(trim.start.clone())));
+        assert!(!is_kept(trim));
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   Split{at} --> refused while a load has anything at or above `at`: it may be the work of hours, which nobody can repeat
+//!             --> beside a witness, refused until the voters have answered a `roll_call`
 //!             --> draining: no new commits, prepares, stages
 //!             --> nothing in flight, prepared or voted: transactions with locks at or above `at` are aborted, unless
 //!                 those are passed on (`passing`); requests that wait for one there are put off
@@ -54,7 +55,11 @@ impl Replica {
         if leader.is_draining() || is_changing || leader.changing.is_some() {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
-        leader.splitting =
+        // Replicas that know no lean split do not know the entry of a roll call either.
+        if is_lean && !self.are_voters_present(cx) {
+            return cx.reply(id, Err(ShardError::Overloaded));
+        }
+        self.leader_mut().splitting =
             Some(Splitting { id, at, new_group, is_lean, deadline, proposed: false, passes_locks: false });
     }
 

@@ -11,7 +11,7 @@
 //! generation of a descriptor that does not name it; a descriptor of its own that is older settles it, since a node
 //! becomes a member again only by a newer one, and first as a read-only replica from a snapshot. What it had of shards
 //! that were split off meanwhile goes with the rest: their other members send a snapshot when they talk to it.
-//! Beside a witness, only one of those may have the rows (docs/internals/destruction.md).
+//! Beside a witness only one of those may have the rows, so such a shard splits only while its voters are present.
 //!
 //! Invariants: promise and vote survive, so a node that becomes a member again has not forgotten what it promised (I-3);
 //! what it accepted does not, so no snapshot begins a replica here whose descriptor is not newer than the removal; and

@@ -260,6 +260,34 @@ fn a_witness_votes_keeps_the_log_and_has_no_data() {
     assert_eq!(cluster.read(0, 0, GROUP, ReadMode::Strong, "k"), Ok(text("3")));
 }
 
+#[test]
+fn beside_a_witness_a_split_waits_until_an_absent_voter_is_replaced() {
+    let mut cluster = Cluster::empty(4, NodeOptions::default());
+    cluster.bootstrap(&[0, 1], GROUP);
+    cluster.commit(0, GROUP, &[write("x", "1")]);
+    change(&cluster, 2, Some(MemberKind::Observer));
+    change(&cluster, 2, Some(MemberKind::Witness));
+    cluster.await_caught_up(1, GROUP);
+    cluster.stop(1);
+    let right = GroupId::new(77);
+    for _ in 0..10 {
+        let request = Request::Split { at: key("m"), new_group: right, generation: None, is_lean: true };
+        let answer = block_on(cluster.node(0).call(node_id(0), GROUP, request));
+        assert!(matches!(answer, Err(CallError::Shard(_))), "{answer:?}");
+        cluster.commit(0, GROUP, &[write("k", "2")]);
+    }
+    change(&cluster, 3, Some(MemberKind::ReadOnly));
+    change(&cluster, 3, Some(MemberKind::Voter));
+    change(&cluster, 1, None);
+    split(&cluster, "m", right);
+    for i in [2, 3] {
+        eventually("the right half has its replica", || cluster.node(i).replica_status(right));
+    }
+    cluster.stop(0);
+    cluster.await_leader(3, right);
+    assert_eq!(cluster.read(3, 3, right, ReadMode::Strong, "x"), Ok(text("1")));
+}
+
 /// A witness that was away while it was removed, and came back as a replica with data, gets the data.
 #[test]
 fn a_witness_that_comes_back_as_another_kind_gets_the_data() {
