@@ -188,7 +188,7 @@ impl ClusterAdmin {
 
     /// Refuses a change of votes after which no majority would answer. The old members would log it, and the shard could
     /// then neither serve nor take it back.
-    async fn check_quorum(
+    pub(crate) async fn check_quorum(
         &self,
         shard: &ShardDescriptor,
         node: NodeId,

@@ -205,7 +205,7 @@ impl ClusterAdmin {
     /// should be empty.
     ///
     /// # Errors
-    /// The shard or the shard map has no leader, or a new member does not catch up.
+    /// The shard or the shard map has no leader, a new member does not catch up, or no majority would be left.
     pub fn resettle<'a>(&'a self, key: &'a Key, choose: Chooser<'a>) -> BoxFuture<'a, Result<(), KvError>> {
         Box::pin(async move {
             let (core, mut tries) = (&self.gateway.core, Tries::new());
@@ -229,7 +229,8 @@ impl ClusterAdmin {
                         if is_mapped { Ok(()) } else { self.gateway.publish_together(known.clone()).await }
                     };
                     let hand_over = async { if is_due { self.hand_over(key, first).await } else { Ok(()) } };
-                    futures::try_join!(publish, hand_over)?;
+                    let majority = self.check_quorum(&shard, node, kind.is_some_and(MemberKind::votes));
+                    futures::try_join!(publish, hand_over, majority)?;
                     if is_due {
                         leader = Some(first);
                     }

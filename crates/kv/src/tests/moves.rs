@@ -151,6 +151,11 @@ async fn no_change_leaves_a_shard_without_a_live_majority() {
         let refused = admin.change_replica(3, node(at), change).await.unwrap_err();
         assert!(refused.to_string().contains("would have no majority"), "{refused}");
     }
+    let start = admin.shard_of(3).await.unwrap().descriptor.span.start.clone();
+    let without_second =
+        |_: &meridian_shard::ShardDescriptor| Some([1, 3].map(|at| (node(at), MemberKind::Voter)).to_vec());
+    let refused = admin.resettle(&start, &without_second).await.unwrap_err();
+    assert!(refused.to_string().contains("would have no majority"), "{refused}");
     assert_eq!(members(&fake, 3), "1 2 3 4+");
     for dead in [4, 3] {
         admin.change_replica(3, node(dead), ReplicaChange::Remove).await.unwrap();
