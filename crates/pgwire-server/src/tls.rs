@@ -101,6 +101,9 @@ impl PgSecurity {
             .with_client_cert_verifier(revocations.checking_clients(verifier))
             .with_single_cert(certificates, private)
             .map_err(|e| bad("node.crt")(&e))?;
+        // A resumed session skips the verifier, so a certificate would outlast its expiry.
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
         config.max_fragment_size = Some(RECORD_BYTES);
         let mut scram = ScramServerAuth::new();
         // A certificate whose signature names no hash of its own (Ed25519, RSA-PSS) can't be bound to (RFC 5929, section 4.1).
@@ -190,7 +193,7 @@ mod tests {
     use std::time::Duration;
 
     use meridian_session::ResultSink;
-    use tokio::io::{AsyncReadExt, DuplexStream};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
     use tokio_rustls::TlsConnector;
     use tokio_rustls::rustls::ClientConfig;
 
@@ -280,6 +283,24 @@ mod tests {
             };
             let (_connected, accepted) = tokio::join!(connecting, accepting);
             assert_eq!(accepted.is_ok(), is_accepted);
+        }
+    }
+
+    #[tokio::test]
+    async fn no_session_is_resumed_at_either_port() {
+        let keys = security(ECDSA).keys();
+        for acceptor in [&keys.acceptor, &keys.browsers] {
+            let connector = TlsConnector::from(Arc::new(trusting(ECDSA.0)));
+            for _ in 0..2 {
+                let (client, server) = tokio::io::duplex(1 << 16);
+                let connecting = connector.connect("localhost".try_into().unwrap(), client);
+                let (mut client, mut server) = tokio::try_join!(connecting, acceptor.accept(server)).unwrap();
+                assert_eq!(server.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
+                // The client takes tickets in when it reads.
+                server.write_u8(1).await.unwrap();
+                server.flush().await.unwrap();
+                client.read_u8().await.unwrap();
+            }
         }
     }
 

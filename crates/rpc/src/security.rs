@@ -232,6 +232,9 @@ impl Security {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(self.revocations.checking_clients(verifier))
             .with_single_cert(chain, key)?;
+        // A resumed session skips the verifier, so a certificate would outlast its expiry.
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
         config.alpn_protocols = vec![GRPC_PROTOCOL.into(), LINK_PROTOCOL.into()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
