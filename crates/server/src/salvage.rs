@@ -8,7 +8,7 @@ use meridian_node::{record_holes, recorded_holes};
 use meridian_rpc::admin::AdminError;
 use meridian_storage::{Durability, Engine, Family, Hole, Holes, WriteBatch};
 use meridian_storage_rocksdb::{
-    Options, RocksEngine, SharedCache, check_manifest, restore_current, restore_manifest,
+    Options, RocksEngine, SharedCache, check_manifest, keep_remains, restore_current, restore_manifest,
 };
 use meridian_types::Key;
 
@@ -89,6 +89,7 @@ pub fn salvage<'a>(
         if !is_confirmed && !crate::recover::ask() {
             return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
         }
+        keep_remains(&data).map_err(failed)?;
         let mut note = WriteBatch::new();
         note.put(Family::Node, meridian_keys::local::NODE_SALVAGED, Vec::new());
         log.write(note, Durability::Synced).map_err(failed)?;

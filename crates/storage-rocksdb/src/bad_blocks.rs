@@ -138,6 +138,9 @@ fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
         let gone = ROWS as usize - keys(&engine).unwrap().len();
         assert!((1..300).contains(&gone) && lost_rows(&engine, &holes) == gone, "{gone} rows, {holes:?}");
         assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 1);
+        crate::keep_remains(&folder.0).unwrap();
+        engine.drop_remains();
+        assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 2, "salvaged bytes stay");
     });
 }
 

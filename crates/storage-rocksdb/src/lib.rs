@@ -68,6 +68,7 @@ pub use build_flags::missing_build_flags;
 pub use encryption::{EncryptedFile, KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};
 pub use engine::{EngineMetrics, RocksEngine};
 pub use manifest::{check_manifest, restore_current, restore_manifest};
+pub use mend::keep_remains;
 pub use options::{Options, SharedCache};
 
 #[cfg(test)]

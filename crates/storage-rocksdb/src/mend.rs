@@ -32,6 +32,21 @@ const SUSPECTS: &str = "suspects";
 /// The folder that keeps removed bytes until their keys are repaired.
 pub(crate) const REMAINS: &str = "remains";
 
+/// With this file in it, the folder has bytes of keys that were given up, and only an operator deletes it.
+const SALVAGED: &str = "SALVAGED";
+
+/// Keeps the removed bytes of the engine in `folder` beyond later repairs. They are the last copy of salvaged keys.
+///
+/// # Errors
+/// The folder can't be written.
+pub fn keep_remains(folder: &Path) -> Result<(), StorageError> {
+    let remains = folder.join(REMAINS);
+    fs::create_dir_all(&remains)
+        .and_then(|()| File::create(remains.join(SALVAGED)))
+        .and_then(|_| meridian_kernel::sync_with_parents(&remains))
+        .map_err(io_error)
+}
+
 /// Options that the bindings can set only through a file. An emptied block has fewer entries than its file's properties
 /// say, and an emptied file has lost its id.
 const SETTINGS: &str = "[Version]\n  rocksdb_version=10.4.2\n  options_file_version=1.1\n\
@@ -351,7 +366,11 @@ impl Mender {
 
     /// See [`meridian_storage::Engine::drop_remains`].
     pub(crate) fn drop_remains(&self) {
-        match fs::remove_dir_all(self.folder.join(REMAINS)) {
+        let remains = self.folder.join(REMAINS);
+        if remains.join(SALVAGED).try_exists().unwrap_or(true) {
+            return;
+        }
+        match fs::remove_dir_all(remains) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, "the remains of bad blocks can't be deleted");
             }
