@@ -1,25 +1,30 @@
 //! Starts the background work, and lets it follow the role of the site.
 
 use std::future::pending;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use meridian_loops::spawn_permanent;
 use meridian_session::SessionFactory;
 use tokio::task::JoinSet;
 
 use crate::jobs::run_jobs;
 use crate::subscription::follow::run_subscriptions;
 
+/// The pause before the workers start again after a panic.
+const RESTART_AFTER: Duration = Duration::from_secs(5);
+
 /// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
 pub fn start(sessions: &SessionFactory, shutdown: BoxFuture<'static, ()>) {
     let shutdown = shutdown.shared();
     sessions.services().start_copies(shutdown.clone());
-    tokio::spawn(follow_role(sessions.clone(), shutdown.clone()));
-    tokio::spawn(
+    spawn_permanent(follow_role(sessions.clone(), shutdown.clone()));
+    spawn_permanent(
         sessions.services().results.clone().keep_up(sessions.services().kv.clone(), shutdown.clone()),
     );
-    tokio::spawn(sessions.services().clone().keep_advisory_locks(shutdown.clone()));
-    tokio::spawn(sessions.services().clone().deliver_notifications(shutdown));
+    spawn_permanent(sessions.services().clone().keep_advisory_locks(shutdown.clone()));
+    spawn_permanent(sessions.services().clone().deliver_notifications(shutdown));
 }
 
 /// Runs the background work that writes shared keys whenever the site may do so, and ends the sessions of past
@@ -55,6 +60,22 @@ async fn follow_role(sessions: SessionFactory, shutdown: impl Future<Output = ()
             biased;
             () = &mut shutdown => return,
             () = shared.kv.site_changed(&site) => {}
+            // Users' data may have caused it, which would end every node in turn. So only the workers start again.
+            () = panic_of(&mut workers) => {
+                tracing::error!("a background worker has panicked: all of them start again");
+                workers = JoinSet::new();
+                tokio::time::sleep(RESTART_AFTER).await;
+            }
         }
     }
+}
+
+/// Returns once a worker has panicked.
+async fn panic_of(workers: &mut JoinSet<()>) {
+    while let Some(ended) = workers.join_next().await {
+        if ended.is_err_and(|error| error.is_panic()) {
+            return;
+        }
+    }
+    pending().await
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
 
-use crate::{Client, Environment, RenewedFile, required, required_tls, retry};
+use crate::{
+    Client, Environment, Issued, RenewedFile, check_headers, fits_header, required, required_tls, retry,
+};
 
 /// The variable with the id of fixed keys.
 pub const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
@@ -15,6 +17,7 @@ pub const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
 /// The variable that names a file of profiles.
 pub const KEY_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const REGION: &str = "AWS_REGION";
 const PROFILE: &str = "AWS_PROFILE";
 /// The variable that names the file with the machine's identity.
 pub const IDENTITY_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
@@ -25,7 +28,7 @@ pub const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
 
 /// The region that requests are signed for.
 pub fn region(variable: Environment<'_>) -> String {
-    variable("AWS_REGION").unwrap_or_else(|| "us-east-1".to_owned())
+    variable(REGION).unwrap_or_else(|| "us-east-1".to_owned())
 }
 
 /// The server in the variable `endpoint`, and the credentials for it: fixed keys, or else a file of profiles, or else the
@@ -34,6 +37,7 @@ pub fn region(variable: Environment<'_>) -> String {
 /// # Errors
 /// The words for what the environment lacks.
 pub fn login(endpoint: &str, variable: Environment<'_>) -> Result<(String, AwsCredentialProvider), String> {
+    check_headers(&[REGION], variable)?;
     let chosen = [KEY_ID, KEY_FILE, IDENTITY_FILE].into_iter().find(|name| variable(name).is_some());
     match chosen {
         Some(KEY_FILE) => {
@@ -49,6 +53,7 @@ pub fn login(endpoint: &str, variable: Environment<'_>) -> Result<(String, AwsCr
         }
         _ => {
             let [server, key_id, secret_key] = required([endpoint, KEY_ID, SECRET], variable)?;
+            check_headers(&[KEY_ID, TOKEN], variable)?;
             let keys = AwsCredential { key_id, secret_key, token: variable(TOKEN) };
             Ok((server, Arc::new(StaticCredentialProvider::new(keys)) as AwsCredentialProvider))
         }
@@ -72,7 +77,10 @@ fn web_identity(variable: Environment<'_>) -> Result<AwsCredentialProvider, Stri
         .with_retry(retry())
         .with_http_connector(client)
         .build();
-    Ok(unused.map_err(|_| format!("a usable {STS_ENDPOINT}"))?.credentials().clone())
+    let issuer = unused.map_err(|_| format!("a usable {STS_ENDPOINT}"))?.credentials().clone();
+    let fits =
+        |keys: &AwsCredential| fits_header(&keys.key_id) && keys.token.as_deref().is_none_or(fits_header);
+    Ok(Arc::new(Issued { issuer, fits }))
 }
 
 /// The keys of one profile, in the format of AWS's shared credentials file.
@@ -83,7 +91,6 @@ fn profile_keys(text: &str, profile: &str) -> Option<AwsCredential> {
         let mut pairs =
             section.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
         let value = pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?.1.trim();
-        // `object_store` panics at a value that it can't put into a header.
         (!value.is_empty() && value.bytes().all(|b| b.is_ascii_graphic())).then(|| value.to_owned())
     };
     Some(AwsCredential {

@@ -1,6 +1,7 @@
 //! Variables that name servers and credentials. Errors name the variables and never their values.
 
 use hyper::Uri;
+use url::Url;
 
 /// Looks a variable of the node up. Tests pass their own.
 pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -22,7 +23,8 @@ pub fn required<const N: usize>(names: [&str; N], variable: Environment<'_>) -> 
     let mut values = names.map(|name| variable(name).unwrap_or_default());
     let server = values[0].trim_end_matches('/').to_owned();
     // `object_store` panics at an address that it can't put into a request.
-    let address = server.parse::<Uri>().ok().filter(|uri| uri.host().is_some());
+    let address =
+        server.parse::<Uri>().ok().filter(|uri| uri.host().is_some() && Url::parse(&server).is_ok());
     if !address.is_some_and(|uri| matches!(uri.scheme_str(), Some("http" | "https"))) {
         return Err(format!("an address with http:// or https:// in {}", names[0]));
     }

@@ -8,6 +8,7 @@
 pub mod aws;
 mod client;
 mod environment;
+mod headers;
 mod listings;
 mod proxy;
 mod renewed;
@@ -16,6 +17,7 @@ mod stores;
 pub use bytes::Bytes;
 pub use client::{Client, HttpError, Limits};
 pub use environment::{Environment, process_environment, required, required_tls};
+pub use headers::{Issued, check_headers, fits_header};
 pub use hyper::{Request, Response, StatusCode, Uri, header};
 pub use renewed::RenewedFile;
 pub use stores::retry;

@@ -1,6 +1,8 @@
-//! Drops the entries of a listing whose names `object_store` can't represent, such as `logs//monday`.
+//! Checks the pages of a listing before `object_store` reads them.
 //!
-//! One such name would fail the whole listing. It belongs to another program, since `object_store` can't write it either.
+//! It takes any page without a continuation token for the last one, so an older backup could pass for the newest. And a
+//! name that it can't represent, such as `logs//monday`, would fail the whole listing. Such a name belongs to another
+//! program, since `object_store` can't write it either.
 
 use object_store::path::Path;
 
@@ -11,6 +13,20 @@ pub(crate) fn elements(query: &str) -> Option<(&'static str, &'static str)> {
         "comp=list" => Some(("Blob", "Name")),
         _ => None,
     })
+}
+
+/// The text of the first element of this name.
+fn text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split('<').next()?.trim())
+}
+
+/// Fails for a page with the status of a success at which the listing would end too early.
+pub(crate) fn check_continued(page: &str) -> Result<(), &'static str> {
+    let is_truncated = text(page, "IsTruncated").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    if is_truncated && text(page, "NextContinuationToken").is_none_or(str::is_empty) {
+        return Err("the store lists only a part of the files: it must support ListObjectsV2");
+    }
+    if page.contains("<Error>") { Err("the store has broken a list of files off") } else { Ok(()) }
 }
 
 /// `true` if XML has a reference to a control character.

@@ -47,7 +47,13 @@ impl HttpService for Client {
         let (mut parts, body) = answer.into_parts();
         parts.status = meant_status(parts.status, &parts.headers, &body);
         if let Some(elements) = listed {
-            let listing = listings::without_odd_names(&String::from_utf8_lossy(&body), elements);
+            let page = String::from_utf8_lossy(&body);
+            if parts.status.is_success() {
+                let incomplete =
+                    |why| client::HttpError::new(HttpErrorKind::Unknown, std::io::Error::other(why));
+                listings::check_continued(&page).map_err(incomplete)?;
+            }
+            let listing = listings::without_odd_names(&page, elements);
             parts.headers.remove(header::CONTENT_LENGTH);
             return Ok(HttpResponse::from_parts(parts, listing.into()));
         }

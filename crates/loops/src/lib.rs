@@ -12,6 +12,7 @@
 mod balance;
 mod exact;
 pub mod listener;
+mod permanent;
 mod usage;
 
 use std::cell::Cell;
@@ -27,6 +28,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
+
+pub use permanent::spawn_permanent;
 
 /// A loop's load is measured over this time. The timer also keeps the runtime's next deadline near: a statement that
 /// sets an earlier one costs a system call.

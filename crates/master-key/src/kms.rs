@@ -1,7 +1,7 @@
 //! A master key in the Key Management Service of AWS.
 
 use meridian_encryption::Key;
-use meridian_http::{Bytes, Client, Environment, Request, aws, header};
+use meridian_http::{Bytes, Client, Environment, Request, aws, fits_header, header};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::HttpRequestBody;
 use serde_json::{Value, json};
@@ -66,12 +66,8 @@ impl Kms {
         let keys =
             keys.map_err(|_| Failure::Unusable("STS gives no keys for the node's identity".to_owned()))?;
         let malformed = || Failure::Environment(format!("well-formed credentials and {ENDPOINT}"));
-        // The signer panics at a value that it can't put into a header.
-        let is_printable = |text: &str| text.bytes().all(|b| b.is_ascii_graphic());
-        if !(is_printable(&keys.key_id)
-            && is_printable(&self.region)
-            && keys.token.as_deref().is_none_or(is_printable))
-        {
+        // The signer panics at a region that no header can hold, and this one may come from the key's name.
+        if !fits_header(&self.region) {
             return Err(malformed());
         }
         let mut request = Request::post(format!("{}/", self.endpoint))

@@ -12,6 +12,7 @@ use meridian_kv::{
     ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, lessees, nodes,
 };
 use meridian_kv_api::{CopyHost, KvError};
+use meridian_loops::spawn_permanent;
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::ShardClient;
 use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
@@ -308,15 +309,17 @@ impl Member {
         shutdown: &'a CancellationToken,
     ) -> BoxFuture<'a, Result<SessionFactory, Refused>> {
         Box::pin(async move {
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.gateway.clone().probe_suspects()));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
+            spawn_permanent(
+                shutdown.clone().run_until_cancelled_owned(self.gateway.clone().probe_suspects()),
+            );
             let following = self.shard_map.clone().follow(self.node.clone(), self.gateway.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(following));
             if self.recall().await {
                 self.catalog.hold_until_start();
                 let (this, ending) = (self.clone(), shutdown.clone());
-                tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                spawn_permanent(shutdown.clone().run_until_cancelled_owned(async move {
                     let joined = this.join(first, &ending).await;
                     this.joined.send_replace(Some(joined));
                 }));
@@ -373,7 +376,7 @@ impl Member {
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
         records::retry("read the trusted time", || self.gateway.load_trusted_time()).await;
         let trusting = self.gateway.clone().keep_trusted_time();
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(trusting));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(trusting));
         let settings = self.settings.clone();
         if let Some(site) = &self.site {
             site.start(shutdown);
@@ -383,7 +386,7 @@ impl Member {
             site.drive_roles(Arc::new(host)).await;
         }
         let (gateway, cluster, catalog) = (self.gateway.clone(), self.cluster.clone(), self.catalog.clone());
-        tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
+        spawn_permanent(catalog.clone().run(shutdown.clone().cancelled_owned()));
         records::retry("load the catalog", || async { catalog.start().await }).await;
         // No session may begin under defaults: it would miss the audit log, and get another isolation level.
         records::retry("read the cluster's settings", || settings.load(&gateway)).await;
@@ -398,12 +401,12 @@ impl Member {
         let storage = crate::storage::Storage::start(means, shutdown);
         if !self.me.region.is_empty() {
             let goals = self.goals.clone().watch(self.node.clone(), self.nodes.clone(), catalog.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(goals));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(goals));
             let values = crate::statistics::fetch(gateway.clone(), catalog.clone(), self.node.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(values));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(values));
         }
         let salvaged = crate::salvaged::report(self.log.clone(), gateway.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(salvaged));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(salvaged));
         let pinning = self.copies.clone();
         let heed = records::heed_settings(
             settings.clone(),
@@ -412,17 +415,17 @@ impl Member {
             self.node.clone(),
             move |horizons| pinning.pin(horizons),
         );
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(heed));
         // A node without a region, as in most simulations, has no use for these.
         if !self.me.region.is_empty() {
             let stock = crate::autonomy::keep_stock(gateway.clone(), cluster.clone(), catalog.clone());
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(stock));
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.autonomy.clone().run()));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(stock));
+            spawn_permanent(shutdown.clone().run_until_cancelled_owned(self.autonomy.clone().run()));
         }
         let vacuum = crate::vacuum::run(gateway.clone(), self.node.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(vacuum));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(vacuum));
         let rising = versions.run(gateway.clone(), settings.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(rising));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(rising));
         let leading = Leading {
             gateway: self.gateway.clone(),
             node: self.node.clone(),
@@ -431,11 +434,11 @@ impl Member {
             catalog: catalog.clone(),
             settings: settings.clone(),
         };
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(leading.run()));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(leading.run()));
         let splitting = placement::split_large(self.node.clone(), cluster.clone(), settings.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(splitting));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(splitting));
         let scrubbing = scrubs::run(self.node.clone(), cluster.clone(), settings.clone());
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(scrubbing));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(scrubbing));
         let placing = Placing {
             mending: self.mending.clone(),
             storage,
@@ -447,7 +450,7 @@ impl Member {
             catalog: catalog.clone(),
             settings: settings.clone(),
         };
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(placing.run()));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(placing.run()));
         let succession = succession::run(
             gateway.clone(),
             cluster.clone(),
@@ -455,9 +458,9 @@ impl Member {
             self.me.clone(),
             self.inheriting.clone(),
         );
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(succession));
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(copies::watch(self.copies.clone())));
-        tokio::spawn(
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(succession));
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(copies::watch(self.copies.clone())));
+        spawn_permanent(
             shutdown.clone().run_until_cancelled_owned(copies::choose(self.copies.clone(), cluster)),
         );
         Ok(())

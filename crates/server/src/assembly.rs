@@ -284,7 +284,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     site.set_member(&store);
     admin.set_running(Arc::new(running));
     // It begins before SQL is served, since a time without a quorum belongs in the charts too.
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(recorder.run()));
+    meridian_loops::spawn_permanent(shutdown.clone().run_until_cancelled_owned(recorder.run()));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
     let refusals = async {
         tokio::time::sleep(LOGINS_WAIT).await;
@@ -296,11 +296,15 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     };
     sessions.services().memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
-    tokio::spawn(sessions.services().clone().keep_statistics(shutdown.clone().cancelled_owned()));
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(crate::encryption::maintain(folder.clone())));
+    meridian_loops::spawn_permanent(
+        sessions.services().clone().keep_statistics(shutdown.clone().cancelled_owned()),
+    );
+    meridian_loops::spawn_permanent(
+        shutdown.clone().run_until_cancelled_owned(crate::encryption::maintain(folder.clone())),
+    );
     // Ends with the shutdown.
     let looking = look_for_departures(store.clone(), admin.clone(), folder.clone(), stop);
-    tokio::spawn(shutdown.run_until_cancelled_owned(looking));
+    meridian_loops::spawn_permanent(shutdown.run_until_cancelled_owned(looking));
 
     let served = CancellationToken::new();
     let elsewhere = cancel_elsewhere(peers, admin.me().node);

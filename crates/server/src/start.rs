@@ -152,13 +152,13 @@ async fn run(
     let _ended = shutdown.clone().drop_guard();
     crate::otlp::start(options.otlp.as_ref());
     let rules = Arc::new(login_rules::read(&options)?);
-    tokio::spawn(login_rules::watch(rules.clone()));
+    meridian_loops::spawn_permanent(login_rules::watch(rules.clone()));
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
     let peers = Peers::new(security.peers.clone());
     let certificates = security.clone();
     let dir = options.certs.clone();
     let renew = move || certificates.reload(dir.as_deref());
-    tokio::spawn(certificates::renew_on_change(options.certs.clone(), renew.clone()));
+    meridian_loops::spawn_permanent(certificates::renew_on_change(options.certs.clone(), renew.clone()));
     let logins = Logins::new(security.clients.clone(), rules.clone(), options.http_login);
     shutdown::reload_on_hangup(move || [renew(), login_rules::reload(&rules)]);
     let security = security.peers;
@@ -196,7 +196,7 @@ async fn run(
         let _entered = replication.enter();
         clocks::start(&options.clock, options.follows_clock_jumps, &security)
     };
-    tokio::spawn(
+    meridian_loops::spawn_permanent(
         shutdown.clone().run_until_cancelled_owned(begin_anew_for_clock(clock.clone(), folder.clone())),
     );
 

@@ -75,12 +75,17 @@ impl Site {
 
     /// Starts the drivers, which end with `shutdown`.
     pub fn start(self: &Arc<Self>, shutdown: &CancellationToken) {
-        self.spawn(follow::run(Arc::clone(self)));
+        self.spawn_driver(follow::run(Arc::clone(self)));
         let (shutdown, stopped) = (shutdown.clone(), self.stopped.clone());
         tokio::spawn(async move {
             shutdown.cancelled().await;
             stopped.cancel();
         });
+    }
+
+    /// Runs a task until the node stops.
+    pub(crate) fn spawn_driver(&self, task: impl Future<Output = ()> + Send + 'static) {
+        meridian_loops::spawn_permanent(self.stopped.clone().run_until_cancelled_owned(Box::pin(task)));
     }
 
     /// Runs a task until it ends or the node stops.

@@ -6,7 +6,9 @@
 
 use std::sync::Arc;
 
-use meridian_http::{Client, Environment, RenewedFile, aws, required, required_tls, retry};
+use meridian_http::{
+    Client, Environment, Issued, RenewedFile, aws, check_headers, fits_header, required, required_tls, retry,
+};
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{
     AzureAccessKey, AzureCredential, AzureCredentialProvider, MicrosoftAzureBuilder, split_sas,
@@ -119,13 +121,15 @@ fn azure(bucket: &str, variable: Environment<'_>) -> Made {
     let mut names = [AZURE_KEY, AZURE_SIGNATURE, AZURE_SIGNATURE_FILE, AZURE_IDENTITY_FILE].into_iter();
     let name = names.find(|name| variable(name).is_some()).unwrap_or(AZURE_KEY);
     let [endpoint, account, value] = required([AZURE_ENDPOINT, AZURE_ACCOUNT, name], variable)?;
+    check_headers(&[AZURE_ACCOUNT], variable)?;
+    let unusable = |_| format!("a usable {AZURE_ENDPOINT}");
     let builder = MicrosoftAzureBuilder::new()
         .with_container_name(bucket)
         .with_account(account)
         .with_endpoint(endpoint.clone())
         .with_retry(retry())
         .with_http_connector(http(&endpoint, variable)?);
-    let builder = if name == AZURE_IDENTITY_FILE {
+    let credentials: AzureCredentialProvider = if name == AZURE_IDENTITY_FILE {
         let [authority, tenant, client] =
             required_tls([AZURE_AUTHORITY, AZURE_TENANT, AZURE_CLIENT], variable)?;
         std::fs::File::open(&value).map_err(|_| format!("a readable file in {name}"))?;
@@ -133,16 +137,23 @@ fn azure(bucket: &str, variable: Environment<'_>) -> Made {
             return Err(format!("a well-formed {AZURE_TENANT}"));
         }
         // Naming the type keeps `object_store` from falling back to the metadata service.
-        builder
+        let unused = builder
+            .clone()
             .with_credential_type("workload_identity")
             .with_authority_host(authority)
             .with_tenant_id(tenant)
             .with_client_id(client)
             .with_federated_token_file(value)
+            .build();
+        let fits = |issued: &AzureCredential| match issued {
+            AzureCredential::BearerToken(token) => fits_header(token),
+            AzureCredential::AccessKey(_) | AzureCredential::SASToken(_) => true,
+        };
+        Arc::new(Issued { issuer: unused.map_err(unusable)?.credentials().clone(), fits })
     } else {
-        builder.with_credentials(azure_secret(name, value).ok_or_else(|| format!("a well-formed {name}"))?)
+        azure_secret(name, value).ok_or_else(|| format!("a well-formed {name}"))?
     };
-    Ok(Arc::new(builder.build().map_err(|_| format!("a usable {AZURE_ENDPOINT}"))?))
+    Ok(Arc::new(builder.with_credentials(credentials).build().map_err(unusable)?))
 }
 
 /// The credentials in the variable `name`, or in the file that it names.

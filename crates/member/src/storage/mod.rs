@@ -98,8 +98,10 @@ impl Storage {
         let weak: Weak<Storage> = Arc::downgrade(&this);
         this.means.gateway.set_residence(weak.clone());
         this.means.catalog.set_storage_placer(weak);
-        this.spawn(this.clone().watch());
-        this.spawn(this.clone().list_reservations());
+        meridian_loops::spawn_permanent(shutdown.clone().run_until_cancelled_owned(this.clone().watch()));
+        meridian_loops::spawn_permanent(
+            shutdown.clone().run_until_cancelled_owned(this.clone().list_reservations()),
+        );
         this
     }
 

@@ -66,9 +66,9 @@ impl Site {
     /// service can learn only from the other site that it was replaced while it was down.
     pub fn drive_roles(self: &Arc<Self>, host: Arc<dyn RoleHost>) -> BoxFuture<'_, ()> {
         if self.roles.host.set(Arc::clone(&host)).is_ok() {
-            self.spawn(vouch::run(Arc::clone(self), Arc::clone(&host)));
-            self.spawn(driver::run(Arc::clone(self), host));
-            self.spawn(lease::relieve_commits(Arc::clone(self)));
+            self.spawn_driver(vouch::run(Arc::clone(self), Arc::clone(&host)));
+            self.spawn_driver(driver::run(Arc::clone(self), host));
+            self.spawn_driver(lease::relieve_commits(Arc::clone(self)));
         }
         Box::pin(async move {
             if record::fresh(self).await.is_ok_and(|state| state.leads() && state.arbiter.is_empty()) {

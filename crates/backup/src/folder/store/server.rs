@@ -21,6 +21,8 @@ pub(super) struct Store {
     pub(super) stalls: AtomicBool,
     /// Ranges are sent with the status 200.
     pub(super) is_lax: AtomicBool,
+    /// Lists have no continuation token, as in the first version of ListObjects.
+    pub(super) is_old: AtomicBool,
 }
 
 struct Request {
@@ -157,7 +159,8 @@ impl Store {
                     )
                 };
                 let mut text: String = names.iter().map(file).collect();
-                if names.len() == PAGE {
+                text += &format!("<IsTruncated>{}</IsTruncated>", names.len() == PAGE);
+                if names.len() == PAGE && !self.is_old.load(Ordering::SeqCst) {
                     text += &format!("<NextContinuationToken>{}</NextContinuationToken>", names[PAGE - 1]);
                 }
                 ("200 OK", String::new(), format!("<ListBucketResult>{text}</ListBucketResult>").into_bytes())

@@ -80,6 +80,39 @@ async fn odd_names_of_other_programs_are_not_listed() {
 }
 
 #[tokio::test]
+async fn a_list_that_cannot_be_continued_fails() {
+    let store = Arc::new(Store::default());
+    store.is_old.store(true, Ordering::SeqCst);
+    store.files.lock().unwrap().extend(["a/1", "b/1", "b/2"].map(|name| (name.to_owned(), vec![0])));
+    let [s3, gs, ..] = logins(&serve(&store).await);
+    for (scheme, variables) in [s3, gs] {
+        let folder = open(&format!("{scheme}://bucket"), &variables).unwrap();
+        assert_eq!(folder.list("a").await.unwrap().len(), 1);
+        let error = folder.list("").await.unwrap_err();
+        assert!(
+            matches!(&error, BackupError::Read { detail, .. } if detail.contains("ListObjectsV2")),
+            "{error:?}"
+        );
+    }
+}
+
+#[test]
+fn a_value_that_no_header_can_hold_is_named() {
+    let [s3, _, azure, _] = logins("http://127.0.0.1:1");
+    for ((scheme, variables), name) in
+        [(&s3, aws::KEY_ID), (&s3, "AWS_SESSION_TOKEN"), (&s3, "AWS_REGION"), (&azure, AZURE_ACCOUNT)]
+    {
+        let mut variables = variables.clone();
+        variables.insert(0, (name, "key\n".to_owned()));
+        let opened = open(&format!("{scheme}://bucket"), &variables);
+        assert!(
+            matches!(&opened, Err(BackupError::NoCredentials { missing, .. }) if missing.ends_with(name)),
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
     let store = Arc::new(Store::default());
     for (scheme, variables) in logins(&serve(&store).await) {
@@ -145,7 +178,7 @@ fn nothing_is_opened_without_a_server_and_credentials() {
             some[at].1.clear();
             assert_eq!(missing(&url, &some), *name, "an empty variable is none");
         }
-        for server in ["127.0.0.1:1", "http://a b"] {
+        for server in ["127.0.0.1:1", "http://a b", "http://127.0.0.1:99999", "http://127.0.0.999"] {
             let mut wrong = all.clone();
             wrong[0].1 = server.to_owned();
             assert!(missing(&url, &wrong).contains("http://"), "{server}");
