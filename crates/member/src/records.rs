@@ -8,11 +8,11 @@ use meridian_catalog::{CatalogChange, CatalogError, CatalogStore};
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv::nodes::{Decommissioned, is_decommissioned, node_record};
-use meridian_kv_api::{Attempts, KvError, KvTxn, KvWrite, Locking, transact};
+use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, Locking, transact};
 use meridian_node::{Horizons, Node};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::ClusterSettings;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Timestamp};
 use tokio::time::Instant;
 
 use crate::Refused;
@@ -119,20 +119,29 @@ pub(crate) async fn heed_settings(
     node: Arc<Node>,
     pin: impl Fn(&Horizons),
 ) {
-    loop {
-        if let Err(error) = settings.refresh(&gateway).await {
-            // They stay as they were.
-            tracing::debug!(%error, "cluster settings could not be read");
-        }
+    // Retentions count back from the last reading, because a pin or a longer `gc.ttl` may have come since.
+    let mut last_read = Timestamp::ZERO;
+    let set_ceilings = |last_read: Timestamp| {
         let (all, dropped) = gateway.horizon_ceilings();
-        horizons.set_ceilings(all.min(gateway.trusted_ceiling()), dropped);
+        horizons.set_ceilings(all.min(gateway.trusted_ceiling()).min(last_read), dropped);
+    };
+    loop {
+        let asked = Kv::now(&gateway).map_or(last_read, |now| now.earliest());
+        let read = settings.refresh(&gateway).await;
+        set_ceilings(last_read);
         pin(&horizons);
-        // Defaults could let versions go that the stored settings keep.
-        if settings.is_complete() {
-            let (pins, limits) = settings.backup_pins(&gateway);
-            horizons.pin_for_backups(pins.oldest(limits));
-            horizons.set_retention(settings.gc_ttl());
-            horizons.set_dropped_retention(settings.dropped_ttl());
+        match read {
+            // Defaults could let versions go that the stored settings keep.
+            Ok(()) if !settings.is_complete() => {}
+            Ok(()) => {
+                let (pins, limits) = settings.backup_pins(&gateway);
+                horizons.pin_for_backups(pins.oldest(limits));
+                horizons.set_retention(settings.gc_ttl());
+                horizons.set_dropped_retention(settings.dropped_ttl());
+                last_read = asked;
+                set_ceilings(last_read);
+            }
+            Err(error) => tracing::debug!(%error, "cluster settings could not be read"),
         }
         node.keep_pages(settings.cache_percent());
         node.limit_copies(settings.copy_rate());
