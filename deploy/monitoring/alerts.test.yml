@@ -299,3 +299,11 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="MeridianDiskFailed", cluster="ill"}', value: 1}
+  - interval: 10s
+    input_series:
+      - {series: 'meridian_replicas_without_room{instance="well"}', values: 0 1 0x12}
+      - {series: 'meridian_replicas_without_room{instance="ill"}', values: 1x12}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (last_over_time(ALERTS{alertstate="firing"}[2m]))
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="MeridianDiskShort", instance="ill"}', value: 1}]

@@ -114,9 +114,13 @@ async fn check_pair(site: &Site, host: &dyn RoleHost, state: &SiteState, request
     Ok(name.to_owned())
 }
 
-pub(super) async fn command(site: &Arc<Site>, request: RolePair) -> Done<RoleReply> {
+pub(super) async fn command(site: &Arc<Site>, mut request: RolePair) -> Done<RoleReply> {
     let host = started(site).await?;
     let mut state = record::fresh(site).await?;
+    // A repeated command keeps the addresses of a proxy, unless it names others.
+    if request.advertise.is_empty() && state.step != Step::Alone {
+        request.advertise.clone_from(&state.advertised);
+    }
     if state.step == Step::Alone && state.view == 1 {
         let first = SiteState {
             other_name: check_pair(site, host, &state, &request).await?,
