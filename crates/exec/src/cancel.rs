@@ -23,6 +23,9 @@ const BY_TRANSACTION_TIMEOUT: u8 = 4;
 /// So does this one.
 const BY_DEMOTION: u8 = 5;
 
+/// How long a cancelled statement waits for the outcome of a write that is under way.
+const OUTCOME_WITHIN: Duration = Duration::from_secs(5);
+
 /// Cancels the statement that a session is running (57014). Cheap to clone; outlives the session harmlessly.
 ///
 /// The executor looks at it at batch boundaries, and everything that waits for the store gives up when it is set.
@@ -180,6 +183,26 @@ impl CancelHandle {
         }
     }
 
+    /// Runs a future that commits by itself. Dropping it would not stop its commit, so a cancellation only limits the
+    /// wait.
+    ///
+    /// # Errors
+    /// The future's; 57014 if it has not begun; 40003 if its outcome does not come in time.
+    pub async fn guard_write<T>(
+        &self,
+        write: impl Future<Output = Result<T, SqlError>>,
+    ) -> Result<T, SqlError> {
+        self.check()?;
+        let mut write = std::pin::pin!(write);
+        match self.guard(&mut write).await {
+            Ok(outcome) => outcome,
+            Err(_) => {
+                let outcome = tokio::time::timeout(OUTCOME_WITHIN, write).await;
+                outcome.unwrap_or_else(|_| Err(sql_error(KvError::Ambiguous)))
+            }
+        }
+    }
+
     /// Commits, unless the statement is cancelled first. What may be durable already is waited for: the answer is the
     /// cancellation only when the transaction had no effect, and 40003 when that could not be learned.
     ///
@@ -279,5 +302,20 @@ mod tests {
         handle.cancel();
         handle.reset();
         assert_eq!(handle.check().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_is_under_way_is_never_answered_as_cancelled() {
+        let cancel = CancelHandle::default();
+        let write = async |seconds| {
+            cancel.cancel();
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            Ok(())
+        };
+        let state = async |seconds| cancel.guard_write(write(seconds)).await.map_err(|error| error.state);
+        assert_eq!(state(1).await, Ok(()));
+        assert_eq!(state(1).await, Err(SqlState::QUERY_CANCELED));
+        cancel.reset();
+        assert_eq!(state(60).await, Err(SqlState::STATEMENT_COMPLETION_UNKNOWN));
     }
 }

@@ -14,6 +14,7 @@ use meridian_keys::change_log::Lane;
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Key, Span, Timestamp, TtInterval};
 
+use crate::cancel::CancelHandle;
 use crate::changes::rows_span;
 use crate::kv_error::sql_error;
 use crate::records;
@@ -126,6 +127,21 @@ impl Slots {
             None => Ok((Some(slot.clone()), ())),
         })
         .await
+    }
+
+    /// Makes a slot for a statement, and drops it again if the statement is cancelled meanwhile.
+    ///
+    /// # Errors
+    /// Those of [`Slots::create`]; 57014 if no slot is left; 40003 if that is unknown.
+    #[boxed]
+    pub async fn create_unless_cancelled(&self, slot: &Slot, cancel: &CancelHandle) -> Result<()> {
+        let create = async {
+            self.create(slot).await?;
+            let Err(cancelled) = cancel.check() else { return Ok(()) };
+            let undone = self.change(&slot.name, |found, _, _| Ok((found.filter(|s| s != slot), ()))).await;
+            Err(undone.map_or_else(|_| sql_error(KvError::Ambiguous), |()| cancelled))
+        };
+        cancel.guard_write(create).await
     }
 
     /// Waits for the transactions that are prepared in a database now. A new slot must begin after them, because they

@@ -418,8 +418,11 @@ impl DdlServices {
         let _reserved =
             made.as_ref().map(|table| self.catalog.reserve(&catalog, NewStorage::Tables(&[table])));
         self.change(changes).await?;
-        if let Some(table) = &made {
-            create::split(self, table).await?;
+        // The table is committed and works unsplit, so not even a cancellation fails the statement.
+        if let Some(table) = &made
+            && let Err(error) = create::split(self, table).await
+        {
+            tracing::warn!(%error, "a new table was not split");
         }
         if let Some(database) = dropped {
             slots.drop_all_of(database).await?;

@@ -28,7 +28,7 @@ pub(crate) async fn in_steps(
     for change in changes {
         if let Err(error) = step(services, change, planned).await {
             for (table, name) in made.iter().rev() {
-                drop_index(&services.unrecorded(), *table, name).await?;
+                drop_index(&for_undoing(services), *table, name).await?;
             }
             return Err(error);
         }
@@ -37,6 +37,11 @@ pub(crate) async fn in_steps(
         }
     }
     Ok(())
+}
+
+/// The steps are undone also after a cancellation or a timeout.
+fn for_undoing(services: &DdlServices) -> DdlServices {
+    services.detached().unrecorded()
 }
 
 async fn now(services: &DdlServices) -> Result<Arc<CatalogSnapshot>> {
@@ -115,7 +120,7 @@ async fn attach(
     match outcome.await {
         Ok(()) => Ok(()),
         Err(error) => {
-            finish(&services.unrecorded(), table.id, None).await?;
+            finish(&for_undoing(services), table.id, None).await?;
             Err(error)
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::SqlError;
+use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{is_ambiguous, is_retry};
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
@@ -79,7 +79,16 @@ pub(crate) fn end_copy(client: &Client, error: Option<&SqlError>) {
 
 /// Follows a request that has failed, before its transaction is rolled back.
 pub(crate) fn fail(session: &Session, error: &SqlError) {
-    session.client.view.trail.fail(error, classes(&session.client));
+    let trail = &session.client.view.trail;
+    // A lone statement may commit by itself, as a schema change does.
+    let is_unsure = match error.state {
+        SqlState::CONNECTION_FAILURE => trail.has_unfinished(),
+        state => state == SqlState::STATEMENT_COMPLETION_UNKNOWN,
+    };
+    if is_unsure && session.txn.is_implicit() {
+        trail.doubt_outcome();
+    }
+    trail.fail(error, classes(&session.client));
 }
 
 /// Precedes a replication command, which has no plan and may run for ever.

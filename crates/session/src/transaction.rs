@@ -84,6 +84,7 @@ impl Session {
         if !self.client.view.trail.is_clear() {
             audit::await_lines(&mut self.client).await?;
         }
+        self.client.view.trail.doubt_outcome();
         match self.client.visit.clone() {
             Some(visit) => visit.before_commit(&mut self.client, &mut self.txn).await?,
             None => crate::sent::learn(&mut self.client, &mut self.txn),
@@ -103,7 +104,7 @@ impl Session {
         if (t.attempt.kv.is_none() || t.attempt.kv_read_only)
             && let Some(log) = t.attempt.deferred.log()
         {
-            Box::pin(self.client.cancel.guard(log.commit_alone(&*self.client.shared.kv))).await??;
+            Box::pin(self.client.cancel.guard_write(log.commit_alone(&*self.client.shared.kv))).await?;
         }
         if let Some(kv) = t.attempt.kv.clone() {
             if t.attempt.kv_read_only {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
-use meridian_catalog::CatalogCache;
+use meridian_catalog::{CatalogCache, CatalogStore};
+use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions};
 use meridian_types::{ClusterVersion, Gate};
 use parking_lot::Mutex;
 
@@ -160,6 +161,31 @@ async fn a_transaction_with_lines_gets_one_for_its_end() {
         let number = lines[0].strip_prefix("statement|").unwrap();
         assert!(!number.is_empty() && id.contains(number), "{id}: {lines:?}");
         assert_eq!(lines[1..], [format!("{event}|{number}")]);
+    }
+}
+
+#[tokio::test]
+async fn a_session_that_ends_during_a_commit_logs_no_rollback() {
+    for (before, sql) in [("begin; create table u (a int)", "commit"), ("select 1", "create table u (a int)")]
+    {
+        let Audited { output, mut root, world } = Audited::of("ddl").await;
+        run_block(&mut root, before).await;
+        let version = async || {
+            let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+            CatalogStore::version(&*world.kv.begin_read_only(options)).await.unwrap().version
+        };
+        let (old, _held) = (version().await, world.kv.hold_publications().await);
+        let committed = async {
+            while version().await == old {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            out = run_block(&mut root, sql) => panic!("the change was not published: {out}"),
+            () = committed => {}
+        }
+        root.terminate().await;
+        assert_eq!(output.take(&root, &["event"]).await.last().unwrap(), "unknown", "{sql}");
     }
 }
 

@@ -109,11 +109,11 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 sent: Timestamp::ZERO,
                 is_forked: false,
             };
-            stmt.cancel.guard(slots.create(&slot)).await??;
+            slots.create_unless_cancelled(&slot, &stmt.cancel).await?;
             Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
         }
         CatalogFunction::DropSlot => {
-            stmt.cancel.guard(slots.drop(name, None)).await??;
+            stmt.cancel.guard_write(slots.drop(name, None)).await?;
             Ok(Datum::from(""))
         }
         CatalogFunction::AdvanceSlot => {
@@ -122,7 +122,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 let message = "invalid target WAL LSN";
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            let slot = stmt.cancel.guard(slots.advance(name, up_to.prev())).await??;
+            let slot = stmt.cancel.guard_write(slots.advance(name, up_to.prev())).await?;
             Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
         }
         other => panic!("{other:?} is not about replication slots"),

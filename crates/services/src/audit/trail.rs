@@ -113,6 +113,8 @@ pub struct AuditTrail {
     is_in_transaction: AtomicBool,
     /// The open transaction has a line, and so gets one for its end.
     has_lines: AtomicBool,
+    /// The open transaction may have committed, so a rollback proves nothing.
+    is_in_doubt: AtomicBool,
     /// A line is unwritten, or a running statement has none yet.
     holds_answers: AtomicBool,
     /// Locked before `settings` and `info`.
@@ -137,6 +139,7 @@ impl AuditTrail {
             of_role: (AtomicU8::new(0), AtomicU64::new(u64::MAX)),
             is_in_transaction: AtomicBool::new(false),
             has_lines: AtomicBool::new(false),
+            is_in_doubt: AtomicBool::new(false),
             holds_answers: AtomicBool::new(false),
             state: Mutex::default(),
         })
@@ -281,8 +284,21 @@ impl AuditTrail {
         Ok(())
     }
 
+    /// Precedes a commit. Until its outcome is told, a rollback is logged as [`Ending::Unknown`]: the session may end
+    /// while the store goes on.
+    #[inline]
+    pub fn doubt_outcome(&self) {
+        self.is_in_doubt.store(true, Ordering::Relaxed);
+    }
+
+    /// `true` if a statement was dropped in the middle of its work.
+    pub fn has_unfinished(&self) -> bool {
+        self.state.lock().running.iter().any(|statement| statement.pause.is_none())
+    }
+
     /// Follows a commit that has failed. A deferred trigger's 42501 gets its line while the transaction is still open.
     pub fn note_failed_commit(&self, error: &SqlError) {
+        self.is_in_doubt.store(false, Ordering::Relaxed);
         if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN {
             self.end_transaction(Ending::Unknown);
         } else if is_refusal(error) && !self.is_off() {
@@ -391,12 +407,14 @@ impl AuditTrail {
             self.write_end(ending);
         }
         self.is_in_transaction.store(false, Ordering::Relaxed);
+        self.is_in_doubt.store(false, Ordering::Relaxed);
     }
 
     fn write_end(&self, ending: Ending<'_>) {
         let head = |event| self.head(Class::Transaction.name(), event);
         self.push(match ending {
             Ending::Commit => head("commit"),
+            Ending::Rollback if self.is_in_doubt.load(Ordering::Relaxed) => head("unknown"),
             Ending::Rollback => head("rollback"),
             Ending::Prepare(gid) => head("prepare").text("gid", gid),
             Ending::Unknown => head("unknown"),

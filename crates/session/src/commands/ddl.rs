@@ -182,7 +182,10 @@ impl Session {
             self.run_ddl_in_block(ddl, plan, sink).await?
         } else {
             self.txn.release_lease().await;
-            self.client.run_ddl_online(self.ddl_services(), ddl, plan, sink).await?
+            let outcome = self.client.run_ddl_online(self.ddl_services(), ddl, plan, sink).await?;
+            // The change is committed, so a cancellation has come too late.
+            self.client.cancel.reset();
+            outcome
         };
         self.client.send_warnings(sink);
         for notice in &outcome.notices {

@@ -324,7 +324,7 @@ impl Client {
         if slot.is_temporary {
             slot.take(reader, now, self.shared.server.cluster.gc_ttl())?;
         }
-        self.cancel.guard(slots.create(&slot)).await??;
+        slots.create_unless_cancelled(&slot, &self.cancel).await?;
         if let Some(owner) = owner {
             owner.temporary.push(SlotKeeper::new(slots, &slot, reader));
         }
@@ -357,7 +357,7 @@ impl Client {
         }
         let slots = self.slots();
         loop {
-            match self.cancel.guard(slots.drop(name, None)).await? {
+            match self.cancel.guard_write(slots.drop(name, None)).await {
                 Err(e) if waits && e.state == SqlState::OBJECT_IN_USE => {
                     self.cancel.guard(tokio::time::sleep(REST)).await?;
                 }
