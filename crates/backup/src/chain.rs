@@ -1,6 +1,6 @@
 //! Which backups there are, and which one the next continues.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use async_trait::boxed;
 use bytes::Bytes;
@@ -169,21 +169,24 @@ pub fn next_step(found: &[Found], origin: &str, scope: &Scope, until: Timestamp)
     }
 }
 
-/// The chains of a cluster and of the same things that are not needed to go back to any moment from `since` on. The newest one that
-/// began before it is.
+/// The chains of a cluster and of the same things that are not needed to go back to any moment from `since` on: those
+/// that have ended before the newest chain that began by then. A chain may be continued after a later one has begun.
 pub fn expired(found: &[Found], origin: &str, scope: &Scope, since: Timestamp) -> Vec<String> {
-    let first = |found: &Found| match found {
-        Found::Whole(m) if m.previous.is_empty() && m.origin == origin && m.covers() == *scope => {
-            Some((m.until, m.chain.clone()))
-        }
-        _ => None,
+    let is_first = |m: &&Manifest| m.previous.is_empty() && m.origin == origin && m.covers() == *scope;
+    let firsts = found.iter().filter_map(Found::whole).filter(is_first);
+    let Some(heir) = firsts.clone().filter(|m| m.moment() <= since).max_by_key(|m| m.until) else {
+        return Vec::new();
     };
-    let firsts: Vec<(u64, String)> = found.iter().filter_map(first).collect();
-    let needed = firsts.iter().map(|(until, _)| *until).filter(|until| *until <= since.as_nanos()).max();
-    firsts.into_iter().filter(|(until, _)| Some(*until) < needed).map(|(_, chain)| chain).collect()
+    // A backup without a manifest has its moment only in its name.
+    let is_late = |found: &&Found| {
+        found.whole().map_or(found.place().1 > heir.name.as_str(), |m| m.until >= heir.until)
+    };
+    let needed: HashSet<&str> = found.iter().filter(is_late).map(|found| found.place().0).collect();
+    firsts.filter(|m| !needed.contains(m.chain.as_str())).map(|m| m.chain.clone()).collect()
 }
 
-/// The backups that a backup rests on, from the first one of its chain up to itself.
+/// The backups that a backup rests on, from the first one of its chain up to itself. The last two have their whole
+/// catalogs. The others stay differences, so that a long chain takes little memory.
 ///
 /// # Errors
 /// One of them is missing or damaged.
@@ -206,11 +209,10 @@ pub fn chain_of(folder: &dyn Folder, found: &[Found], last: &Manifest) -> Result
         }
     }
     chain.reverse();
-    if let [.., previous, last] = &mut chain[..]
-        && last.is_difference()
-        && !previous.is_difference()
-    {
-        *last = last.as_whole(previous);
+    for at in chain.len().saturating_sub(2)..chain.len() {
+        if let Some(whole) = Manifest::folded(&chain[..=at]) {
+            chain[at] = whole;
+        }
     }
     Ok(chain)
 }

@@ -157,10 +157,21 @@ impl Manifest {
     }
 
     /// The inverse of [`Manifest::as_difference`].
-    pub(crate) fn as_whole(&self, previous: &Manifest) -> Manifest {
+    pub fn as_whole(&self, previous: &Manifest) -> Manifest {
         let mut contents = Contents::after(previous);
         contents.apply(self);
         contents.whole(self.clone())
+    }
+
+    /// The last manifest of a chain with its whole catalog. `None` unless it is a difference that a whole one precedes.
+    pub(crate) fn folded(chain: &[Manifest]) -> Option<Manifest> {
+        let start = chain.iter().rposition(|manifest| !manifest.is_difference())?;
+        let (last, between) = chain[start + 1..].split_last()?;
+        let mut contents = Contents::after(&chain[start]);
+        between.iter().for_each(|difference| contents.apply(difference));
+        contents.tables.all.values_mut().for_each(|table| table.is_whole = false);
+        contents.apply(last);
+        Some(contents.whole(last.clone()))
     }
 }
 
@@ -187,5 +198,14 @@ mod tests {
             assert!(difference.to_bytes().starts_with(b"meridian backup, format 2\n"));
             assert_eq!(difference.as_whole(&previous), next);
         }
+    }
+
+    #[test]
+    fn the_differences_of_a_chain_fold_into_its_last_catalog() {
+        let first = manifest(3, &[(1, "same"), (2, "old"), (3, "dropped")], true);
+        let second = manifest(3, &[(1, "same"), (2, "altered"), (4, "new")], true);
+        let third = manifest(3, &[(2, "altered"), (4, "new"), (5, "newer")], false);
+        let chain = [first.clone(), second.as_difference(&first), third.as_difference(&second)];
+        assert_eq!([1, 2, 3].map(|end| Manifest::folded(&chain[..end])), [None, Some(second), Some(third)]);
     }
 }

@@ -39,7 +39,7 @@ pub use chain::{
 };
 pub use contents::{Contents, Entries, Removed};
 pub use error::BackupError;
-pub use folder::{Folder, LocalFolder, open};
+pub use folder::{Folder, LocalFolder, is_same_place, open};
 pub use keys::ChainKeys;
 pub use layers::{Layers, Page};
 pub use location::{KeyChange, KeyUse, Location, Rekeyed};

@@ -157,7 +157,7 @@ pub struct Checkpoint {
     /// A checksum of the objects' old and new ids. They differ if the cluster has gained or lost one that they use.
     #[prost(fixed32, tag = "2")]
     pub digest: u32,
-    /// The lineage, and the beginning of the view, in which the rows were written.
+    /// The lineage, and the beginning of the view or the last recovery, after which the rows were written.
     #[prost(bytes = "vec", tag = "3")]
     pub site: Vec<u8>,
     /// Rows and index entries are durable for the backup's storages below this one, and in it for the keys below `key`.

@@ -9,7 +9,7 @@ use async_trait::boxed;
 use futures::{StreamExt, TryStreamExt, stream};
 use meridian_types::{Duration, Timestamp};
 
-use crate::chain::{Found, MANIFEST, READS, is_completed, read};
+use crate::chain::{Found, MANIFEST, READS, chain_of, is_completed, read};
 use crate::manifest::{backup_name, is_backup_name};
 use crate::{BackupError, Folder, Manifest, Result};
 
@@ -53,7 +53,15 @@ impl Survey {
         Ok(survey)
     }
 
-    /// The backups that have been read, oldest first.
+    /// A manifest with its whole catalog; `None` if a backup that it needs for that is unread or damaged.
+    pub fn whole(&self, folder: &dyn Folder, manifest: &Manifest) -> Option<Manifest> {
+        match manifest.is_difference() {
+            true => chain_of(folder, &self.found, manifest).ok()?.pop(),
+            false => Some(manifest.clone()),
+        }
+    }
+
+    /// The backups that have been read, oldest first. Their catalogs are as stored, so most are differences.
     pub fn found(&self) -> &[Found] {
         &self.found
     }
@@ -115,7 +123,9 @@ impl Survey {
                 continue;
             }
             self.read(folder, Some(&chain), false).await?;
-            let is_good = |m: &&Manifest| at.is_none_or(|at| m.moment() <= at) && suits(m);
+            let is_good = |m: &&Manifest| {
+                at.is_none_or(|at| m.moment() <= at) && self.whole(folder, m).is_some_and(|m| suits(&m))
+            };
             if let Some(manifest) = self.manifests(&chain).rfind(is_good) {
                 best = best.max(manifest.name.clone());
             }
@@ -144,20 +154,7 @@ impl Survey {
         let found: Vec<Option<Found>> = stream::iter(unread).buffered(READS).try_collect().await?;
         self.found.extend(found.into_iter().flatten());
         self.found.sort_by(|a, b| a.place().1.cmp(b.place().1));
-        self.apply_differences();
         Ok(())
-    }
-
-    /// Gives each manifest its whole catalog, if all backups before it in its chain have been read.
-    fn apply_differences(&mut self) {
-        for at in 0..self.found.len() {
-            let Some(manifest) = self.found[at].whole().filter(|m| m.is_difference()) else { continue };
-            let is_previous = |m: &&Manifest| m.name == manifest.previous && m.chain == manifest.chain;
-            let previous = self.found[..at].iter().filter_map(Found::whole).rfind(is_previous);
-            if let Some(previous) = previous.filter(|m| !m.is_difference()) {
-                self.found[at] = Found::Whole(Box::new(manifest.as_whole(previous)));
-            }
-        }
     }
 }
 

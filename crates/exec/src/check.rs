@@ -24,6 +24,14 @@ use crate::large::{check_pieces, inline_page};
 use crate::ops::PAGE_ROWS;
 use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix, corrupted};
 
+/// An entry that its row does not have, or that has no row.
+struct Stray {
+    key: Key,
+    disagreement: Disagreement,
+    /// The keys that the row has in the index instead; `None` if they can't be computed.
+    due: Option<Vec<Key>>,
+}
+
 /// A multiset of entries, as far as telling two of them apart goes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct Fingerprint {
@@ -291,8 +299,8 @@ impl<'a> Check<'a> {
         let mut rest = Some(index.span.clone());
         while let Some(span) = rest {
             let (strays, next) = self.strays(index, span).await?;
-            if let Some((_, stray)) = strays.into_iter().next() {
-                return Ok(stray);
+            if let Some(stray) = strays.into_iter().next() {
+                return Ok(stray.disagreement);
             }
             rest = next;
         }
@@ -300,11 +308,7 @@ impl<'a> Check<'a> {
     }
 
     /// Reads a page of an index. Returns the entries that belong to no row, and the rest of the span.
-    async fn strays(
-        &self,
-        index: &Index<'_>,
-        span: Span,
-    ) -> Result<(Vec<(Key, Disagreement)>, Option<Span>)> {
+    async fn strays(&self, index: &Index<'_>, span: Span) -> Result<(Vec<Stray>, Option<Span>)> {
         let Entries { table, index: desc, writer } = &index.entries;
         // A token is not a value of a column.
         let mut columns = if desc.is_inverted() { Vec::new() } else { table.index_ordinals(desc) };
@@ -340,14 +344,10 @@ impl<'a> Check<'a> {
                     self.rows_of(&page.rows)?.pop()
                 }
             };
-            let is_own = row.is_some_and(|row| {
-                writer.existing_keys(&row).is_ok_and(|keys| keys.iter().any(|k| k.as_bytes() == key))
-            });
-            if !is_own {
-                strays.push((
-                    Key::copy_from(key),
-                    Disagreement::NoRow(columns.iter().copied().zip(entry).collect()),
-                ));
+            let due = row.map_or(Some(Vec::new()), |row| Some(writer.existing_keys(&row).ok()?.into_vec()));
+            if !due.iter().flatten().any(|due| due.as_bytes() == key) {
+                let disagreement = Disagreement::NoRow(columns.iter().copied().zip(entry).collect());
+                strays.push(Stray { key: Key::copy_from(key), disagreement, due });
             }
         }
         Ok((strays, next))

@@ -135,6 +135,11 @@ impl Runs {
         self.0.iter().any(|run| run.cut.is_some_and(|cut| cut < at) && at < run.begin)
     }
 
+    /// When the last promotion or recovery took place. Work that was under way then may have lost some of its writes.
+    pub fn last_loss(&self) -> Option<Timestamp> {
+        self.0.iter().rfind(|run| run.cut.is_some()).map(|run| run.begin)
+    }
+
     /// True if the cluster has not vouched for `at`, and never will. It may have all commits of that time, or not.
     pub fn is_in_gap(&self, at: Timestamp) -> bool {
         self.gap_start(at).is_some() || self.is_cut_off(at)

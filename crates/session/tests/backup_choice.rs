@@ -235,3 +235,25 @@ async fn stored_values_that_name_objects_follow_them_into_a_copy() {
         run(&mut session, "select meridian.check_table('watched')").await;
     }
 }
+
+#[tokio::test]
+async fn a_table_that_is_restored_alone_finds_its_configurations_by_name() {
+    let (world, place) = (World::new().await, Place::new("choice-configurations"));
+    let mut session = world.session().await;
+    let create = "create text search configuration terse (copy = simple)";
+    for sql in [
+        create,
+        "create table notes (id int primary key, how regconfig, note text)",
+        "create index on notes using gin (to_tsvector(how, note))",
+        "insert into notes values (1, 'terse', 'dogs'), (2, 'english', 'dogs')",
+        &format!("backup table notes into {}", place.url()),
+        "drop table notes",
+        "drop text search configuration terse",
+        create,
+        &format!("restore table notes from {}", place.url()),
+    ] {
+        run(&mut session, sql).await;
+    }
+    let out = run(&mut session, "select string_agg(how::text, '+' order by id) from notes").await;
+    assert!(out.contains("terse+english"), "{out}");
+}

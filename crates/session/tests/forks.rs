@@ -98,6 +98,61 @@ async fn keep_deletes_only_chains_that_are_wholly_own() {
 }
 
 #[tokio::test]
+async fn keep_heeds_another_schedule_of_the_same_chains() {
+    for (objects, keep, is_kept) in
+        [("t", "keep '1 day'", true), ("t", "", true), ("u", "keep '1 day'", false)]
+    {
+        let (world, mut session, place) = with_table("forks-two-schedules").await;
+        let (url, backup) = (place.url(), format!("backup table t into {}", place.url()));
+        run(&mut session, "create table u (k int primary key)").await;
+        run(&mut session, &backup).await;
+        let old = place.files();
+        let respelt = format!("{}/'", url.trim_end_matches('\''));
+        let long =
+            format!("create schedule long for backup table {objects} into {respelt} every '1 day' {keep}");
+        run(&mut session, &long).await;
+        assert_eq!(run_due(&world).await, 1);
+        // A missing file ends the chain.
+        std::fs::remove_file(&old[0]).unwrap();
+        run(&mut session, &format!("create schedule short for {backup} every '1 day' keep '1us'")).await;
+        assert_eq!(run_due(&world).await, 1);
+        assert_eq!(old[0].with_file_name("manifest").exists(), is_kept, "{long}");
+    }
+}
+
+/// Cuts the history, as a recovery does that gives shards up.
+async fn give_up(world: &World) {
+    let (runs, now) = (vouch(world).await, world.kv.now().unwrap().latest().next());
+    world.kv.change_site(|site| site.runs = Some(runs.cut(Timestamp::ZERO, now, runs.last().id + 1)));
+    while world.kv.now().unwrap().earliest() <= now {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_warns_if_an_older_backup_has_rows_that_were_given_up() {
+    let (world, mut session, place) = with_table("forks-loss").await;
+    let backup = format!("backup table t into {}", place.url());
+    run(&mut session, &backup).await;
+    give_up(&world).await;
+    for (name, warns) in [("a", false), ("b", true)] {
+        let out = run(&mut session, &format!("restore table t from {} into {name}", place.url())).await;
+        assert_eq!(out.contains("had given commits up"), warns, "{out}");
+        run(&mut session, &backup).await;
+    }
+}
+
+#[tokio::test]
+async fn a_block_does_not_commit_an_index_that_it_built_before_a_loss() {
+    let (world, mut session, _place) = with_table("forks-scaffold").await;
+    run(&mut session, "begin; create index i on t ((k + 1))").await;
+    give_up(&world).await;
+    let out = run_block(&mut session, "commit").await;
+    assert!(out.contains("may have lost some of its work"), "{out}");
+    run(&mut session, "create index i on t ((k + 1))").await;
+}
+
+#[tokio::test]
 async fn a_detached_copy_runs_no_inherited_schedule_until_it_is_resumed() {
     for is_stamped in [false, true] {
         let (world, mut session, place) = with_table("forks-schedule").await;

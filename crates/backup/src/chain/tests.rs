@@ -201,6 +201,20 @@ async fn chains_go_once_a_later_one_covers_the_time_to_keep() {
 }
 
 #[tokio::test]
+async fn a_chain_stays_that_was_continued_after_a_later_one_began() {
+    let (folder, rows) = (Memory::default(), Rows::new());
+    let first = write(&folder, "20260101T0", None, day(1), &rows).await;
+    write(&folder, "20260101T1", None, day(2), &rows).await;
+    let newest = write(&folder, "20260101T2", Some(&first), day(3), &rows).await;
+    let gone = async || expired(&backups(&folder).await.unwrap(), "here", &first.covers(), Timestamp::MAX);
+    assert_eq!(gone().await, Vec::<String>::new());
+    folder.put(&format!("{}/manifest", newest.folder()), Bytes::new()).await.unwrap();
+    assert_eq!(gone().await, Vec::<String>::new(), "its manifest may be mended");
+    write(&folder, "20260101T3", None, day(4), &rows).await;
+    assert_eq!(gone().await, ["20260101T0", "20260101T1"]);
+}
+
+#[tokio::test]
 async fn what_is_damaged_or_missing_is_named() {
     let folder = Memory::default();
     let rows: Rows = (0..9).map(|n| (n, Some(n))).collect();

@@ -57,6 +57,15 @@ pub async fn open(url: &str) -> Result<Arc<dyn Folder>> {
     Ok(Arc::new(StoreFolder::open(provider, url, rest, &meridian_http::process_environment)?))
 }
 
+/// `true` if two addresses differ only in their spelling. Links between directories are not followed.
+pub fn is_same_place(one: &str, other: &str) -> bool {
+    let parts = |url: &str| -> Vec<String> {
+        let url = meridian_http::percent_decoded(url).unwrap_or_else(|| url.to_owned());
+        url.split('/').filter(|part| !matches!(*part, "" | ".")).map(str::to_owned).collect()
+    };
+    parts(one) == parts(other)
+}
+
 /// Files and long computations block, and threads of the runtime must not.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {

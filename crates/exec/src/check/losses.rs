@@ -6,7 +6,7 @@ use meridian_datum::Result;
 use meridian_kv_api::KvWrite;
 use meridian_types::{Key, Span};
 
-use super::Check;
+use super::{Check, Stray};
 use crate::Statement;
 use crate::table::Entries;
 
@@ -74,7 +74,16 @@ impl<'a> Check<'a> {
             return Ok((Vec::new(), None));
         };
         let (strays, rest) = self.strays(index, span).await?;
-        Ok((strays.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect(), rest))
+        let mut removals = Vec::new();
+        for Stray { key, due, .. } in strays {
+            // A function or a collation may give another key than it did. The entry is then the row's only one, and
+            // stays.
+            let Some(due) = due else { continue };
+            if due.is_empty() || self.values(due).await?.iter().all(Option::is_some) {
+                removals.push(KvWrite { key, value: None });
+            }
+        }
+        Ok((removals, rest))
     }
 
     /// Reads a page of whole rows.

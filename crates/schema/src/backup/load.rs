@@ -81,11 +81,13 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
             plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
         let loaded = match running.directive() {
             Directive::Go => restore(services, running, plan).await,
-            stopped => Ok(stopped),
+            stopped => Ok(Some(stopped)),
         };
         match loaded {
+            Ok(None) => {}
+            Ok(Some(directive)) => break Ok(directive),
             Err(e) if patience.outlasts(running, &e).await => {}
-            ended => break ended,
+            Err(e) => break Err(e),
         }
     };
     let error = match loaded {
@@ -185,7 +187,7 @@ fn land_again(
 ) -> Result<Option<Landed>> {
     let Some(checkpoint) = &plan.checkpoint else { return Ok(None) };
     let (landing, ids) = (Landing::new(carried, &wanted(plan), now)?, checkpoint.ids());
-    // A former standby has the job's record, and may lack its rows.
+    // After a promotion or a recovery the cluster has the job's record, and may lack its rows.
     if landing.numbers() != ids.len() || checkpoint.site != site_of(services) {
         return Ok(None);
     }
@@ -195,7 +197,8 @@ fn land_again(
 /// The value of [`Checkpoint::site`].
 fn site_of(services: &DdlServices) -> Vec<u8> {
     let view = services.kv.site().history.last().map_or(0, |change| change.beginning.as_nanos());
-    [&services.lineage_stamp()[..], &view.to_be_bytes()].concat()
+    let since = view.max(services.last_loss().unwrap_or_default().as_nanos());
+    [&services.lineage_stamp()[..], &since.to_be_bytes()].concat()
 }
 
 /// The new objects under new ids. Gives up the storages of earlier runners, and resets the plan's checkpoint.
@@ -230,7 +233,13 @@ pub(crate) async fn prepare(services: &DdlServices, job: &Job) -> Result<Arc<dyn
     Ok(Loader::new(services, &plan, origin, &carried, &landed)?)
 }
 
-async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePlan) -> Result<Directive> {
+/// Returns `None` if the cluster has given commits up meanwhile, so that the restore must begin again.
+async fn restore(
+    services: &DdlServices,
+    running: &Running,
+    mut plan: RestorePlan,
+) -> Result<Option<Directive>> {
+    let site = site_of(services);
     if plan.place.is_empty() {
         services.pin(Pin { job: running.id().get(), until: plan.moment, ..Pin::default() }).await?;
     }
@@ -286,13 +295,13 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
     running.count(plan.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.rows));
     match Arc::clone(&loader).load(running, plan.clone()).await? {
         Directive::Go => {}
-        stopped => return Ok(stopped),
+        stopped => return Ok(Some(stopped)),
     }
     for (from, into) in spaces {
         let pages = origin.pages(services, from, &[Space::of(from).span()], Span::ALL)?;
         match large_objects::load(running, (carried.snapshot(), &landed, &heir), pages, into).await? {
             Directive::Go => {}
-            stopped => return Ok(stopped),
+            stopped => return Ok(Some(stopped)),
         }
     }
     let counters = last.counters.iter().filter_map(|counter| {
@@ -302,6 +311,9 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
     let counters: Vec<KvWrite> = counters.collect();
     for some in counters.chunks(COUNTERS.piece_of(counters.len())) {
         running.commit(some.to_vec()).await?;
+    }
+    if site_of(services) != site {
+        return Ok(None);
     }
     // A table that is referred to gets another version, so that its writers know.
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
@@ -318,5 +330,5 @@ async fn restore(services: &DdlServices, running: &Running, mut plan: RestorePla
     changes.push(running.over(None)?);
     changes.extend(super::lost_parts::follow_up(services, running, &plan)?);
     DdlServices { planned_on, ..services.clone() }.change(changes).await?;
-    Ok(Directive::Go)
+    Ok(Some(Directive::Go))
 }

@@ -126,8 +126,12 @@ impl DdlServices {
     ) -> BoxFuture<'a, Result<Vec<Vec<Datum>>>> {
         Box::pin(async move {
             let (folder, Picked { chain, .. }) = self.newest(place, at).await?;
-            let mut rows = Vec::new();
+            let (mut rows, mut previous) = (Vec::new(), None);
             for manifest in chain {
+                let manifest = match &previous {
+                    Some(previous) if manifest.is_difference() => manifest.as_whole(previous),
+                    _ => manifest,
+                };
                 let entries = self.cancel.guard(check(&*folder, &manifest)).await?.map_err(file_error)?;
                 load::carried(&manifest)?;
                 rows.push(vec![
@@ -137,6 +141,7 @@ impl DdlServices {
                     count(entries),
                     count(manifest.bytes()),
                 ]);
+                previous = Some(manifest);
             }
             Ok(rows)
         })

@@ -294,6 +294,9 @@ impl DdlServices {
                     let plan = |m: &Manifest| names.of_backup(things, name, m, &database, &now);
                     let picked = self.pick(&folder, &mut survey, at, is_of, plan).await?;
                     self.note_histories(survey.found(), picked.chain.last().unwrap_or(&picked.then)).await?;
+                    if at.is_none() {
+                        self.warn_of_loss(survey.found(), picked.chain.last().unwrap_or(&picked.then));
+                    }
                     let is_unsaid = matches!(things, Things::Tables(all) if all.iter().any(|t| t.len() < 3));
                     if is_unsaid && database != names.database {
                         self.note(format!(

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, ColumnDesc, Landed, PartitionKey, TableDesc, TableRef, row_type};
+use meridian_catalog::{
+    CatalogSnapshot, ColumnDesc, DatabaseId, Landed, Object, PartitionKey, TableDesc, TableRef, row_type,
+};
 use meridian_datum::large::StandIn;
 use meridian_datum::plain::text_search::{naming, oid_in};
 use meridian_datum::{DataType, Datum, Result};
@@ -39,12 +41,32 @@ impl Permutation {
 pub(super) struct Oids {
     objects: Permutation,
     roles: Permutation,
+    /// Configurations and dictionaries of text search.
+    search: Permutation,
 }
 
 impl Oids {
     pub(super) fn of(landed: &Landed) -> Oids {
         let roles = landed.roles.iter().map(|(old, new)| (old.0, new.0)).collect();
-        Oids { objects: Permutation::of(landed.oids.clone()), roles: Permutation::of(roles) }
+        let objects = || Permutation::of(landed.oids.clone());
+        Oids { objects: objects(), roles: Permutation::of(roles), search: objects() }
+    }
+
+    /// The oids for tables that are restored alone, `into` a database. They may stand beside the objects that their
+    /// rows name, so the numbers stay. But indexes call configurations, which are therefore found by name. `None` if no
+    /// oid changes.
+    pub(super) fn of_tables(old: &CatalogSnapshot, landed: &Landed, into: DatabaseId) -> Option<Oids> {
+        let (first, now) = (old.table(*landed.tables.keys().next()?)?, &landed.snapshot);
+        let from = old.schema_by_id(first.schema)?.database;
+        let namesake = |object: &Object| {
+            let (Object::TextSearch(own), head) = (object, object.head()) else { return None };
+            let schema = old.schema_by_id(head.schema).filter(|schema| schema.database == from)?;
+            let there = now.search_object_in(own.kind(), now.schema(into, &schema.name)?.id, &head.name)?;
+            Some((head.id.0, there.id().0)).filter(|(old, new)| old != new)
+        };
+        let search: BTreeMap<u32, u32> = old.objects().filter_map(namesake).collect();
+        let same = || Permutation::of(BTreeMap::new());
+        (!search.is_empty()).then(|| Oids { objects: same(), roles: same(), search: Permutation::of(search) })
     }
 
     fn value(&self, value: &Datum, ty: &DataType) -> Datum {
@@ -58,7 +80,7 @@ impl Oids {
                 }))
             }
             (Datum::Plain(_), ty) if ty.names_objects() => {
-                naming(self.objects.apply(oid_in(value).unwrap_or_default()), ty)
+                naming(self.search.apply(oid_in(value).unwrap_or_default()), ty)
             }
             (Datum::Array(array), DataType::Array(element)) => {
                 Datum::Array(Arc::new(array.mapped(array.element_type().clone(), |e| self.value(e, element))))

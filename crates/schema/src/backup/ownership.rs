@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use meridian_backup::{Found, Manifest, Provenance, Step};
-use meridian_datum::Result;
+use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::Runs;
 use meridian_types::Timestamp;
@@ -66,6 +66,26 @@ impl DdlServices {
         };
         let lineage = owner.lineage.to_be_bytes().to_vec();
         Ok((next, owner.runs.map(|runs| Provenance { lineage, run: runs.last().id, follows_fork })))
+    }
+
+    /// Warns a restore of the newest backup if that follows a loss, and an older one has rows from before the loss.
+    pub(super) fn warn_of_loss(&self, found: &[Found], picked: &Manifest) {
+        let site = self.kv.site();
+        let Some(runs) = site.runs.as_ref().filter(|runs| !runs.is_cut_off(picked.moment())) else { return };
+        let lineage = site.lineage.to_be_bytes();
+        let is_here = |m: &Manifest| m.provenance.as_ref().is_some_and(|own| own.lineage == lineage);
+        let is_before = |m: &&Manifest| {
+            is_here(m) && m.scope == picked.scope && m.until < picked.until && runs.is_cut_off(m.moment())
+        };
+        if let Some(before) =
+            found.iter().filter_map(Found::whole).rfind(is_before).filter(|_| is_here(picked))
+        {
+            let message = format!("backup {} was taken after the cluster had given commits up", picked.name);
+            self.session.warn(SqlError::new(SqlState::WARNING, message).with_hint(format!(
+                "Backup {} is from before. To get lost rows back, name its moment with AS OF SYSTEM TIME.",
+                before.name
+            )));
+        }
     }
 
     /// Warns a restore of the backup `picked` if the location also has the same objects from another history.

@@ -115,7 +115,8 @@ impl DdlServices {
             let other = found.iter().filter_map(Found::whole).rfind(|m| m.chain == chain);
             other.is_none_or(|m| {
                 is_of(&m.covers())
-                    && (m.covers().kind != Scope::TABLES || m.is_difference() || take(m).is_ok())
+                    && (m.covers().kind != Scope::TABLES
+                        || survey.whole(&**folder, m).is_none_or(|m| take(&m).is_ok()))
             })
         };
         let since = best.as_ref().map_or_else(String::new, |best| backup_name(best.then.moment(), 0));

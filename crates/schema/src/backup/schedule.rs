@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use meridian_backup::{
     BackupPlan, Found, KeyUse, Manifest, RestorePlan, SchedulePlan, Survey, backups, check_sizes, expired,
-    remove,
+    is_same_place, remove,
 };
 use meridian_catalog::{Job, JobError, JobState, JobWish, JobWork};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -119,20 +119,16 @@ impl DdlServices {
 
     /// Removes the chains of what a schedule has backed up that nobody needs to go back for so long.
     async fn expire(&self, schedule: &Job, plan: &SchedulePlan, now: Timestamp) -> Result<()> {
-        let is_last = |job: &&Job| {
-            let is_done = job.work == JobWork::Backup && job.state == JobState::Succeeded;
-            is_done && job.statement == schedule.statement
-        };
         let jobs = self.jobs().await?;
-        let last = jobs.iter().filter(is_last).max_by_key(|job| job.finished);
-        let Some(last) = last.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()) else { return Ok(()) };
+        let Some(last) = last_backup(&jobs, schedule) else { return Ok(()) };
+        let Some(keep) = longest_keep(&jobs, plan, &last) else { return Ok(()) };
         // Chains that the key does not open are of an unknown history, and stay.
         let folder = open_for_job(&plan.place, &last.key, KeyUse::Preferred).await?;
         let found: Vec<Found> = backups(&*folder).await.map_err(file_error)?;
         let found = self.history_owner(Timestamp::ZERO).await?.own_chains(found);
         let scope = last.scope.unwrap_or_default();
         let trusted = self.kv.trusted_time().map_err(sql_error)?;
-        let since = now.min(trusted).saturating_sub(Duration::from_nanos(plan.keep));
+        let since = now.min(trusted).saturating_sub(keep);
         let old = expired(&found, &last.origin, &scope, since);
         // The chain that replaces the old ones must still have its full backup.
         let is_heir = |m: &&Manifest| {
@@ -151,6 +147,34 @@ impl DdlServices {
         }
         Ok(())
     }
+}
+
+/// The plan of a schedule's last backup, as long as the record of its job is kept.
+fn last_backup(jobs: &[Job], schedule: &Job) -> Option<BackupPlan> {
+    let is_own = |job: &&Job| {
+        job.work == JobWork::Backup && job.state == JobState::Succeeded && job.statement == schedule.statement
+    };
+    BackupPlan::from_bytes(&jobs.iter().filter(is_own).max_by_key(|job| job.finished)?.plan).ok()
+}
+
+/// The longest KEEP among the schedules that share the chains of `own`; `None` if one of them keeps everything. A
+/// schedule of the same location counts unless its last backup shows that it is of other objects.
+fn longest_keep(jobs: &[Job], own: &SchedulePlan, last: &BackupPlan) -> Option<Duration> {
+    let is_schedule = |job: &&Job| {
+        job.work == JobWork::Schedule
+            && !job.state.is_over()
+            && ScheduleSource::of(job) == ScheduleSource::Backup
+    };
+    let mut longest = own.keep;
+    for schedule in jobs.iter().filter(is_schedule) {
+        let plan = SchedulePlan::from_bytes(&schedule.plan).ok()?;
+        if is_same_place(&plan.place, &own.place)
+            && last_backup(jobs, schedule).is_none_or(|other| other.scope == last.scope)
+        {
+            longest = longest.max(Some(plan.keep).filter(|keep| *keep > 0)?);
+        }
+    }
+    Some(Duration::from_nanos(longest))
 }
 
 /// `true` if an unfinished job continues the chain, or restores from it. The chain then stays until a later run.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_backup::{Checkpoint, RestorePlan, weights};
-use meridian_catalog::{Carried, CatalogSnapshot, Landed, NewStorage, Reservation, TableRef};
+use meridian_catalog::{Carried, CatalogSnapshot, Landed, NewStorage, Reservation, TableRef, Wanted};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_exec::table::pieces_span;
@@ -94,9 +94,11 @@ impl Loader {
                 target.sources.insert(0, then.index_span(&then.primary));
             }
         }
-        // A table that is restored alone may stand beside the objects that its rows name.
-        let is_alone = matches!(super::load::wanted(plan), meridian_catalog::Wanted::Tables { .. });
-        let oids = (!is_alone).then(|| Arc::new(Oids::of(landed)));
+        let oids = match super::load::wanted(plan) {
+            Wanted::Tables { database, .. } => Oids::of_tables(carried.snapshot(), landed, database),
+            Wanted::Cluster | Wanted::Database { .. } => Some(Oids::of(landed)),
+        };
+        let oids = oids.map(Arc::new);
         let (services, catalog) = (services.detached(), landed.snapshot.clone());
         Ok(Arc::new(Loader {
             _reserved: services.catalog.reserve(&catalog, NewStorage::All),

@@ -54,7 +54,7 @@ pub(super) async fn mark(
     meridian_backup::mark(folder, &plan.folder(), &text, is_completed).await.map_err(file_error)
 }
 
-/// Reads the manifests of a chain up to a backup, each with its whole catalog.
+/// Reads the manifests of a chain up to a backup; see [`chain_of`].
 pub(super) async fn chain_up_to(folder: &dyn Folder, path: &str) -> Result<Vec<Manifest>> {
     let last = manifest(folder, path).await?;
     let survey = Survey::list(folder, &last.chain).await.map_err(file_error)?;

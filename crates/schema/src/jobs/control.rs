@@ -151,7 +151,12 @@ impl DdlServices {
             {
                 // 55000 means that the job has ended or cannot be cancelled, so keep waiting for its result.
                 match self.wish(id, JobWish::Cancel).await {
-                    Err(wrong) if wrong.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => return Err(e),
+                    Err(wrong) if wrong.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+                        let message = format!("job {id} could not be cancelled, and may still succeed");
+                        return Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+                            .with_detail(wrong.message.to_string())
+                            .with_hint("meridian.jobs shows its state, and CANCEL JOB ends it."));
+                    }
                     _ => interrupted = Some(e),
                 }
             }
@@ -417,7 +422,7 @@ impl DdlServices {
                 self.forget_jobs(some).await?;
             }
             for job in &jobs {
-                if job.state == JobState::Paused && self.is_stranded(job) {
+                if job.state == JobState::Paused && self.stranding(job).is_some() {
                     self.wish(job.id, JobWish::Cancel).await?;
                 }
             }

@@ -25,8 +25,8 @@
 //! - Its files have names that no other runner uses.
 //! - It removes data only if the job's record, read under its claim, proves that no runner can publish that data.
 //!
-//! A change of sites cancels the jobs that were filling an index or a storage, because the new primary may lack some of
-//! their fills.
+//! A change of sites or a recovery cancels the jobs that were filling an index or a storage, because the cluster may
+//! lack some of their fills.
 //!
 //! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
 //! waiting, PAUSE, RESUME and CANCEL.
@@ -84,8 +84,6 @@ pub struct Running {
     beat: tokio::sync::Mutex<()>,
     /// The runner stops when this term of its site ends.
     term: u64,
-    /// See [`DdlServices::is_stranded`].
-    is_stranded: bool,
 }
 
 struct State {
@@ -107,10 +105,10 @@ impl Running {
     /// A job that this node has claimed.
     pub fn new(services: &DdlServices, job: Job) -> Arc<Self> {
         let directive = directive(job.wish);
-        let (term, is_stranded) = (services.catalog.term(), services.is_stranded(&job));
+        let term = services.catalog.term();
         let state = Mutex::new(State { job, directive, is_stopped: false, last_work: JobPhase::Waiting });
         let services = services.detached();
-        Arc::new(Running { services, state: Arc::new(state), beat: Default::default(), term, is_stranded })
+        Arc::new(Running { services, state: Arc::new(state), beat: Default::default(), term })
     }
 
     /// The local copy of the job, which may be ahead of its record.
@@ -129,7 +127,11 @@ impl Running {
     /// The user's request as of the last heartbeat.
     pub fn directive(&self) -> Directive {
         let state = self.state.lock();
-        if self.is_stranded || state.is_stopped { Directive::Cancel } else { state.directive }
+        if state.is_stopped || self.services.stranding(&state.job).is_some() {
+            Directive::Cancel
+        } else {
+            state.directive
+        }
     }
 
     pub(crate) fn wish(&self) -> JobWish {
@@ -299,10 +301,12 @@ impl Running {
 
     /// A catalog change that ends the job, to commit together with its last descriptor change.
     pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
-        let message =
-            "the schema change was cancelled because the other site became the primary; run it again";
-        let stranded = self.is_stranded.then(|| SqlError::new(SqlState::QUERY_CANCELED, message));
-        let error = error.map(|error| stranded.as_ref().unwrap_or(error));
+        let stranded = self.services.stranding(&self.state.lock().job);
+        let error = match (&stranded, error) {
+            // The loss has come after the runner's last look. The next runner undoes the change.
+            (Some(stranded), None) => return Err(stranded.clone()),
+            (stranded, error) => stranded.as_ref().or(error),
+        };
         Ok(CatalogChange::SetJob(Box::new(self.ended(error)?)))
     }
 
@@ -407,12 +411,28 @@ impl DdlServices {
         self.kv.site().history.last().is_some_and(|change| at < change.beginning)
     }
 
-    /// `true` if the job was filling a span under an earlier primary. A restore needs no such care: its next runner
-    /// starts again then.
-    fn is_stranded(&self, job: &Job) -> bool {
+    /// When the cluster has last given commits up.
+    pub(crate) fn last_loss(&self) -> Option<Timestamp> {
+        self.kv.site().runs.as_ref()?.last_loss()
+    }
+
+    /// The error of a job that was filling a span under an earlier primary, or before a recovery. A restore needs no
+    /// such care, since it starts again.
+    fn stranding(&self, job: &Job) -> Option<SqlError> {
         let fills = matches!(job.work, JobWork::AddIndexes { .. } | JobWork::Rewrite { .. })
             || job.transition.as_ref().is_some_and(|t| t.moves() || !t.new_indexes().is_empty());
-        fills && self.is_before_view(job.started.unwrap_or(job.created))
+        let begun = job.started.unwrap_or(job.created);
+        let reason = if fills && self.is_before_view(begun) {
+            "the other site became the primary"
+        } else if (fills || job.work == JobWork::Scaffold)
+            && self.last_loss().is_some_and(|loss| begun < loss)
+        {
+            "the cluster may have lost some of its work"
+        } else {
+            return None;
+        };
+        let message = format!("the schema change was cancelled because {reason}; run it again");
+        Some(SqlError::new(SqlState::QUERY_CANCELED, message))
     }
 
     /// A copy for background work, without the statement's cancellation, notices, schedule and catalog version.
