@@ -307,12 +307,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_write_that_is_under_way_is_never_answered_as_cancelled() {
         let cancel = CancelHandle::default();
-        let write = async |seconds| {
+        let write = async |seconds: u64| -> Result<(), SqlError> {
             cancel.cancel();
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             Ok(())
         };
-        let state = async |seconds| cancel.guard_write(write(seconds)).await.map_err(|error| error.state);
+        let state =
+            async |seconds: u64| cancel.guard_write(write(seconds)).await.map_err(|error| error.state);
         assert_eq!(state(1).await, Ok(()));
         assert_eq!(state(1).await, Err(SqlState::QUERY_CANCELED));
         cancel.reset();
