@@ -1,6 +1,7 @@
-//! Whether a value is one of its declared type, for the variant `checked` of the tests' build.
+//! Whether a value is one of its declared type.
 //!
 //! A [`Datum`] does not know its SQL type, so a wrong one shows only much later: in JSON, in a hash, or on the wire.
+//! Every build tests the representation of what it stores and reads. The variant `checked` tests more, and everywhere.
 
 use crate::array::ArrayValue;
 use crate::datum::Datum;
@@ -14,22 +15,70 @@ use crate::types::DataType;
 const END_ELEMENTS: usize = 16;
 
 impl Datum {
+    /// `true` if the value has the representation of the type, at any depth. Ranges, lengths and domains do not count:
+    /// a stored value that exceeds them is still readable, and must survive an update of its row.
+    pub fn is_represented_as(&self, ty: &DataType) -> bool {
+        use DataType as D;
+        match (self, ty) {
+            (Datum::Null, _)
+            | (Datum::Bool(_), D::Bool)
+            | (Datum::Int(_), D::Int2 | D::Int4 | D::Int8)
+            | (Datum::Float4(_), D::Float4)
+            | (Datum::Float8(_), D::Float8)
+            | (Datum::Numeric(_), D::Numeric(_))
+            | (Datum::Text(_), D::Text | D::Varchar(_) | D::Name | D::InternalChar | D::Unknown)
+            | (Datum::Text(_), D::Json | D::JsonPath | D::Void)
+            | (Datum::Char(_), D::Char(_))
+            | (Datum::Bytea(_), D::Bytea)
+            | (Datum::Date(_), D::Date)
+            | (Datum::Time(_), D::Time)
+            | (Datum::Timestamp(_), D::Timestamp)
+            | (Datum::TimestampTz(_), D::TimestampTz)
+            | (Datum::Interval(_), D::Interval)
+            | (Datum::Uuid(_), D::Uuid)
+            | (Datum::Jsonb(_), D::Jsonb)
+            | (Datum::Record(_), D::Record) => true,
+            (Datum::Text(_) | Datum::Char(_), _) if StandIn::of(self).is_some() => true,
+            (_, D::Rounded(time, _)) => self.is_represented_as(&time.exact()),
+            (_, D::User(user)) => match (self, user.base()) {
+                (_, Some(base)) => self.is_represented_as(base),
+                (Datum::Enum(label), None) => label.data_type() == *ty,
+                (Datum::Record(row), None) => {
+                    // Under a collation a row has sort keys in place of its texts.
+                    let fits = |(value, field): (&Datum, &crate::Field)| {
+                        value.is_represented_as(&field.ty) || collated::text(value).is_some()
+                    };
+                    ty.is_composite()
+                        && row.len() <= ty.fields().len()
+                        && row.iter().zip(ty.fields()).all(fits)
+                }
+                _ => false,
+            },
+            (Datum::Int(_), _) => ty.is_oid_like(),
+            (Datum::Plain(value), _) => value.data_type().same_type(ty),
+            (Datum::Array(array), D::Array(element)) => {
+                array.elements().iter().all(|value| value.is_represented_as(element))
+            }
+            (Datum::Array(array), D::Int2Vector | D::OidVector) => {
+                array.elements().iter().all(|value| matches!(value, Datum::Int(_)))
+            }
+            _ => false,
+        }
+    }
+
     /// Describes the value if it is none of `declared`, as in `bigint[]` or `text in field 2`.
     pub fn misfit(&self, declared: &DataType) -> Option<String> {
         use DataType as D;
         let declared = declared.of_values();
         let fits = match (self, &declared) {
-            (Datum::Null, _) => true,
             (Datum::Text(_) | Datum::Char(_), _) if StandIn::of(self).is_some() => true,
             (Datum::Int(n), D::Int2) => i16::try_from(*n).is_ok(),
             (Datum::Int(n), D::Int4) => i32::try_from(*n).is_ok(),
             (Datum::Int(n), ty) if ty.is_oid_like() => u32::try_from(*n).is_ok(),
             (Datum::Text(text), D::Varchar(Some(most))) => text.chars().count() <= *most as usize,
-            (Datum::Text(_), D::Varchar(None) | D::Name | D::InternalChar | D::Unknown) => true,
-            (Datum::Text(_), D::Json | D::JsonPath | D::Void) => true,
             (Datum::Array(array), ty) if ty.is_array() => return array_misfit(array, &ty.element()?),
             (Datum::Record(row), ty) if is_row(ty) => return row_misfit(row, ty),
-            (value, ty) => natural_type(value).same_type(ty),
+            (value, ty) => value.is_represented_as(ty),
         };
         (!fits).then(|| match self {
             Datum::Int(n) => format!("the integer {n}"),

@@ -1,14 +1,16 @@
 //! [`RecordValue`]: the fields of a row as one value.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::datum::Datum;
+use crate::format::natural_type;
 use crate::types::{DataType, Field, UserKind, UserType};
 
-/// The fields of a row. Their names and types usually come from the type of the expression. A function that returns
-/// `record` decides them only when it runs, so its value carries them.
+/// The fields of a row. An expression of type `record` does not tell their names and types, so the value carries them.
+/// Only a row that never leaves an expression of its composite type may be bare.
 ///
 /// Invariant: comparisons, hashes and stored forms use the values alone.
 #[derive(Clone)]
@@ -42,6 +44,18 @@ impl RecordValue {
             _ => declared,
         }
     }
+
+    /// The fields with their types. A bare row under plain `record` has only their representations to go by.
+    pub fn typed<'a>(
+        &'a self,
+        declared: &'a DataType,
+    ) -> impl Iterator<Item = (&'a Datum, Cow<'a, DataType>)> {
+        let fields = self.type_within(declared).fields();
+        self.iter().enumerate().map(move |(at, value)| match fields.get(at) {
+            Some(field) => (value, Cow::Borrowed(&field.ty)),
+            None => (value, Cow::Owned(natural_type(value))),
+        })
+    }
 }
 
 impl DataType {
@@ -55,6 +69,30 @@ impl DataType {
             sql_name: of.sql_name.to_owned(),
             kind: UserKind::Composite(fields),
         }))
+    }
+
+    /// The type of `ROW(...)` over values of these types. Its fields are called `f1`, `f2` and so on.
+    pub fn row_of(types: impl Iterator<Item = DataType>) -> DataType {
+        let field = |(ty, number): (DataType, u32)| {
+            Field::new(format!("f{number}"), if ty == DataType::Unknown { DataType::Text } else { ty })
+        };
+        DataType::record_of(types.zip(1..).map(field).collect())
+    }
+
+    /// Stricter than `==`, which ignores the names, modifiers and collations of an anonymous row's fields.
+    pub fn is_identical(&self, other: &DataType) -> bool {
+        match (self, other) {
+            (DataType::Array(a), DataType::Array(b)) => a.is_identical(b),
+            (DataType::User(a), DataType::User(b)) if !Arc::ptr_eq(a, b) => {
+                let is_same = |(a, b): (&Field, &Field)| {
+                    a.name == b.name && a.collation == b.collation && a.ty.is_identical(&b.ty)
+                };
+                let (own, others) = (self.fields(), other.fields());
+                a.oid == b.oid && own.len() == others.len() && own.iter().zip(others).all(is_same)
+            }
+            (DataType::User(_), DataType::User(_)) => true,
+            _ => self == other,
+        }
     }
 }
 

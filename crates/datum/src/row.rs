@@ -32,6 +32,7 @@ mod append;
 mod decode;
 mod encode;
 pub mod large;
+mod mistyped;
 pub mod update_mark;
 
 use crate::error::SqlError;

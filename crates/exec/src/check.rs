@@ -7,6 +7,7 @@
 //! Two independent hashes of 64 bits make it as good as impossible that a difference goes unnoticed by chance.
 
 mod losses;
+mod types;
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -425,13 +426,14 @@ async fn check_claims(statement: &Statement, table: &TableDesc) -> Result<()> {
     Ok(())
 }
 
-/// `meridian.check_table`: fails with XX002 where an index and the table disagree.
+/// `meridian.check_table`: fails with XX002 where an index and the table disagree, and with XX001 for a mistyped value.
 pub(crate) async fn check_table(statement: &Statement, table: &TableDesc) -> Result<()> {
     let indexes = table.indexes.iter().filter(|i| i.state == meridian_catalog::IndexState::Public);
     let indexes =
         indexes.map(|index| Entries::new(&statement.catalog, table, index)).collect::<Result<_>>()?;
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
     check_pieces(statement, table, &check.rows, check.row_span.clone()).await?;
+    Box::pin(check.check_types()).await?;
     let Some((found, disagreement)) = check.run(|_| Ok(())).await? else {
         if table.row_region.is_none() {
             return Ok(());

@@ -5,7 +5,6 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use meridian_catalog::TableDesc;
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_plan::{Expr, Plan};
 use meridian_tuning::Variant;
@@ -35,24 +34,10 @@ pub(crate) fn column(e: &Expr, column: &Column) -> Result<()> {
     (0..column.len()).try_for_each(|row| check(&column.get(row), &ty, || e.form()))
 }
 
-/// The columns of a table with their types. Empty unless the variant is on.
-#[derive(Clone, Debug)]
-pub(crate) struct StoredTypes(Vec<(String, DataType)>);
-
-impl StoredTypes {
-    pub(crate) fn of(table: &TableDesc) -> Self {
-        let columns = table.columns.iter().filter(|_| Variant::Checked.is_on());
-        StoredTypes(columns.map(|c| (format!("column {} of {}", c.name, table.name), c.ty.clone())).collect())
-    }
-
-    /// Checks a row that is about to be stored.
-    #[inline]
-    pub(crate) fn check(&self, row: &[Datum]) -> Result<()> {
-        if !Variant::Checked.is_on() {
-            return Ok(());
-        }
-        row.iter().zip(&self.0).try_for_each(|(value, (name, ty))| check(value, ty, || name))
-    }
+/// Checks a row that is about to be stored.
+pub(crate) fn row(row: &[Datum], types: &[DataType]) -> Result<()> {
+    let mut columns = row.iter().zip(types).enumerate();
+    columns.try_for_each(|(at, (value, ty))| check(value, ty, || format!("column {at} of a written row")))
 }
 
 /// Checks the batches of an operator against the types of its plan.

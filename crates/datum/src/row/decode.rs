@@ -9,7 +9,9 @@ use crate::decimal::{Decimal, MAX_SCALE};
 use crate::error::{Result, SqlError};
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
+use crate::record::RecordValue;
 use crate::row::large::Reference;
+use crate::row::mistyped::converted;
 use crate::row::{
     TAG_BIG_DECIMAL, TAG_BITS, TAG_BYTES, TAG_CHAR, TAG_DECIMAL, TAG_FALSE, TAG_FLOAT, TAG_INT, TAG_INTERVAL,
     TAG_NESTED, TAG_NULL, TAG_REFERENCE, TAG_TRUE, TAG_UUID, VERSION, WITH_REFERENCES, corrupt,
@@ -158,8 +160,25 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Reads the payload of a field as a value of the type.
-    pub(super) fn value(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
+    /// Reads the payload of a column's field as a value of the type, also if it was stored as one of another type.
+    #[inline]
+    pub(super) fn field(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
+        let value = self.as_stored(tag, data_type)?;
+        if value.is_represented_as(data_type) { Ok(value) } else { converted(&value, data_type) }
+    }
+
+    /// Like [`Self::value`]. A text in a column of `jsonb` has the same tag as a document.
+    #[inline]
+    fn as_stored(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
+        let rest = self.rest;
+        self.value(tag, data_type).or_else(|error| match (tag, data_type) {
+            (TAG_BYTES, DataType::Jsonb) => Cursor { rest }.value(tag, &DataType::Text),
+            _ => Err(error),
+        })
+    }
+
+    /// Reads a payload. The type tells apart the representations that share a tag.
+    fn value(&mut self, tag: u64, data_type: &DataType) -> Result<Datum> {
         let small = |v: i64| i32::try_from(v).map_err(|_| corrupt("a field is out of its type's range"));
         Ok(match (tag, data_type) {
             (TAG_NULL, _) => Datum::Null,
@@ -207,7 +226,7 @@ impl<'a> Cursor<'a> {
                 let mut values = read_list(&mut Cursor { rest: self.bytes()? }, type_of)?;
                 // It may be older than its type's last fields.
                 values.resize(fields.len(), Datum::Null);
-                Datum::Record(values.into())
+                Datum::Record(RecordValue::of_type(values, data_type.clone()))
             }
             (TAG_NESTED, DataType::Record) => {
                 Datum::Record(read_natural(&mut Cursor { rest: self.bytes()? })?.into())
@@ -239,18 +258,14 @@ impl<'a> Cursor<'a> {
                 let scale = self.scale()?;
                 column.push_numeric(self.zigzag()?, scale);
             }
-            (TAG_BIG_DECIMAL, column @ Column::Numeric(_)) => column.push(self.value(tag, data_type)?),
             (TAG_NULL, column) => column.push_null(),
             (TAG_FALSE, Column::Bool(v)) => v.push(Some(false)),
             (TAG_TRUE, Column::Bool(v)) => v.push(Some(true)),
-            (TAG_FLOAT, Column::Float8(v)) => {
-                if self.byte()? != 8 {
-                    return Err(corrupt("a float has an odd length"));
-                }
-                v.push(Some(f64::from_le_bytes(self.take(8)?.try_into().expect("eight bytes were taken"))));
+            (TAG_FLOAT, Column::Float8(v)) if self.rest.first() == Some(&8) => {
+                let bytes = self.take(9)?[1..].try_into().expect("eight bytes follow the length");
+                v.push(Some(f64::from_le_bytes(bytes)));
             }
-            (_, Column::Datum(v)) => v.push(self.value(tag, data_type)?),
-            _ => return Err(corrupt("a field is of another type than its column")),
+            (_, column) => column.push(self.field(tag, data_type)?),
         }
         Ok(())
     }
@@ -422,6 +437,25 @@ impl RowDecoder {
         Ok(())
     }
 
+    /// The output index of a column whose stored value has another type, so that reading converts or refuses it.
+    pub fn mistyped_column(&self, row: &[u8]) -> Result<Option<usize>> {
+        let mut found = None;
+        self.walk(
+            row,
+            |column, tag, cursor| {
+                if tag == TAG_REFERENCE {
+                    return cursor.skip(tag);
+                }
+                if !cursor.as_stored(tag, &column.data_type)?.is_represented_as(&column.data_type) {
+                    found.get_or_insert(column.at);
+                }
+                Ok(())
+            },
+            |_| {},
+        )?;
+        Ok(found)
+    }
+
     /// Sets one value per wanted column in `values`, in the same way.
     pub fn decode_datums(&self, row: &[u8], values: &mut [Datum]) -> Result<()> {
         self.decode_datums_with(row, values, &Self::refuse)
@@ -437,7 +471,7 @@ impl RowDecoder {
             |column, tag, cursor| {
                 values[column.at] = match tag {
                     TAG_REFERENCE => large(column.id, Reference::decode(cursor.bytes()?)?)?,
-                    _ => cursor.value(tag, &column.data_type)?,
+                    _ => cursor.field(tag, &column.data_type)?,
                 };
                 Ok(())
             },

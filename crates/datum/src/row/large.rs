@@ -129,7 +129,7 @@ impl Reference {
     /// # Errors
     /// XX001 if it is none of this type.
     pub fn value(self, payload: &[u8], ty: &DataType) -> Result<Datum> {
-        Cursor { rest: payload }.value(self.tag.into(), &ty.base())
+        Cursor { rest: payload }.field(self.tag.into(), &ty.base())
     }
 }
 

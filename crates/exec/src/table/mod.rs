@@ -39,6 +39,7 @@ mod sketch;
 mod spans;
 mod stored;
 mod successor;
+mod types;
 mod writer;
 
 pub use claims::{Wanted, holders};

@@ -204,6 +204,11 @@ impl IndexReader {
         found.into_iter().map(|(id, reference)| Ok((id, self.stand_in(key, id, reference)?))).collect()
     }
 
+    /// The place of a column that a row of a primary index stores as a value of another type.
+    pub(crate) fn mistyped_column(&self, key: &[u8], value: &[u8]) -> Result<Option<usize>> {
+        if self.needs_values && self.is_row(key)? { self.values.mistyped_column(value) } else { Ok(None) }
+    }
+
     fn stand_in(&self, key: &[u8], id: u32, reference: Reference) -> Result<StandIn> {
         let prefix =
             meridian_keys::pieces::prefix(self.layout.prefix.storage(), key, id).map_err(corrupted)?;

@@ -74,6 +74,7 @@ impl Stored {
         full.resize(self.width, Datum::Null);
         for (ordinal, e) in &self.expressions {
             full[*ordinal] = self.scope().datum(e, Row::Values(row))?;
+            super::types::check_value(&full[*ordinal], &e.ty())?;
         }
         Ok(Cow::Owned(full))
     }

@@ -29,9 +29,9 @@ use super::reader::key_columns;
 use super::sketch::{list_token, push_sketch};
 use super::stored::Stored;
 use super::successor::{Occasion, RowConverter};
+use super::types::StoredTypes;
 use crate::available::Stamping;
 use crate::changes::TableLog;
-use crate::checked::StoredTypes;
 use crate::context::Statement;
 use crate::exclusion::Exclusion;
 
