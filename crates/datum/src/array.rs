@@ -91,6 +91,11 @@ impl ArrayValue {
         Self::of(element_type, dimensions, elements)
     }
 
+    /// Gives the element type to an array that a polymorphic function has made without knowing it.
+    pub(crate) fn resolve(&mut self, element_type: DataType) {
+        self.element_type = element_type;
+    }
+
     /// The type of the elements.
     pub fn element_type(&self) -> &DataType {
         &self.element_type

@@ -189,6 +189,12 @@ impl SqlError {
         self
     }
 
+    /// Names the table concerned, without its schema.
+    pub fn with_table_name(mut self, table: impl Into<String>) -> Self {
+        self.0.table = Some(table.into());
+        self
+    }
+
     /// Names the schema of the data type concerned.
     pub fn with_schema(mut self, schema: impl Into<String>) -> Self {
         self.0.schema = Some(schema.into());

@@ -113,14 +113,19 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     let same_expr = |a: &Expr, b: &Expr| alike(a, b, also);
     let list = |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));
     match (a, b) {
-        (E::Const(v, t), E::Const(w, u)) => t == u && same_value(v, w),
+        (E::Const(Datum::Record(v), t), E::Const(Datum::Record(w), u))
+            if !v.type_within(t).is_identical(w.type_within(u)) =>
+        {
+            false
+        }
+        (E::Const(v, t), E::Const(w, u)) => t.is_identical(u) && same_value(v, w),
         (E::Column { index: i, .. }, E::Column { index: j, .. })
         | (E::Outer { index: i, .. }, E::Outer { index: j, .. })
         | (E::Param { index: i, .. }, E::Param { index: j, .. }) => i == j,
         (E::Call { function: f, args: x }, E::Call { function: g, args: y }) => {
             std::ptr::eq(f.def, g.def)
                 && (volatile || f.def.volatility != meridian_datum::Volatility::Volatile)
-                && f.result_type == g.result_type
+                && f.result_type.is_identical(&g.result_type)
                 && list(x, y)
         }
         (E::Session { function: f, args: x }, E::Session { function: g, args: y }) => {
@@ -133,7 +138,7 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
                 && list(x, y)
         }
         (E::Cast { input: x, from: f, to: t, .. }, E::Cast { input: y, from: g, to: u, .. }) => {
-            f == g && t == u && same_expr(x, y)
+            f.is_identical(g) && t.is_identical(u) && same_expr(x, y)
         }
         (E::Domain { input: x, rules: r }, E::Domain { input: y, rules: s }) => {
             r.ty == s.ty && same_expr(x, y)
@@ -153,8 +158,10 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
                 && x.iter().zip(y).all(|((a, b), (c, d))| same_expr(a, c) && same_expr(b, d))
                 && same_expr(o, p)
         }
-        (E::Coalesce { args: x, .. }, E::Coalesce { args: y, .. })
-        | (E::Array { elements: x, .. }, E::Array { elements: y, .. }) => list(x, y),
+        (E::Coalesce { args: x, .. }, E::Coalesce { args: y, .. }) => list(x, y),
+        (E::Array { elements: x, ty: t }, E::Array { elements: y, ty: u }) => {
+            (widens || t.is_identical(u)) && list(x, y)
+        }
         (E::Extremum { greatest: g, args: x, .. }, E::Extremum { greatest: h, args: y, .. }) => {
             g == h && list(x, y)
         }

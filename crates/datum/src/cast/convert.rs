@@ -13,6 +13,7 @@ use crate::format::{char_from_byte, char_to_byte, parse_text, to_text, write_jso
 use crate::interval::Interval;
 use crate::jsonb::{Jsonb, Kind};
 use crate::plain;
+use crate::record::RecordValue;
 use crate::state::SqlState;
 use crate::types::{DataType, TimeType, TypeCategory};
 
@@ -26,10 +27,7 @@ pub(super) fn convert(
 ) -> Result<Datum> {
     use DataType as D;
     if *from == D::Unknown {
-        return match &value {
-            Datum::Text(s) => parse_text(ctx, s, to),
-            _ => Ok(value),
-        };
+        return Ok(value);
     }
     if let Some(converted) = plain::convert(ctx, &value, from, to) {
         return converted;
@@ -91,12 +89,11 @@ pub(super) fn convert(
         }
         (Datum::Record(r), D::Record) => Datum::Record(r),
         (Datum::Record(r), D::User(_)) if r.len() == to.fields().len() => {
-            let cast_field = |(at, value): (usize, &Datum)| {
-                let to = to.fields()[at].ty.base();
-                let from = from.fields().get(at).map_or_else(|| field_type(value, &to), |own| own.ty.base());
-                cast(ctx, value.clone(), &from, &to, context)
-            };
-            Datum::Record(r.iter().enumerate().map(cast_field).collect::<Result<Vec<_>>>()?.into())
+            let fields = r.typed(from).zip(to.fields());
+            let values = fields.map(|((value, own), field)| {
+                cast(ctx, value.clone(), &own.base(), &field.ty.base(), context)
+            });
+            Datum::Record(RecordValue::of_type(values.collect::<Result<_>>()?, to.clone()))
         }
         (Datum::Array(a), D::Array(e)) => Datum::Array(convert_array(ctx, &a, e, context)?),
         (Datum::Array(a), D::OidVector | D::Int2Vector) => {
@@ -362,16 +359,4 @@ fn pad(text: Arc<str>, n: usize) -> Arc<str> {
     padded.push_str(&text);
     crate::compare::pad(&mut padded, n - have);
     padded.into()
-}
-
-/// The type of a field of an anonymous record, which only its value tells. Several types share a representation.
-fn field_type(value: &Datum, wanted: &DataType) -> DataType {
-    let natural = crate::natural_type(value);
-    let is_wanted = match value {
-        Datum::Int(_) => wanted.is_oid_like() || *wanted == DataType::InternalChar,
-        Datum::Text(_) => matches!(wanted, DataType::Json | DataType::InternalChar | DataType::Void),
-        Datum::Array(_) => matches!(wanted, DataType::Int2Vector | DataType::OidVector),
-        _ => false,
-    };
-    if is_wanted { wanted.clone() } else { natural }
 }

@@ -41,6 +41,9 @@ pub fn cast(
     meridian_budget::reserve(value.shallow_size());
     let converted = if from.same_type(to) {
         value
+    } else if let (DataType::Unknown, Datum::Text(text)) = (from, &value) {
+        // The fields of an interval type tell what a bare number counts.
+        crate::parse_text(ctx, text, &to.base())?
     } else {
         convert::convert(ctx, value, &from.of_values(), &to.of_values(), context)?
     };
@@ -48,6 +51,12 @@ pub fn cast(
         return Ok(converted);
     }
     convert::fit(converted, to, context)
+}
+
+/// Fits a value that an input function has read to the length or precision of its type, as an assignment does.
+pub(crate) fn fit_input(value: Datum, ty: &DataType) -> Result<Datum> {
+    let ty = ty.base();
+    if ty.type_modifier() < 0 { Ok(value) } else { convert::fit(value, &ty, CastContext::Assignment) }
 }
 
 /// Whether a cast leaves every value as it is: the planner may drop it, the executor passes the column through.

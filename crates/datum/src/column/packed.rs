@@ -33,7 +33,7 @@ pub struct TypeTable(Vec<DataType>);
 
 impl TypeTable {
     fn number(&mut self, ty: &DataType) -> u64 {
-        let known = self.0.iter().position(|t| t == ty && t.fields() == ty.fields());
+        let known = self.0.iter().position(|t| t.is_identical(ty));
         let at = known.unwrap_or_else(|| {
             self.0.push(ty.clone());
             self.0.len() - 1

@@ -67,7 +67,7 @@ pub fn write_binary<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B)
         }
         Datum::Uuid(v) => out.put_slice(v),
         Datum::Array(a) => write_array(a, data_type, out),
-        Datum::Record(fields) => send_record(fields, fields.type_within(data_type), out),
+        Datum::Record(fields) => send_record(fields, data_type, out),
     }
 }
 
@@ -203,7 +203,7 @@ pub fn parse_binary(bytes: &[u8], data_type: &DataType) -> Result<Datum> {
         DataType::Record => return Err(SqlError::unsupported("input of anonymous composite types")),
         DataType::User(t) => match t.base() {
             Some(base) => parse_binary(bytes, base)?,
-            None if data_type.is_composite() => receive_record(bytes, data_type.fields())?,
+            None if data_type.is_composite() => receive_record(bytes, data_type)?,
             None => Datum::Enum(parse_label(client_text(bytes)?, t)?),
         },
         DataType::Void => Datum::void(),

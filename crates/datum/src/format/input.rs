@@ -19,7 +19,8 @@ use crate::types::{DataType, EnumValue, UserType};
 /// Longest `name`, in bytes (`NAMEDATALEN - 1`).
 const MAX_NAME: usize = 63;
 
-/// Reads the text form of a type. Lengths and precisions of the type are not applied: see [`crate::cast::cast`].
+/// Reads the text form of a type. The fields of rows get their lengths and precisions, at any depth. The type's own are
+/// left to [`crate::cast::cast`], because an explicit cast cuts a text that an assignment refuses.
 pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result<Datum> {
     Ok(match data_type {
         DataType::Int2 => Datum::Int(parse_int(text, "smallint", i64::from(i16::MIN), i64::from(i16::MAX))?),
@@ -82,7 +83,7 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         DataType::Record => return Err(SqlError::unsupported("input of anonymous composite types")),
         DataType::User(t) => match t.base() {
             Some(base) => parse_text(ctx, text, base)?,
-            None if data_type.is_composite() => parse_record(ctx, text, data_type.fields())?,
+            None if data_type.is_composite() => parse_record(ctx, text, data_type)?,
             None => Datum::Enum(parse_label(text, t)?),
         },
         DataType::Void => Datum::void(),

@@ -12,7 +12,7 @@ use crate::date_style::DateStyle;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::datetime_out::{write_timestamp, write_timestamptz};
-use crate::format::{natural_type, to_text};
+use crate::format::to_text;
 use crate::plain::hstore_json;
 use crate::state::SqlState;
 use crate::types::DataType;
@@ -259,6 +259,12 @@ pub(crate) fn json_error(detail: impl Into<std::borrow::Cow<'static, str>>) -> S
 /// Writes a value as JSON.
 pub(crate) fn write_json(ctx: &EvalContext, value: &Datum, data_type: &DataType, out: &mut String) {
     meridian_budget::tick(16);
+    // Fields and elements keep their domains.
+    if let DataType::User(ty) = data_type
+        && let Some(base) = ty.base()
+    {
+        return write_json(ctx, value, base, out);
+    }
     let iso = DateStyle::default();
     match value {
         Datum::Null => out.push_str("null"),
@@ -295,19 +301,15 @@ pub(crate) fn write_json(ctx: &EvalContext, value: &Datum, data_type: &DataType,
         Datum::Array(a) => write_array(ctx, a, out),
         Datum::Record(fields) => {
             out.push('{');
-            for (i, field) in fields.iter().enumerate() {
+            let known = fields.type_within(data_type).fields();
+            for (i, (field, ty)) in fields.typed(data_type).enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
-                match fields.type_within(data_type).fields().get(i) {
-                    Some(known) => {
-                        quote_json(&known.name, out);
-                        out.push(':');
-                        write_json(ctx, field, &known.ty, out);
-                    }
-                    None => {
-                        write!(out, "\"f{}\":", i + 1).expect("a string takes everything");
-                        write_json(ctx, field, &natural_type(field), out);
-                    }
+                match known.get(i) {
+                    Some(known) => quote_json(&known.name, out),
+                    None => write!(out, "\"f{}\"", i + 1).expect("a string takes everything"),
                 }
+                out.push(':');
+                write_json(ctx, field, &ty, out);
             }
             out.push('}');
         }

@@ -60,7 +60,7 @@ pub fn write_text<B: BufMut>(ctx: &EvalContext, value: &Datum, data_type: &DataT
             }
             _ => write_array(ctx, a, out),
         },
-        Datum::Record(r) => write_record(ctx, r, r.type_within(data_type), out),
+        Datum::Record(r) => write_record(ctx, r, data_type, out),
         Datum::Enum(v) => out.put_slice(v.label().as_bytes()),
         Datum::Jsonb(v) => out.put_slice(v.to_string().as_bytes()),
         Datum::Plain(v) => out.put_slice(v.text(ctx).as_bytes()),

@@ -2,10 +2,12 @@
 
 use bytes::{Buf, BufMut};
 
+use crate::cast::fit_input;
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::format::{natural_type, parse_binary, parse_text, to_text, write_binary};
+use crate::format::{parse_binary, parse_text, to_text, write_binary};
+use crate::record::RecordValue;
 use crate::state::SqlState;
 use crate::types::{DataType, Field};
 
@@ -14,22 +16,17 @@ fn is_special(b: u8) -> bool {
     matches!(b, b'"' | b'\\' | b'(' | b')' | b',') || b.is_ascii_whitespace() || b == 0x0b
 }
 
-/// The type to write a field as; an anonymous row does not know it.
-fn type_of(value: &Datum, of: &DataType, at: usize) -> DataType {
-    of.fields().get(at).map_or_else(|| natural_type(value), |f| f.ty.clone())
-}
-
 /// Writes a row as text.
-pub(super) fn write_record<B: BufMut>(ctx: &EvalContext, fields: &[Datum], of: &DataType, out: &mut B) {
+pub(super) fn write_record<B: BufMut>(ctx: &EvalContext, row: &RecordValue, of: &DataType, out: &mut B) {
     out.put_u8(b'(');
-    for (i, f) in fields.iter().enumerate() {
+    for (i, (f, ty)) in row.typed(of).enumerate() {
         if i > 0 {
             out.put_u8(b',');
         }
         if f.is_null() {
             continue;
         }
-        let text = to_text(ctx, f, &type_of(f, of, i));
+        let text = to_text(ctx, f, &ty.base());
         // Quoting may double the text, at each level of nesting.
         meridian_budget::reserve(2 * text.len());
         if !text.is_empty() && !text.bytes().any(is_special) {
@@ -53,8 +50,9 @@ fn malformed(text: &str, detail: &'static str) -> SqlError {
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_detail(detail)
 }
 
-/// Reads a row of these fields from text.
-pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> Result<Datum> {
+/// Reads a row of a composite type from text. Each field is fitted to its length or precision.
+pub(super) fn parse_record(ctx: &EvalContext, text: &str, ty: &DataType) -> Result<Datum> {
+    let fields = ty.fields();
     let values = parse_fields(ctx, text, fields).or_else(|error| {
         // A dump shows the hidden region column in its table, and not in the values of the table's row type.
         let Some(at) = fields.iter().position(|field| field.name == "meridian_region") else {
@@ -65,7 +63,7 @@ pub(super) fn parse_record(ctx: &EvalContext, text: &str, fields: &[Field]) -> R
         values.insert(at, Datum::Null);
         Ok(values)
     })?;
-    Ok(Datum::Record(values.into()))
+    Ok(Datum::Record(RecordValue::of_type(values, ty.clone())))
 }
 
 fn parse_fields(ctx: &EvalContext, text: &str, fields: &[Field]) -> Result<Vec<Datum>> {
@@ -82,7 +80,12 @@ fn parse_fields(ctx: &EvalContext, text: &str, fields: &[Field]) -> Result<Vec<D
             continue;
         }
         let (value, after) = part(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?;
-        values.push(parse_text(ctx, &value, &field.ty)?);
+        let value = parse_text(ctx, &value, &field.ty)?;
+        values.push(match ctx.formats.completes_rows {
+            // Releases up to 0.5 stored constants that are too long, and their definitions must still open.
+            true => fit_input(value.clone(), &field.ty).unwrap_or(value),
+            false => fit_input(value, &field.ty)?,
+        });
         rest = after;
     }
     if rest.starts_with(',') {
@@ -123,10 +126,9 @@ fn part(text: &str) -> Option<(String, &str)> {
 }
 
 /// Writes a row in the binary format.
-pub(super) fn send_record<B: BufMut>(fields: &[Datum], of: &DataType, out: &mut B) {
-    out.put_i32(fields.len() as i32);
-    for (i, f) in fields.iter().enumerate() {
-        let ty = type_of(f, of, i);
+pub(super) fn send_record<B: BufMut>(row: &RecordValue, of: &DataType, out: &mut B) {
+    out.put_i32(row.len() as i32);
+    for (f, ty) in row.typed(of) {
         out.put_u32(ty.oid());
         if f.is_null() {
             out.put_i32(-1);
@@ -139,8 +141,9 @@ pub(super) fn send_record<B: BufMut>(fields: &[Datum], of: &DataType, out: &mut 
     }
 }
 
-/// Reads a row of these fields from the binary format.
-pub(super) fn receive_record(mut bytes: &[u8], fields: &[Field]) -> Result<Datum> {
+/// Like [`parse_record`], from the binary format.
+pub(super) fn receive_record(mut bytes: &[u8], ty: &DataType) -> Result<Datum> {
+    let fields = ty.fields();
     let incomplete = || SqlError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message");
     let count = bytes.try_get_i32().map_err(|_| incomplete())?;
     if count != fields.len() as i32 {
@@ -164,11 +167,11 @@ pub(super) fn receive_record(mut bytes: &[u8], fields: &[Field]) -> Result<Datum
             continue;
         }
         let len = usize::try_from(len).ok().filter(|l| *l <= bytes.len()).ok_or_else(incomplete)?;
-        values.push(parse_binary(&bytes[..len], &field.ty)?);
+        values.push(fit_input(parse_binary(&bytes[..len], &field.ty)?, &field.ty)?);
         bytes.advance(len);
     }
     if !bytes.is_empty() {
         return Err(SqlError::invalid_binary("improper binary format in record column"));
     }
-    Ok(Datum::Record(values.into()))
+    Ok(Datum::Record(RecordValue::of_type(values, ty.clone())))
 }

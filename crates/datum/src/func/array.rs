@@ -1,4 +1,7 @@
 //! Array functions and operators.
+//!
+//! A value does not tell its type. So an array that is made of elements alone has the element type `unknown` here, and
+//! [`ResolvedFunction::call`](super::ResolvedFunction::call) gives it the resolved one.
 
 use std::sync::Arc;
 
@@ -30,7 +33,7 @@ fn push(to: &Datum, element: &Datum, front: bool) -> Result<Datum> {
     let empty;
     let to = match to {
         Datum::Null => {
-            empty = ArrayValue::new(super::untyped(element), Vec::new());
+            empty = ArrayValue::new(DataType::Unknown, Vec::new());
             &empty
         }
         other => array(other),
@@ -209,7 +212,7 @@ fn fill(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let message = format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})");
         SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
     })?;
-    let element = super::untyped(&a[0]);
+    let element = DataType::Unknown;
     if count == 0 || lengths.is_empty() {
         return made(ArrayValue::new(element, Vec::new()));
     }

@@ -119,7 +119,8 @@ fn value<'a, D: Document<'a>>(ctx: &EvalContext, found: D, ty: &DataType, old: &
         }
         _ if ty.is_composite() && kind == Kind::Object => {
             let fields = ty.fields();
-            Ok(Datum::Record(row(ctx, found, &values_of(old, fields), fields)?.into()))
+            let values = row(ctx, found, &values_of(old, fields), fields)?;
+            Ok(Datum::Record(crate::RecordValue::of_type(values, ty.clone())))
         }
         _ if ty.is_composite() && !ty.is_array() && kind != Kind::String => {
             let what = if kind == Kind::Array { "an array" } else { "a scalar" };

@@ -1,5 +1,7 @@
 //! The form of the tables.
 
+use std::sync::Arc;
+
 use meridian_tuning::shortcut;
 
 use crate::column::Column;
@@ -261,7 +263,13 @@ impl ResolvedFunction {
         }
         // Most functions take time and memory in proportion to their arguments. The others ask for the rest themselves.
         meridian_budget::reserve(CALL_UNITS + args.iter().map(Datum::shallow_size).sum::<usize>());
-        let value = (self.def.eval)(ctx, args)?;
+        let mut value = (self.def.eval)(ctx, args)?;
+        if let Datum::Array(array) = &mut value
+            && *array.element_type() == DataType::Unknown
+            && let Some(element) = self.result_type.element()
+        {
+            Arc::make_mut(array).resolve(element);
+        }
         if matches!(value, Datum::Array(_) | Datum::Record(_)) {
             // Elements may share one allocation until the value is printed or stored.
             meridian_budget::reserve(value.heap_size());

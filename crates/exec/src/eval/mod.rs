@@ -12,6 +12,7 @@ mod guards;
 mod inputs;
 mod membership;
 mod program;
+mod rows;
 mod scalar;
 mod snapshots;
 mod stated;

@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use super::Scope;
 use super::membership::{SHORT, is_membership};
+use super::rows::Constructor;
 
 /// Values that an expression reads where they lie.
 pub trait Columns: std::fmt::Debug + Sync {
@@ -119,9 +120,10 @@ impl Scope<'_> {
             Expr::Routine { routine, args } => self
                 .answer(super::subquery::address(e), row)
                 .unwrap_or_else(|| self.run_program(routine, self.datums(args, row)?.to_vec())),
-            Expr::Cast { input, from, to, context } => {
-                cast(self.present_eval(), self.scalar(input, row)?, from, to, *context)
-            }
+            Expr::Cast { input, from, to, context } => match Constructor::of(e) {
+                Some(constructor) => constructor.value(self, row),
+                None => cast(self.present_eval(), self.scalar(input, row)?, from, to, *context),
+            },
             Expr::Domain { input, rules } => {
                 // Where its checks call functions, they were looked at before.
                 if let Some(value) = self.answer(super::subquery::address(e), row) {
@@ -239,18 +241,13 @@ impl Scope<'_> {
                 }
                 Ok(array.as_array().and_then(|a| a.get(&at)).cloned().unwrap_or(Datum::Null))
             }
-            Expr::Row(fields) => {
-                let values = fields.iter().map(|x| self.scalar(x, row)).collect::<Result<Vec<_>>>()?;
-                reserve_all(&values);
-                Ok(Datum::Record(values.into()))
-            }
-            _ => panic!("only containers are evaluated here"),
+            _ => Constructor::of(e).expect("only containers are evaluated here").value(self, row),
         }
     }
 }
 
 /// Announces the parts of a container. They may share one allocation until the container is printed or stored.
-fn reserve_all(values: &[Datum]) {
+pub(super) fn reserve_all(values: &[Datum]) {
     meridian_budget::reserve(values.iter().map(Datum::heap_size).sum());
 }
 

@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 
 use super::Scope;
 use super::membership::{SHORT, as_list, is_membership};
+use super::rows::Constructor;
 use super::scalar::{Row, in_set, is_null};
 
 shortcut! {
@@ -323,6 +324,7 @@ impl Scope<'_> {
                 let operands: SmallVec<[Operand<'_>; 3]> = args.iter().map(Values::operand).collect();
                 Ok(owned(function.call_columns(self.eval, &operands, len)?))
             }
+            Expr::Cast { .. } if Constructor::of(e).is_some() => self.without_kernel(e, view),
             Expr::Cast { input, from, to, context } => Ok(match self.values(input, view)? {
                 Values::Constant(d) if len > 0 => {
                     Values::Constant(self.cast_constant(d, from, to, *context)?)
@@ -470,9 +472,14 @@ impl Scope<'_> {
 
     fn row_by_row(&self, e: &Expr, view: View<'_>) -> Result<Column> {
         let mut out = Column::with_capacity(&e.ty(), view.len());
-
+        // The rows of a batch share one type.
+        let constructor = Constructor::of(e);
         for row in 0..view.len() {
-            let value = self.scalar(e, view.batch.row(view.home(row)))?;
+            let row = view.batch.row(view.home(row));
+            let value = match &constructor {
+                Some(constructor) => constructor.value(self, row)?,
+                None => self.scalar(e, row)?,
+            };
             meridian_budget::tick(32);
             out.push(value);
         }

@@ -129,8 +129,8 @@ fn unnest(arrays: &[Datum]) -> Rows {
     Rows::Elements(arrays.to_vec(), 0..arrays.iter().map(|a| elements(a).len()).max().unwrap_or(0))
 }
 
-/// Refuses a record that does not match a column definition list. `ty` has its fields, if these are known.
-fn check_fields(values: &[Datum], ty: &DataType, columns: &[DataType]) -> Result<()> {
+/// Refuses a record that does not match a column definition list.
+fn check_fields(values: &meridian_datum::RecordValue, columns: &[DataType]) -> Result<()> {
     let mismatch = |detail: String| {
         let message = "function return row and query-specified return row do not match";
         Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
@@ -139,13 +139,12 @@ fn check_fields(values: &[Datum], ty: &DataType, columns: &[DataType]) -> Result
         let (found, wanted) = (values.len(), columns.len());
         return mismatch(format!("Returned row contains {found} attributes, but query expects {wanted}."));
     }
-    for (at, (value, wanted)) in values.iter().zip(columns).enumerate() {
-        let found =
-            ty.fields().get(at).map_or_else(|| meridian_datum::natural_type(value), |f| f.ty.of_values());
+    for (at, ((value, found), wanted)) in values.typed(&DataType::Record).zip(columns).enumerate() {
         let fits = match (value, wanted) {
             (Datum::Null, _) | (Datum::Int(_), DataType::Int8) | (Datum::Text(_), DataType::Varchar(_)) => {
                 true
             }
+            (Datum::Text(_), DataType::Text) => found.base().is_string(),
             (Datum::Int(n), DataType::Int4) => i32::try_from(*n).is_ok(),
             (Datum::Int(n), DataType::Int2) => i16::try_from(*n).is_ok(),
             _ => found.same_type(wanted),
@@ -197,8 +196,7 @@ fn computed(eval: &EvalContext, function: &SetFunction, args: &[Datum], types: &
             });
             let values = |row: &Datum| match row {
                 Datum::Record(values) if is_untyped => {
-                    check_fields(values, values.type_within(&DataType::Record), columns)
-                        .map(|()| values.to_vec())
+                    check_fields(values, columns).map(|()| values.to_vec())
                 }
                 Datum::Record(values) => Ok(values.to_vec()),
                 _ => Ok(vec![Datum::Null; columns.len()]),

@@ -45,7 +45,6 @@ impl Validator<'_> {
             Expr::Column { index, ty } => self.agree(&self.column(row, *index)?, ty, &e.form()),
             Expr::Outer { index, ty } => self.agree(&self.column(self.outer, *index)?, ty, &e.form()),
             Expr::Call { function, args } => {
-                self.rows_keep_types(args, &function.result_type)?;
                 args.iter().zip(&function.arg_types).try_for_each(|(arg, ty)| operand(arg, ty))
             }
             Expr::Cast { input, from, .. } => operand(input, from),
@@ -62,18 +61,6 @@ impl Validator<'_> {
             Expr::Subquery(subquery) => self.subquery(subquery),
             Expr::Unplanned(_) => Err(self.invalid("a subquery has no plan")),
             _ => Ok(()),
-        }
-    }
-
-    /// Refuses a ROW on its way into JSON if the text of a field depends on a type that its value does not carry.
-    pub(super) fn rows_keep_types(self, args: &[Expr], result: &DataType) -> Result<()> {
-        let fields = args.iter().flat_map(|arg| if let Expr::Row(fields) = arg { &fields[..] } else { &[] });
-        let lost = fields.map(Expr::ty).find(|ty| *ty == DataType::Json || ty.is_composite());
-        match lost.filter(|_| matches!(result, DataType::Json | DataType::Jsonb)) {
-            Some(ty) => {
-                Err(self.invalid(&format!("ROW is declared record, and loses its field's type {ty}")))
-            }
-            None => Ok(()),
         }
     }
 

@@ -216,7 +216,6 @@ impl Validator<'_> {
                 args.iter()
                     .zip(&function.arg_types)
                     .try_for_each(|(arg, ty)| self.agree(arg, ty, &subject))?;
-                self.rows_keep_types(&call.args, &function.result_type)?;
             }
             self.conditions(&call.filter, &input)?;
             self.order(&call.order_by, &self.exprs(&call.order_args, &input)?)?;

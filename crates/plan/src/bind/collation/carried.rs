@@ -6,9 +6,7 @@
 use meridian_catalog::collation::{DEFAULT, is_collatable, predefined_locale};
 use meridian_catalog::{Object, Part};
 use meridian_datum::collation::{Collator, has_keys, key_of_parts};
-use meridian_datum::{
-    DataType, Datum, Field, FunctionDef, RecordValue, Result, Ty, Volatility, natural_type,
-};
+use meridian_datum::{DataType, Datum, Field, FunctionDef, RecordValue, Result, Ty, Volatility};
 
 use super::Need;
 use super::shape::Shape;
@@ -71,13 +69,16 @@ fn described(value: &Datum, collations: &Datum) -> Datum {
         (Datum::Array(rows), Datum::Record(_)) => {
             Datum::Array(rows.mapped(rows.element_type().clone(), |row| described(row, collations)).into())
         }
-        (Datum::Record(values), Datum::Record(collations)) => {
-            let each = || values.iter().zip(collations.iter().chain(std::iter::repeat(&Datum::Null)));
-            let fields = each().zip(1..).map(|((value, collation), number)| Field {
+        (Datum::Record(row), Datum::Record(collations)) => {
+            let untyped = &DataType::Record;
+            let known = row.type_within(untyped).fields();
+            let each = || row.typed(untyped).zip(collations.iter().chain(std::iter::repeat(&Datum::Null)));
+            let fields = each().enumerate().map(|(at, ((_, ty), collation))| Field {
+                name: known.get(at).map_or_else(|| format!("f{}", at + 1), |field| field.name.clone()),
+                ty: ty.into_owned(),
                 collation: if let Datum::Int(oid) = collation { Some(*oid as u32) } else { None },
-                ..Field::new(format!("f{number}"), natural_type(value))
             });
-            let values = each().map(|(value, collations)| described(value, collations)).collect();
+            let values = each().map(|((value, _), collations)| described(value, collations)).collect();
             Datum::Record(RecordValue::of_type(values, DataType::record_of(fields.collect())))
         }
         _ => value.clone(),
