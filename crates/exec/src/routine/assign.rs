@@ -1,6 +1,6 @@
 //! Assignments: how values and rows get into variables and their parts.
 
-use meridian_datum::{DataType, Datum, Field, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Sql, Target};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{StatementPlan, VariableType};
@@ -69,7 +69,8 @@ impl Run<'_, '_> {
         let base = ty.base();
         self.check_width(base.fields().len(), &row)?;
         let values = self.converted_row(row, &Fields::of(base.fields())).await?;
-        self.put(place, Assigned::Value(Datum::Record(values.into()), base)).await
+        self.put(place, Assigned::Value(Datum::Record(RecordValue::of_type(values, base.clone())), base))
+            .await
     }
 
     /// The values of a row in the types of `fields`. Missing ones are NULL, and further ones are left out.
@@ -149,9 +150,7 @@ impl Run<'_, '_> {
                 self.frame.clear_row(place.slot);
                 return Ok(());
             }
-            Assigned::Value(Datum::Record(values), ty) => {
-                RowValue { fields: Fields::of_value(&values, &ty), values: values.to_vec() }
-            }
+            Assigned::Value(Datum::Record(values), ty) => RowValue::of(&values, &ty),
             Assigned::Value(Datum::Text(text), from)
                 if self.frame.slot(place.slot).ty != VariableType::Record =>
             {
@@ -159,7 +158,7 @@ impl Run<'_, '_> {
                 let ty = DataType::record_of(
                     fields.iter().map(|(name, ty)| Field::new(&**name, ty.base())).collect(),
                 );
-                let Datum::Record(values) = self.cast(Datum::Text(text), &from, &ty)? else {
+                let Datum::Record(values) = self.convert(Datum::Text(text), &from, &ty).await? else {
                     return Err(SqlError::internal("the text of a row is a row"));
                 };
                 RowValue { fields: Fields::of(ty.fields()), values: values.to_vec() }
@@ -193,7 +192,7 @@ impl Assigned {
         match self {
             Assigned::Value(value, ty) => (value, ty),
             Assigned::NullRow(_) => (Datum::Null, DataType::Record),
-            Assigned::Row(row) => (Datum::Record(row.values.into()), DataType::Record),
+            Assigned::Row(row) => (row.into_datum(), DataType::Record),
         }
     }
 }

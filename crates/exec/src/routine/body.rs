@@ -13,7 +13,9 @@ use crate::context::Statement;
 /// A body, whose texts hold their plans.
 pub(super) struct Body {
     pub(super) code: Code,
-    pub(super) casts: Kept,
+    pub(super) coercions: Kept,
+    /// It may name `$0`.
+    pub(super) names_result: bool,
     /// It may name `TG_OP` or another such variable.
     pub(super) names_trigger: bool,
     /// It names the hidden region column, so NEW and OLD have that field.
@@ -75,7 +77,8 @@ impl Body {
         let names_region = text.contains(meridian_catalog::ROW_REGION);
         Ok(Arc::new(Body {
             code,
-            casts: Kept::default(),
+            coercions: Kept::default(),
+            names_result: text.contains("$0"),
             names_trigger,
             names_region,
             names_system_column: text.contains(".ctid") || text.contains(".tableoid"),

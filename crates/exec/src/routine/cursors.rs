@@ -2,7 +2,7 @@
 //! Like the [rows of a loop](super::feed), theirs are read as they are fetched, until another statement runs or the call ends.
 
 use super::variables::Place;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_datum::DataType;
@@ -12,6 +12,7 @@ use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Declared, Direction, Into, Opened, Sql, Target};
 
 use super::Wanted;
+use super::postponed::Postponed;
 use super::sql::{Keys, Rows, apart};
 use super::steps::Run;
 use super::variables::{RowValue, Slot};
@@ -25,8 +26,10 @@ pub struct Cursor {
     pub at: usize,
     /// It can go back.
     pub scrolls: bool,
-    /// A rollback has brought it back after it was closed or handed to the client, so `at` may not be its last row.
+    /// A rollback has brought it back after it was handed to the client, so `at` may not be its last row.
     is_revived: bool,
+    /// `None` once the call that has opened it has ended.
+    pub(super) postponed: Option<Postponed>,
 }
 
 /// What its query has given.
@@ -53,6 +56,10 @@ impl Read {
     }
 }
 
+fn bytes_of(rows: &[Vec<Datum>]) -> usize {
+    rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum()
+}
+
 impl Cursor {
     /// Its query, with its text.
     pub fn query(&self) -> &(Arc<str>, Arc<PlannedStatement>) {
@@ -63,6 +70,21 @@ impl Cursor {
     pub fn place(&self) -> CursorPlace {
         let key = self.at.checked_sub(1).and_then(|at| self.read.keys.as_ref()?.get(at));
         CursorPlace { scan: self.read.rows.scan.clone(), key: key.filter(|_| !self.is_revived).cloned() }
+    }
+
+    /// A row as the query has given it, counted from 0.
+    pub(super) fn row_as_read(&self, at: usize) -> Option<Vec<Datum>> {
+        self.read.rows.rows.get(at).cloned()
+    }
+
+    /// Takes the rows for which its postponed expressions are computed. These must be all.
+    pub(super) fn finish(&mut self) {
+        if let Some(postponed) = self.postponed.take() {
+            let read = Arc::make_mut(&mut self.read);
+            read.rows.rows = postponed.rows();
+            read.bytes = bytes_of(&read.rows.rows);
+            read.memory.set(read.bytes);
+        }
     }
 
     /// Its rows, with all columns that the query has.
@@ -77,22 +99,45 @@ impl Cursor {
 pub struct Cursors {
     /// By name.
     pub open: BTreeMap<String, Cursor>,
+    /// The names of those that have become portals of the session, and are not closed.
+    handed: BTreeSet<String>,
     /// How many have got a name that no function has chosen.
     unnamed: u64,
 }
 
 impl Cursors {
-    /// After a rollback, moves the cursors back to where they stood before it. PostgreSQL undoes no FETCH either.
+    /// Takes a cursor out, to become a portal of the session.
+    pub fn hand_over(&mut self, name: &str) -> Option<Cursor> {
+        let (name, cursor) = self.open.remove_entry(name)?;
+        self.handed.insert(name);
+        Some(cursor)
+    }
+
+    /// Closes a cursor for good, or all of them. Returns `true` if the named one was among `open`.
+    pub fn close(&mut self, name: Option<&str>) -> bool {
+        let Some(name) = name else {
+            self.open.clear();
+            self.handed.clear();
+            return false;
+        };
+        self.handed.remove(name);
+        self.open.remove(name).is_some()
+    }
+
+    /// After a rollback, leaves the cursors as they were before it. PostgreSQL undoes neither FETCH nor CLOSE.
     pub(crate) fn keep_places(&mut self, latest: &Cursors) {
-        for (name, cursor) in &mut self.open {
+        self.open.retain(|name, cursor| match latest.open.get(name) {
             // The copies of a cursor share their holding. Another cursor may have taken the name.
-            match latest.open.get(name) {
-                Some(moved) if Arc::ptr_eq(&moved.read.memory, &cursor.read.memory) => {
-                    cursor.clone_from(moved)
-                }
-                _ => cursor.is_revived = true,
+            Some(moved) if Arc::ptr_eq(&moved.read.memory, &cursor.read.memory) => {
+                cursor.clone_from(moved);
+                true
             }
-        }
+            // The rollback has dropped the portal that it had become.
+            _ => {
+                cursor.is_revived = true;
+                latest.handed.contains(name)
+            }
+        });
     }
 
     fn unique_name(&mut self) -> String {
@@ -107,6 +152,7 @@ impl<'h, 'b> Run<'h, 'b> {
         &mut self,
         name: &str,
         arguments: &[(Option<String>, Sql)],
+        wanted: Wanted,
     ) -> Result<Rows> {
         let slot = self.frame.find(name).map(|at| self.frame.slot(at).cursor);
         let declaration = match slot {
@@ -144,14 +190,16 @@ impl<'h, 'b> Run<'h, 'b> {
             };
             values.push((parameter, self.convert(value, &from, &ty).await?, ty));
         }
+        let later = self.frame.hide_after(declaration);
         self.frame.enter(&declaration.name);
         for (parameter, value, ty) in values {
             self.frame.declare(Slot::value(parameter, ty, value));
         }
         self.keeps_keys = true;
-        let rows = self.statement(query, Wanted::AsAsked).await;
+        let rows = self.statement(query, wanted).await;
         self.keeps_keys = false;
         self.frame.leave();
+        self.frame.restore(later);
         rows
     }
 
@@ -168,7 +216,7 @@ impl<'h, 'b> Run<'h, 'b> {
         })
     }
 
-    fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
+    pub(super) fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
         self.host.statement().eval.note(meridian_datum::Input::Session);
         self.host.statement().deferred.cursors(change)
     }
@@ -226,12 +274,17 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = format!("cursor \"{name}\" already in use");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
         }
-        let (rows, keys) = match what {
-            Opened::Own(arguments) => apart(self.bound_rows(&cursor.path.join("."), arguments).await?),
+        let (mut rows, keys) = match what {
+            Opened::Own(arguments) => {
+                apart(self.bound_rows(&cursor.path.join("."), arguments, Wanted::AsFetched).await?)
+            }
             Opened::Query(source) => self.with_keys(source).await?,
         };
         let rest = self.rest.take();
-        let bytes = rows.rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum();
+        let (bytes, postponed) = (bytes_of(&rows.rows), rows.postponed.take().map(|postponed| *postponed));
+        if postponed.is_some() && !self.postponing.contains(&name) {
+            self.postponing.push(name.clone());
+        }
         let others: usize = self.cursors(|cursors| cursors.open.values().map(|open| open.read.bytes).sum());
         self.host.statement().memory.check(others + bytes)?;
         let memory = self.host.statement().memory.node().holding();
@@ -243,6 +296,7 @@ impl<'h, 'b> Run<'h, 'b> {
             at: 0,
             scrolls,
             is_revived: false,
+            postponed,
         };
         self.cursors(|cursors| cursors.open.insert(name.clone(), opened));
         self.open_query = rest.map(|rest| (name.clone(), rest));
@@ -253,6 +307,16 @@ impl<'h, 'b> Run<'h, 'b> {
         let ty = self.frame.type_at(place).unwrap_or(DataType::Text);
         let name = self.convert(Datum::from(name), &DataType::Text, &ty).await?;
         self.frame.set(place, name)
+    }
+
+    /// Completes the cursors that outlive the call.
+    pub(super) async fn leave_cursors(&mut self) -> Result<()> {
+        self.read_ahead().await?;
+        if !self.postponing.is_empty() {
+            let names = std::mem::take(&mut self.postponing);
+            Box::pin(self.finish_cursors(&names)).await?;
+        }
+        Ok(())
     }
 
     /// Runs the open query until its cursor has so many rows.
@@ -328,10 +392,16 @@ impl<'h, 'b> Run<'h, 'b> {
             open.is_revived = false;
             Some(Ok((from, open.clone())))
         });
-        let Some((from, Cursor { read, at, .. })) = moved.transpose()? else {
+        let Some((from, Cursor { read, at, postponed, .. })) = moved.transpose()? else {
             return Box::pin(self.fetch_from_session(&name, direction, into)).await;
         };
-        let row = at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned();
+        let row = match postponed {
+            None => at.checked_sub(1).and_then(|at| read.rows.rows.get(at)).cloned(),
+            Some(_) => {
+                Box::pin(self.compute_postponed(&name, at)).await?;
+                self.cursors(|cursors| cursors.open.get(&name)?.postponed.as_ref()?.row(at.checked_sub(1)?))
+            }
+        };
         let fields = read.rows.fields.clone();
         self.row_count = match direction {
             // The places before the first row and behind the last one have no row.
@@ -349,7 +419,7 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) async fn close(&mut self, cursor: &Target) -> Result<()> {
         let name = self.cursor_name(cursor)?;
         self.open_query.take_if(|(running, _)| *running == name);
-        if self.cursors(|cursors| cursors.open.remove(&name)).is_none() {
+        if !self.cursors(|cursors| cursors.close(Some(&name))) {
             Box::pin(self.ask_session("CLOSE", &name)).await?;
         }
         Ok(())

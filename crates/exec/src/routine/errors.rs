@@ -85,7 +85,6 @@ impl<'h, 'b> Run<'h, 'b> {
             }
         }
         let mut error = SqlError::new(state, message.unwrap_or_else(|| state.code().to_owned()));
-        let (mut schema, mut table) = (String::new(), None);
         for (name, text) in parts {
             error = match name {
                 "detail" => error.with_detail(text),
@@ -93,18 +92,9 @@ impl<'h, 'b> Run<'h, 'b> {
                 "column" => error.with_column(text),
                 "constraint" => error.with_constraint(text),
                 "datatype" => error.with_data_type(text),
-                "schema" => {
-                    schema = text;
-                    error
-                }
-                _ => {
-                    table = Some(text);
-                    error
-                }
+                "schema" => error.with_schema(text),
+                _ => error.with_table_name(text),
             };
-        }
-        if let Some(table) = table {
-            error = error.with_table(schema, table);
         }
         if raise.level == Level::Exception {
             return Err(error);

@@ -7,7 +7,6 @@ use meridian_plan::routine::syntax::{Sql, Target};
 use meridian_tuning::shortcut;
 
 use super::plans::{Calls, Form, Planned, Usage, Value};
-use super::sql::Conversion;
 use super::steps::Run;
 use super::variables::Place;
 
@@ -29,7 +28,8 @@ pub(super) struct Assignment {
 
 enum Change {
     Set,
-    Cast(DataType),
+    /// The coercion to the type of the place.
+    Coerce(Expr),
     /// `s := s || x || y`
     Text,
     /// `a := a || x`
@@ -73,10 +73,12 @@ impl Run<'_, '_> {
             .ok()
             .filter(|_| target.subscripts.is_empty() && PLANNED_ASSIGNMENT.is_allowed())?;
         let to = self.frame.type_at(place)?;
-        match Conversion::between(&value.ty, &to) {
-            Conversion::Planned => return None,
-            Conversion::Cast => return Some(Assignment { place, change: Change::Cast(to), part: None }),
-            Conversion::None => {}
+        if !is_no_op(&value.ty, &to) {
+            // The general way checks privileges, waits for calls, and reports errors.
+            let (coercion, _) =
+                self.plan_coercion(&value.ty, &to).ok().filter(|(c, _)| c.needs.is_empty())?;
+            let Value { expr, calls: Calls::Nothing, .. } = Value::new(coercion.expr) else { return None };
+            return Some(Assignment { place, change: Change::Coerce(expr), part: None });
         }
         let is_target = |e: &Expr| {
             let e = match e {
@@ -136,7 +138,7 @@ impl Run<'_, '_> {
     fn apply(&mut self, assignment: &Assignment, whole: &Value, value: Datum) -> Result<()> {
         let value = match &assignment.change {
             Change::Set => value,
-            Change::Cast(to) => self.cast(value, &whole.ty, to)?,
+            Change::Coerce(coercion) => self.coerce_at_once(coercion, value)?,
             Change::Text => return self.append_text(assignment.place, &value),
             Change::Element | Change::Elements => return self.append_elements(assignment, whole, value),
         };

@@ -7,6 +7,7 @@ use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Over, Sql, Step, Target};
 
 use super::Wanted;
+use super::assign::Assigned;
 use super::feed::Feed;
 use super::sql::apart;
 use super::steps::{Flow, Run};
@@ -72,6 +73,11 @@ impl<'h, 'b> Run<'h, 'b> {
                         "cannot open a query that gives no rows",
                     ));
                 }
+                if rows.rows.is_empty() && self.rest.is_none() {
+                    // As after SELECT INTO, the targets do not keep an earlier row.
+                    let values = vec![Datum::Null; rows.fields.len()];
+                    Box::pin(self.put_row(targets, RowValue { fields: rows.fields.clone(), values })).await?;
+                }
                 let writes = usize::from(rows.are_of_write());
                 let feed = Feed::new(rows.rows, self.rest.take());
                 self.writing_loops += writes;
@@ -80,7 +86,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 done
             }
             Over::Cursor { variable, cursor, arguments } => {
-                let mut rows = Box::pin(self.bound_rows(cursor, arguments)).await?;
+                let mut rows = Box::pin(self.bound_rows(cursor, arguments, Wanted::AsAsked)).await?;
                 let feed = Feed::new(std::mem::take(&mut rows.rows), self.rest.take());
                 let (rows, _) = apart(rows);
                 self.frame.enter(label.unwrap_or(""));
@@ -93,41 +99,71 @@ impl<'h, 'b> Run<'h, 'b> {
                 done
             }
             Over::Elements { targets, slice, array } => {
-                let (value, ty) = self.value(array).await?;
-                let Some(element) = ty.element() else {
-                    let message = format!("FOREACH expression must yield an array, not type {ty}");
-                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-                };
-                let Some(array) = value.as_array() else {
-                    let message = "FOREACH expression must not be null";
-                    return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-                };
-                let rows = slices(array, *slice as usize)?;
-                let takes_fields = targets.len() > 1 || self.frame.is_row(self.frame.place(&targets[0])?);
-                if *slice == 0 && takes_fields && element.is_composite() {
-                    let fields = Fields::of(element.fields());
-                    let row = |element: &Datum| match element {
-                        Datum::Record(values) => values.to_vec(),
-                        _ => vec![Datum::Null; fields.len()],
-                    };
-                    let feed = Feed::new(rows.iter().map(row).collect(), None);
-                    return self.rows(label, targets, (fields, feed), None, steps).await;
-                }
-                let takes_arrays =
-                    self.frame.type_at(self.frame.place(&targets[0])?).is_some_and(|ty| ty.is_array());
-                if takes_arrays != (*slice > 0) {
-                    let message = match takes_arrays {
-                        true => "FOREACH loop variable must not be of an array type",
-                        false => "FOREACH ... SLICE loop variable must be of an array type",
-                    };
-                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-                }
-                let ty = if *slice == 0 { element.clone() } else { DataType::array(element) };
-                let fields = Fields::from_iter([(Arc::from("element"), ty)]);
-                let feed = Feed::new(rows.into_iter().map(|value| vec![value]).collect(), None);
-                self.rows(label, targets, (fields, feed), None, steps).await
+                self.elements(label, targets, (array, *slice as usize), steps).await
             }
         }
+    }
+
+    /// FOREACH over the elements of an array, or over its slices of so many dimensions.
+    async fn elements(
+        &mut self,
+        label: Option<&str>,
+        targets: &[Target],
+        (array, slice): (&Sql, usize),
+        steps: &'b [Step],
+    ) -> Result<Flow> {
+        let (value, ty) = self.value(array).await?;
+        let Some(element) = ty.element() else {
+            let message = format!("FOREACH expression must yield an array, not type {ty}");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        };
+        let Some(array) = value.as_array() else {
+            let message = "FOREACH expression must not be null";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        };
+        let values = slices(array, slice)?;
+        let first = self.frame.place(&targets[0])?;
+        let takes_arrays =
+            targets.len() == 1 && self.frame.type_at(first).is_some_and(|ty| ty.base().is_array());
+        if takes_arrays != (slice > 0) {
+            let message = match takes_arrays {
+                true => "FOREACH loop variable must not be of an array type",
+                false => "FOREACH ... SLICE loop variable must be of an array type",
+            };
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let ty = if slice == 0 { element } else { DataType::array(element) };
+        let takes_fields = targets.len() > 1 || self.frame.is_row(first);
+        // Anonymous rows of one array may differ in their fields.
+        let shared = (takes_fields && ty.is_composite()).then(|| Fields::of_type(&ty));
+        let (runs, mut end) = (!values.is_empty(), Flow::Next);
+        for value in values {
+            match (value, targets) {
+                (Datum::Record(row), _) if takes_fields => {
+                    let fields = shared.clone().unwrap_or_else(|| Fields::of_value(&row, &ty));
+                    self.put_row(targets, RowValue { fields, values: row.to_vec() }).await?;
+                }
+                (value, [target]) => self.give(target, Assigned::Value(value, ty.clone())).await?,
+                (Datum::Null, _) => {
+                    let values = vec![Datum::Null; targets.len()];
+                    self.put_row(targets, RowValue { fields: Fields::default(), values }).await?;
+                }
+                _ => {
+                    let message = "cannot assign non-composite value to a row variable";
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+                }
+            }
+            match self.round(label, steps).await? {
+                After::Again => {}
+                After::Left => break,
+                After::Flow(flow) => {
+                    end = flow;
+                    break;
+                }
+            }
+        }
+        self.set_found(runs)?;
+        Ok(end)
     }
 
     async fn numbers(

@@ -13,6 +13,7 @@
 mod assign;
 mod body;
 mod call;
+mod coerce;
 mod commands;
 mod cursors;
 mod definer;
@@ -23,8 +24,10 @@ mod integers;
 mod library;
 mod loops;
 mod meter;
+mod parameters;
 mod parts;
 mod plans;
+mod postponed;
 mod returns;
 mod sql;
 mod stack;
@@ -39,7 +42,7 @@ use std::sync::Arc;
 
 use async_trait::{async_trait, boxed};
 use meridian_catalog::{Returns, RoutineDesc, RoutineVolatility};
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Kept, Level};
@@ -91,6 +94,8 @@ pub enum Wanted {
     First(usize),
     /// The rows that a loop gets to.
     AsAsked,
+    /// Like `AsAsked`, for OPEN. Calls with effects wait for the FETCH of their row.
+    AsFetched,
 }
 
 impl Outcome {
@@ -156,7 +161,7 @@ fn as_value(routine: &Routine, mut row: Vec<Datum>) -> Datum {
     if routine.columns.is_empty() {
         return row.pop().unwrap_or_default();
     }
-    if row.is_empty() { Datum::Null } else { Datum::Record(row.into()) }
+    if row.is_empty() { Datum::Null } else { Datum::Record(RecordValue::of_type(row, routine.result.base())) }
 }
 
 /// The rows of a function in FROM.
@@ -210,7 +215,7 @@ pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>)
     // A recursion can run for ever although no single call takes many steps.
     meridian_datum::tick(256);
     let body = Body::of(&routine.desc, host.statement())?;
-    let mut run = Run::new(host, Some(&**routine), &body.casts);
+    let mut run = Run::new(host, Some(&**routine), &body.coercions);
     match &body.code {
         Code::Sql(statements) => {
             run.parameters(args);
@@ -218,6 +223,9 @@ pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>)
         }
         Code::Block(block) => {
             run.parameters(args);
+            if body.names_result {
+                run.declare_result();
+            }
             run.function(block).await
         }
         Code::Library(symbol, plans) => run.library_function(*symbol, plans, &args).await,
@@ -238,8 +246,8 @@ fn check_depth(depth: u32) -> Result<()> {
 /// Those of its statements, and those that it raises.
 #[boxed]
 pub async fn run_block(host: &mut dyn Host, block: &Block) -> Result<()> {
-    let casts = Kept::default();
-    let mut run = Run::new(host, None, &casts);
+    let coercions = Kept::default();
+    let mut run = Run::new(host, None, &coercions);
     run.parameters(Vec::new());
     run.function(block).await.map(drop)
 }

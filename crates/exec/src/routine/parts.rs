@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_datum::func::parts;
-use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{ArrayValue, DataType, Datum, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Subscript;
 use smallvec::SmallVec;
 
@@ -139,7 +139,7 @@ impl Run<'_, '_> {
         fields.resize(ty.fields().len(), Datum::Null);
         let old = (std::mem::take(&mut fields[at]), ty.fields()[at].ty.clone());
         fields[at] = self.with_part(old, rest, value).await?;
-        Ok(Datum::Record(fields.into()))
+        Ok(Datum::Record(RecordValue::of_type(fields, ty)))
     }
 
     async fn with_indexed(&mut self, (array, ty): Typed, path: Path<'_>, value: Typed) -> Result<Datum> {

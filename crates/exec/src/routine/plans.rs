@@ -5,14 +5,14 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{DataType, Datum, Input, Result, SqlError, SqlState};
+use meridian_datum::{CastContext, DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
 use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
 use meridian_plan::routine::{BodyNames, Variables};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{
-    Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
-    VariableType, plan_type, plan_value,
+    Coercion, Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
+    VariableType, plan_coercion, plan_type, plan_value,
 };
 use meridian_tuning::tunable;
 
@@ -162,6 +162,11 @@ impl Query {
         }
     }
 
+    /// The same statement under another plan.
+    pub(super) fn with_plan(&self, planned: PlannedStatement) -> Query {
+        Query { is_dynamic: self.is_dynamic, ..Query::new(&self.text, planned, self.read) }
+    }
+
     fn is_reusable(&self) -> bool {
         self.planned.cacheable
             || !self.has_read_clock
@@ -190,11 +195,11 @@ pub(super) struct Executed {
     pub(super) query: Query,
 }
 
-/// A conversion that needs the catalog. Its value is the first parameter or column.
-pub(super) struct PlannedCast {
+/// A [`Coercion`] between two types.
+pub(super) struct KeptCoercion {
     basis: Basis,
     types: [DataType; 2],
-    pub(super) form: Form,
+    pub(super) value: Value,
 }
 
 /// A type that a declaration was found to have.
@@ -373,7 +378,12 @@ impl<'b> Run<'_, 'b> {
             && let (Some((planned, has_read_clock)), read) = self.with_context(variables, types, &[], value)
         {
             let row = planned.row.as_ref().map(Fields::of_type);
-            let value = Value { domain: planned.domain, row, ..Value::new(planned.expr) };
+            let mut value = Value { domain: planned.domain, row, ..Value::new(planned.expr) };
+            if let (Expr::Row(_), Some(to)) = (&value.expr, planned.row) {
+                // Under this cast the values share the plan's type, and do not each build their own.
+                let (input, from) = (Box::new(value.expr), DataType::Record);
+                value.expr = Expr::Cast { input, from, to, context: CastContext::Implicit };
+            }
             // The functions that a statement calls read that statement's snapshot.
             if usage == Usage::Expression || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
@@ -443,21 +453,28 @@ impl<'b> Run<'_, 'b> {
         kept.put(executed, |known| known.basis.is_outdated())
     }
 
-    pub(super) fn planned_cast(&mut self, from: &DataType, to: &DataType) -> Result<Found<'b, PlannedCast>> {
+    /// Asks the binder for a coercion. Returns the parts of the profile that it has read, too.
+    pub(super) fn plan_coercion(&self, from: &DataType, to: &DataType) -> Result<(Coercion, PlanInputs)> {
+        let (coercion, read) = self.with_context(&NO_VARIABLES, &[], &[], |ctx| plan_coercion(ctx, from, to));
+        Ok((coercion.map_err(SqlError::without_position)?, read))
+    }
+
+    /// The body's coercion between two types.
+    pub(super) fn coercion(&mut self, from: &DataType, to: &DataType) -> Result<Found<'b, KeptCoercion>> {
         self.refresh();
-        let kept = self.casts;
-        if let Some(known) = kept
-            .find(|known: &PlannedCast| known.types.each_ref() == [from, to] && self.has_basis(&known.basis))
-        {
+        let kept = self.coercions;
+        if let Some(known) = kept.find(|known: &KeptCoercion| {
+            known.types[0].is_identical(from)
+                && known.types[1].is_identical(to)
+                && self.has_basis(&known.basis)
+        }) {
             return Ok(known);
         }
-        let text: Arc<str> = format!("SELECT $1::{}", to.stored_name()).into();
-        let types = [from.clone(), to.clone()];
-        let (mut form, basis) = self.plan_form(&text, Usage::Result, &NO_VARIABLES, &types[..1])?;
-        if let Form::Statement(query) = &mut form {
-            query.text = format!("$1::{to}").into();
-        }
-        Ok(kept.put(PlannedCast { basis, types, form }, |known| known.basis.is_outdated()))
+        let (coercion, read) = self.plan_coercion(from, to)?;
+        self.authorize(&coercion.needs)?;
+        let (types, value) = ([from.clone(), to.clone()], Value::new(coercion.expr));
+        Ok(kept
+            .put(KeptCoercion { basis: self.basis(read), types, value }, |known| known.basis.is_outdated()))
     }
 
     /// A type that is declared.

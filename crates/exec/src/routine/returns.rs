@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::collation::DEFAULT;
 use meridian_catalog::{CatalogSnapshot, Returns};
+use meridian_datum::cast::is_no_op;
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
 use meridian_plan::routine::unassigned;
@@ -11,17 +12,22 @@ use meridian_plan::routine::unassigned;
 use super::assign::Assigned;
 use super::is_void;
 use super::plans::{Calls, Form, Usage};
-use super::sql::{Conversion, Rows, is_name};
+use super::sql::Rows;
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Held, Place};
 
 impl Run<'_, '_> {
     /// The row of the parameters that go out, as they are now.
-    pub(super) fn outputs(&self) -> Vec<Datum> {
+    pub(super) async fn outputs(&mut self) -> Result<Vec<Datum>> {
         let value = |&slot: &usize| self.frame.value_at(Place { slot, field: None });
         let routine = self.routine.expect("only routines have parameters");
-        match self.output_slots.as_slice() {
-            // A function's only parameter is its result, so the fields of a composite one are the columns.
+        Ok(match self.output_slots.as_slice() {
+            // A function's only parameter is its result. The caller may have defined the columns of a `record`.
+            [only] if routine.result == DataType::Record => {
+                let row = Assigned::Value(value(only), DataType::Record);
+                Box::pin(self.result_row(row)).await?
+            }
+            // The fields of a composite one are the columns.
             [only] if routine.gives_rows() && routine.desc.returns != Returns::Value(DataType::Record) => {
                 match value(only) {
                     Datum::Record(fields) => fields.to_vec(),
@@ -29,7 +35,7 @@ impl Run<'_, '_> {
                 }
             }
             slots => slots.iter().map(value).collect(),
-        }
+        })
     }
 
     /// Charges rows of the result to the statement's memory.
@@ -84,7 +90,7 @@ impl Run<'_, '_> {
         let routine = self.routine.expect("only functions return rows");
         let Some(sql) = value else {
             if routine.has_outputs() {
-                return Ok(self.outputs());
+                return self.outputs().await;
             }
             return Err(cannot_return("missing expression of RETURN"));
         };
@@ -95,7 +101,7 @@ impl Run<'_, '_> {
             let planned = self.planned(sql, Usage::Expression)?;
             if let Form::Value(value) = &planned.form
                 && value.calls == Calls::Nothing
-                && Conversion::between(&value.ty, &routine.result) == Conversion::None
+                && is_no_op(&value.ty, &routine.result)
             {
                 return Ok(vec![self.at_once(value)?]);
             }
@@ -105,6 +111,12 @@ impl Run<'_, '_> {
             let (value, from) = assigned.value();
             return Ok(vec![self.convert(value, &from, &routine.result).await?]);
         }
+        self.result_row(assigned).await
+    }
+
+    /// A row in the columns of the function's result.
+    async fn result_row(&mut self, assigned: Assigned) -> Result<Vec<Datum>> {
+        let routine = self.routine.expect("only functions return rows");
         let wanted = routine.output_types();
         let (values, fields) = match assigned {
             Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => return Ok(Vec::new()),
@@ -133,7 +145,7 @@ impl Run<'_, '_> {
             )));
         }
         // PostgreSQL converts no field here. Earlier releases did, and programs of theirs run under 15.
-        if self.profile.postgres_version.is_18() && !fields.are_guessed() {
+        if self.profile.postgres_version.is_18() {
             check_types(&fields, &wanted, "returned record type does not match expected record type")?;
         }
         let mut row = Vec::with_capacity(wanted.len());
@@ -171,6 +183,11 @@ impl Run<'_, '_> {
         self.rows.extend(rows.rows);
         Ok(())
     }
+}
+
+/// `true` for `regclass` and its like.
+pub(super) fn is_name(ty: &DataType) -> bool {
+    ty.is_oid_like() && *ty != DataType::Oid
 }
 
 /// `true` between `text` and `regclass` or its like. Functions from before release 0.5 may return one for the other.

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_datum::cast::is_no_op;
-use meridian_datum::{
-    CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, natural_type, parse_text,
-    to_text,
-};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, to_text};
 use meridian_plan::routine::syntax::{Kept, Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
-use meridian_plan::{CommandTag, PlannedStatement};
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
 use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
+use super::postponed::Postponed;
 use super::steps::Run;
 use super::variables::{Fields, Place};
 use super::{Outcome, Wanted};
@@ -31,6 +29,8 @@ pub(super) struct Rows {
     pub(super) has_rows: bool,
     /// See [`Outcome::scan`].
     pub(super) scan: Option<Arc<CursorScan>>,
+    /// For [`Wanted::AsFetched`], the expressions that the rows still lack.
+    pub(super) postponed: Option<Box<Postponed>>,
 }
 
 impl Rows {
@@ -40,6 +40,14 @@ impl Rows {
             self.query.1.tag,
             CommandTag::Insert | CommandTag::Update | CommandTag::Delete | CommandTag::Merge
         )
+    }
+
+    /// `true` unless the statement is a query or a write.
+    pub(super) fn are_of_utility(&self) -> bool {
+        let planned = &self.query.1;
+        // CREATE TABLE AS has the tag of its query.
+        matches!(planned.plan, StatementPlan::Ddl(_))
+            || planned.tag != CommandTag::Select && !self.are_of_write()
     }
 
     /// Each row as one value, for a function that returns `record` and declares no columns.
@@ -53,39 +61,12 @@ impl Rows {
         self.rows.into_iter().map(|row| vec![record(row)]).collect()
     }
 
-    /// The rows as a function gives them: the fields of its result may come as columns, or as one value.
-    pub(super) fn shaped_for(mut self, routine: &Routine) -> Rows {
+    /// The type of the only column, if each of its values is a whole row of the function's result.
+    pub(super) fn whole_row_type(&self, routine: &Routine) -> Option<DataType> {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
-        let is_one_row = matches!(&*self.fields, [(_, ty)] if is_row(ty));
-        let wanted = routine.output_types();
-        if is_one_row
-            && routine.gives_rows()
-            && !matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty))
-        {
-            for row in &mut self.rows {
-                *row = match row.pop() {
-                    Some(Datum::Record(fields)) => fields.to_vec(),
-                    _ => Vec::new(),
-                };
-            }
-            // Nothing but the values tells the types of `ROW(...)`.
-            let found = |(at, ty): (usize, &DataType)| match self.fields[0].1.fields().get(at) {
-                Some(field) => field.ty.clone(),
-                None => {
-                    let known = self.rows.iter().filter_map(|row| row.get(at)).find(|value| !value.is_null());
-                    known.map_or_else(|| ty.clone(), natural_type)
-                }
-            };
-            let width = self
-                .rows
-                .iter()
-                .map(Vec::len)
-                .find(|len| ![0, wanted.len()].contains(len))
-                .unwrap_or(wanted.len());
-            let types = wanted.iter().cycle().take(width).enumerate().map(found);
-            self.fields = types.map(|ty| (Arc::from(""), ty)).collect();
-        }
-        self
+        let [(_, ty)] = &*self.fields else { return None };
+        let is_field = matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty));
+        (is_row(ty) && routine.gives_rows() && !is_field).then(|| ty.clone())
     }
 }
 
@@ -100,6 +81,16 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
+        let split =
+            (wanted == Wanted::AsFetched).then(|| Postponed::split(&query.planned, &params)).flatten();
+        let (opening, postponed) =
+            split.map(|(rest, calls)| (Box::new(query.with_plan(rest)), Box::new(calls))).unzip();
+        let query = opening.as_deref().unwrap_or(query);
+        if let StatementPlan::Session(command) = &query.planned.plan
+            && let SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name)) = &**command
+        {
+            Box::pin(self.finish_cursors(std::slice::from_ref(name))).await?;
+        }
         // It may change settings, also by a function.
         self.is_stale = true;
         let Outcome { rows, affected, prepared, rest, scan } =
@@ -116,6 +107,7 @@ impl<'h, 'b> Run<'h, 'b> {
             rows,
             affected,
             scan,
+            postponed,
         })
     }
 
@@ -186,6 +178,7 @@ impl<'h, 'b> Run<'h, 'b> {
             affected: 0,
             has_rows: false,
             scan: None,
+            postponed: None,
         }))
     }
 
@@ -235,7 +228,7 @@ impl<'h, 'b> Run<'h, 'b> {
     /// The rows of a cursor's query, and apart from them their keys, where each is a row of one table.
     pub(super) async fn with_keys(&mut self, source: &Source) -> Result<(Rows, Option<Keys>)> {
         self.keeps_keys = true;
-        let rows = self.source(source, Wanted::AsAsked).await;
+        let rows = self.source(source, Wanted::AsFetched).await;
         self.keeps_keys = false;
         rows.map(apart)
     }
@@ -363,83 +356,6 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         Ok((self.convert(value, &ty, &DataType::Text).await?, DataType::Text))
     }
-
-    /// A value as one of another type, as by an assignment. What no cast takes there goes by its text, as in PostgreSQL.
-    pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
-        match Conversion::between(from, to) {
-            Conversion::None => Ok(value),
-            _ if value.is_null() && !to.is_domain() => Ok(value),
-            Conversion::Cast => self.cast(value, from, to),
-            Conversion::Planned => self.convert_by_plan(value, from, to).await,
-        }
-    }
-
-    fn convert_by_plan<'r>(
-        &'r mut self,
-        value: Datum,
-        from: &'r DataType,
-        to: &'r DataType,
-    ) -> BoxFuture<'r, Result<Datum>> {
-        Box::pin(async move {
-            let planned = self.planned_cast(from, to)?;
-            match &planned.form {
-                Form::Value(cast) => {
-                    self.host.statement().ctx().scope().datum(&cast.expr, Row::Values(&[value]))
-                }
-                Form::Statement(query) => {
-                    let mut rows = self.run(query, vec![value], Wanted::All).await?.rows;
-                    Ok(rows.pop().and_then(|mut row| row.pop()).unwrap_or_default())
-                }
-            }
-        })
-    }
-
-    /// Does a [`Conversion::Cast`].
-    pub(super) fn cast(&self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
-        if value.is_null() {
-            return Ok(value);
-        }
-        let eval = &self.host.statement().eval;
-        if can_cast(from, to, CastContext::Assignment) {
-            return eval.interruptible(|| cast(eval, value, from, to, CastContext::Assignment));
-        }
-        let parsed = eval.interruptible(|| parse_text(eval, &to_text(eval, &value, from), to))?;
-        // Input applies no length or precision.
-        eval.interruptible(|| cast(eval, parsed, &to.without_modifier(), to, CastContext::Assignment))
-    }
-}
-
-/// How an assignment takes a value to another type.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Conversion {
-    None,
-    Cast,
-    /// Domains and the names of objects need the catalog.
-    Planned,
-}
-
-impl Conversion {
-    pub(super) fn between(from: &DataType, to: &DataType) -> Conversion {
-        if to.is_domain() {
-            Conversion::Planned
-        } else if is_no_op(from, to) {
-            Conversion::None
-        } else if has_domain(to) || is_name(to) && from.is_string() || is_name(from) && to.is_string() {
-            Conversion::Planned
-        } else {
-            Conversion::Cast
-        }
-    }
-}
-
-/// `true` for `regclass` and its like.
-pub(super) fn is_name(ty: &DataType) -> bool {
-    ty.is_oid_like() && *ty != DataType::Oid
-}
-
-/// `true` if a type is a domain, or has one among its fields at any depth.
-fn has_domain(ty: &DataType) -> bool {
-    ty.is_domain() || ty.element().as_ref().unwrap_or(ty).fields().iter().any(|field| has_domain(&field.ty))
 }
 
 /// The keys of the rows of a cursor.

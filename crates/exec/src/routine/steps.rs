@@ -1,10 +1,10 @@
 //! What the statements of a body do.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Language, Mode, Returns};
-use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
 use meridian_plan::routine::{Routine, condition_matches};
@@ -37,8 +37,8 @@ pub struct Run<'h, 'b> {
     pub(super) compared: Option<(Arc<RunProfile>, PlanInputs)>,
     /// Something has run that may have changed `profile`.
     pub(super) is_stale: bool,
-    /// The body's conversions that need the catalog.
-    pub(super) casts: &'b Kept,
+    /// The body's coercions between types.
+    pub(super) coercions: &'b Kept,
     /// The rows of the loops around this place, the innermost last.
     pub(super) feeds: Vec<Feed>,
     /// The cursors of those loops that have one.
@@ -47,6 +47,8 @@ pub struct Run<'h, 'b> {
     pub(super) rest: Option<Box<Rest>>,
     /// The cursor whose query is still running, by name.
     pub(super) open_query: Option<(String, Box<Rest>)>,
+    /// The names of the cursors that it has opened with postponed expressions.
+    pub(super) postponing: Vec<String>,
     /// The rows of RETURN NEXT and RETURN QUERY, and their memory.
     pub(super) rows: Vec<Vec<Datum>>,
     pub(super) memory: Option<Reservation>,
@@ -76,7 +78,7 @@ pub(super) enum Flow {
 }
 
 impl<'h, 'b> Run<'h, 'b> {
-    pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, casts: &'b Kept) -> Self {
+    pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, coercions: &'b Kept) -> Self {
         Run {
             profile: present_profile(host),
             compared: None,
@@ -86,11 +88,12 @@ impl<'h, 'b> Run<'h, 'b> {
             frame: Frame::new(routine.and_then(|routine| routine.collation)),
             output_slots: Vec::new(),
             returned_fields: None,
-            casts,
+            coercions,
             feeds: Vec::new(),
             loop_cursors: Vec::new(),
             rest: None,
             open_query: None,
+            postponing: Vec::new(),
             rows: Vec::new(),
             memory: None,
             meter: Meter::new(),
@@ -101,49 +104,6 @@ impl<'h, 'b> Run<'h, 'b> {
             prints_parameters: None,
             using: Vec::new(),
             writing_loops: 0,
-        }
-    }
-
-    /// Declares the parameters, under the function's name.
-    pub(super) fn parameters(&mut self, arguments: Vec<Datum>) {
-        let Some(routine) = self.routine else { return self.frame.enter("") };
-        self.frame.enter(&routine.desc.head.name);
-        if routine.desc.returns == Returns::EventTrigger
-            && let Some(firing) = self.host.statement().deferred.firing()
-        {
-            self.frame.declare(Slot::value("tg_event", DataType::Text, firing.event.name().into()));
-            self.frame.declare(Slot::value("tg_tag", DataType::Text, firing.tag.into()));
-        }
-        let mut values = arguments.into_iter();
-        let mut rows = Vec::new();
-        for p in routine.desc.inputs() {
-            let value = values.next().unwrap_or_default();
-            let ty = match &value {
-                Datum::Record(row)
-                    if p.ty == DataType::Record && routine.desc.language == Language::PlPgSql =>
-                {
-                    type_of(row)
-                }
-                _ => p.ty.clone(),
-            };
-            if ty.is_composite() {
-                rows.push((p.name.as_str(), Fields::of_type(&ty), value.clone()));
-            }
-            self.frame.declare(Slot::value(&p.name, ty, value));
-        }
-        // Their fields can be named, too.
-        for (name, fields, value) in rows {
-            self.frame.declare(Slot::new(name, VariableType::Row(fields.clone())));
-            let slot = self.frame.find(name).expect("just declared");
-            if let Datum::Record(values) = value {
-                self.frame.set_row(slot, RowValue { fields, values: values.to_vec() });
-            }
-        }
-        for p in routine.desc.parameters.iter().filter(|p| matches!(p.mode, Mode::Out | Mode::Table)) {
-            self.frame.declare(Slot::value(&p.name, p.ty.clone(), Datum::Null));
-        }
-        for (at, p) in routine.desc.parameters.iter().enumerate().filter(|(_, p)| p.mode.is_output()) {
-            self.output_slots.push(self.frame.find(&p.name).filter(|_| !p.name.is_empty()).unwrap_or(at));
         }
     }
 
@@ -192,23 +152,31 @@ impl<'h, 'b> Run<'h, 'b> {
         if routine.gives_rows() && routine.columns.is_empty() {
             return Ok(last.into_records(&self.host.statement().catalog));
         }
-        let last = last.shaped_for(routine);
-        if last.fields.len() != wanted.len() {
-            let detail = if last.fields.len() > wanted.len() {
-                "Final statement returns too many columns."
-            } else {
-                "Final statement returns too few columns."
-            };
-            return Err(of(mismatch(detail.to_owned())));
-        }
-        let mut rows = last.rows;
+        let check_width = |width: usize| match width.cmp(&wanted.len()) {
+            Ordering::Equal => Ok(()),
+            Ordering::Greater => Err(of(mismatch("Final statement returns too many columns.".to_owned()))),
+            Ordering::Less => Err(of(mismatch("Final statement returns too few columns.".to_owned()))),
+        };
+        let whole = last.whole_row_type(routine);
+        let Rows { fields, mut rows, .. } = last;
         if !routine.desc.returns_set {
             rows.truncate(1);
         }
-        let is_same = last.fields.iter().zip(&wanted).all(|((_, from), to)| from == to);
-        if !is_same {
+        if let Some(ty) = whole {
             for row in &mut rows {
-                for ((value, (_, from)), to) in row.iter_mut().zip(last.fields.iter()).zip(&wanted) {
+                // A row without values is NULL as a whole.
+                let Some(Datum::Record(values)) = row.pop() else { continue };
+                check_width(values.len())?;
+                for ((value, from), to) in values.typed(&ty).zip(&wanted) {
+                    row.push(self.convert(value.clone(), &from, to).await.map_err(of)?);
+                }
+            }
+            return Ok(rows);
+        }
+        check_width(fields.len())?;
+        if fields.iter().zip(&wanted).any(|((_, from), to)| from != to) {
+            for row in &mut rows {
+                for ((value, (_, from)), to) in row.iter_mut().zip(fields.iter()).zip(&wanted) {
                     *value = self.convert(std::mem::take(value), from, to).await.map_err(of)?;
                 }
             }
@@ -222,8 +190,7 @@ impl<'h, 'b> Run<'h, 'b> {
         self.frame.enter_body();
         let routine = self.routine;
         let flow = self.block(block).await?;
-        // Cursors outlive the call.
-        self.read_ahead().await?;
+        self.leave_cursors().await?;
         let Some(routine) = routine else { return Ok(Vec::new()) };
         if routine.desc.returns_set {
             return Ok(std::mem::take(&mut self.rows));
@@ -231,7 +198,7 @@ impl<'h, 'b> Run<'h, 'b> {
         match flow {
             Flow::Return(row) => Ok(vec![row]),
             _ if is_void(routine) => Ok(vec![vec![Datum::void()]]),
-            _ if routine.has_outputs() => Ok(vec![self.outputs()]),
+            _ if routine.has_outputs() => Ok(vec![self.outputs().await?]),
             _ => Err(SqlError::new(
                 SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
                 "control reached end of function without RETURN",
@@ -585,6 +552,7 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         let rows = self.source(source, wanted).await?;
         self.row_count = rows.affected.max(rows.rows.len() as u64);
+        let sets_found = !is_dynamic && (is_perform || !rows.are_of_utility());
         let Some(into) = into else {
             if !is_dynamic && self.put_outputs(&rows).await? {
                 return Ok(());
@@ -596,7 +564,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 )
                 .with_hint("If you want to discard the results of a SELECT, use PERFORM instead."));
             }
-            if !is_dynamic {
+            if sets_found {
                 self.set_found(self.row_count > 0)?;
             }
             return Ok(());
@@ -623,7 +591,7 @@ impl<'h, 'b> Run<'h, 'b> {
             2.. if !is_dynamic => self.extra_check("too_many_rows", too_many)?,
             _ => {}
         }
-        if !is_dynamic {
+        if sets_found {
             self.set_found(!rows.rows.is_empty())?;
         }
         self.row_count = self.row_count.min(1);
@@ -631,16 +599,6 @@ impl<'h, 'b> Run<'h, 'b> {
         let first = if rows.is_empty() { vec![Datum::Null; fields.len()] } else { rows.swap_remove(0) };
         self.put_row(&into.targets, RowValue { fields, values: first }).await
     }
-}
-
-/// The type of the argument for a parameter of type `record`.
-fn type_of(row: &RecordValue) -> DataType {
-    let known = row.type_within(&DataType::Record);
-    if known.is_composite() {
-        return known.clone();
-    }
-    let fields = Fields::of_value(row, &DataType::Record);
-    DataType::record_of(fields.iter().map(|(name, ty)| Field::new(&**name, ty.clone())).collect())
 }
 
 fn name_of(action: &Action) -> &'static str {

@@ -7,7 +7,8 @@ use meridian_plan::routine::syntax::Kept;
 
 use super::Wanted;
 use super::library::{Texts, mismatch, text_in, wrong_arguments};
-use super::sql::{Rows, is_name};
+use super::returns::is_name;
+use super::sql::Rows;
 use super::steps::Run;
 
 const CROSSTAB_RESULT: &str = "invalid crosstab return type";

@@ -6,7 +6,7 @@ use meridian_catalog::{ColumnDesc, TableRef, TriggerEvent, TriggerTime};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState, lookup_function};
 use meridian_plan::routine::syntax::{Block, Sql};
 use meridian_plan::routine::{Variables, given_table, system_row};
-use meridian_plan::{PlanContext, VariableType, ctid_function, same_value};
+use meridian_plan::{PlanContext, VariableType, ctid_function};
 
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
@@ -50,7 +50,7 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     {
         host.adopt(own);
     }
-    let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
+    let mut run = Run::new(&mut host, Some(&**routine), &body.coercions);
     run.frame.enter(&routine.desc.head.name);
     stack::grown(run.trigger(block, call, &body)).await
 }
@@ -76,9 +76,19 @@ fn places(table: &TableRef, region: Option<usize>) -> impl Iterator<Item = usize
     visible(table).map(|(at, _)| at).chain(region)
 }
 
+/// The type to which a trigger's value for a column is coerced. The writer computes generated columns, and checks
+/// commit timestamps.
+fn declared_type(column: &ColumnDesc) -> DataType {
+    if column.generated || column.ty.is_commit_timestamp() {
+        column.ty.of_values()
+    } else {
+        column.ty.clone()
+    }
+}
+
 fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields {
     let columns = || places(table, region).map(|at| &table.columns[at]);
-    let fields: Fields = columns().map(|c| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+    let fields: Fields = columns().map(|c| (Arc::from(c.name.as_str()), declared_type(c))).collect();
     let collations: Vec<u32> =
         columns().map(|c| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
     fields.with_collations(
@@ -109,6 +119,8 @@ fn special_variables(stmt: &Statement, call: &TriggerCall<'_>) -> Vec<(&'static 
     // They are counted from 0.
     let arguments =
         ArrayValue::vector(DataType::Text, desc.arguments.iter().map(|a| Datum::from(a.as_str())).collect());
+    let count = Datum::Int(arguments.len() as i64);
+    let arguments = if arguments.is_empty() { Datum::Null } else { Datum::Array(Arc::new(arguments)) };
     vec![
         text("tg_name", &desc.name),
         text("tg_when", desc.time.words()),
@@ -117,8 +129,8 @@ fn special_variables(stmt: &Statement, call: &TriggerCall<'_>) -> Vec<(&'static 
         text("tg_relname", &table.name),
         text("tg_table_schema", stmt.catalog.schema_name(table)),
         ("tg_relid", DataType::Oid, Datum::Int(i64::from(table.id.0))),
-        ("tg_nargs", DataType::Int4, Datum::Int(arguments.len() as i64)),
-        ("tg_argv", DataType::array(DataType::Text), Datum::Array(Arc::new(arguments))),
+        ("tg_nargs", DataType::Int4, count),
+        ("tg_argv", DataType::array(DataType::Text), arguments),
     ]
 }
 
@@ -176,7 +188,7 @@ impl<'b> Run<'_, 'b> {
             return Err(SqlError::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message)
                 .with_context(|| format!("PL/pgSQL function {}", shown(&call.trigger.routine.desc))));
         };
-        self.read_ahead().await?;
+        self.leave_cursors().await?;
         let Some(row) = call.new.or(call.old) else { return Ok(None) };
         if values.is_empty() {
             return Ok(None);
@@ -195,15 +207,12 @@ impl<'b> Run<'_, 'b> {
             )));
         }
         // Only the row of a BEFORE or INSTEAD OF trigger is written, and a deleted row is not.
-        if let Some(new) = call.new.filter(|_| call.trigger.desc.time != TriggerTime::After) {
+        if call.new.is_some() && call.trigger.desc.time != TriggerTime::After {
             let given = self.returned_fields.take().expect("RETURN has given a row");
-            let has_own_fields = given == *fields;
-            for ((at, value), (_, from)) in places(table, region).zip(&mut values).zip(given.iter()) {
-                // A value that the row has had needs no check. It may stand in for a large one.
-                let has_had = |row: &Vec<Datum>| same_value(&row[at], value);
-                let is_kept = has_own_fields && (has_had(new) || call.old.is_some_and(has_had));
-                if !is_kept {
-                    *value = self.fitted(std::mem::take(value), from, &table.columns[at]).await?;
+            // NEW is a record, so an assignment can give it fields of any type.
+            if given != *fields {
+                for ((value, (_, from)), (_, to)) in values.iter_mut().zip(given.iter()).zip(fields.iter()) {
+                    *value = self.convert(std::mem::take(value), from, to).await?;
                 }
             }
         }
@@ -223,18 +232,6 @@ impl<'b> Run<'_, 'b> {
         Ok(Some(row))
     }
 
-    /// A returned value in the type of its column. NEW is a record, so an assignment can give it fields of any type.
-    async fn fitted(&mut self, value: Datum, from: &DataType, column: &ColumnDesc) -> Result<Datum> {
-        let beneath = column.ty.of_values();
-        let value = self.convert(value, &from.of_values(), &beneath).await?;
-        // The writer computes generated columns and checks commit timestamps.
-        if column.generated || column.ty.is_commit_timestamp() {
-            return Ok(value);
-        }
-        // The fields of NEW lack domains and the precisions of times.
-        self.convert(value, &beneath, &column.ty).await
-    }
-
     /// The tables that the trigger gives names to are rows of variables: the first is all of the table's rows, the others say
     /// what columns it has.
     fn declare_tables(&mut self, call: &TriggerCall<'_>, written: &Written, fields: &Fields) {
@@ -245,7 +242,7 @@ impl<'b> Run<'_, 'b> {
             let mut values = vec![Datum::Array(Arc::new(rows))];
             values.resize(fields.len() + 1, Datum::Null);
             let all: Fields = std::iter::once((Arc::from(""), DataType::array(DataType::Record)))
-                .chain(fields.iter().cloned())
+                .chain(fields.iter().map(|(name, ty)| (name.clone(), ty.of_values())))
                 .collect();
             let all = all.with_collations(std::iter::once(None).chain(fields.collations()));
             let name = given_table(name);

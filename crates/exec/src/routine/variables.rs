@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{ArrayValue, DataType, Datum, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
@@ -16,6 +16,18 @@ use crate::eval::Columns;
 pub(super) struct RowValue {
     pub(super) fields: Fields,
     pub(super) values: Vec<Datum>,
+}
+
+impl RowValue {
+    /// The fields of a value. `ty` is the type of its expression.
+    pub(super) fn of(row: &RecordValue, ty: &DataType) -> RowValue {
+        RowValue { fields: Fields::of_value(row, ty), values: row.to_vec() }
+    }
+
+    /// The row as one value, which knows its type.
+    pub(super) fn into_datum(self) -> Datum {
+        Datum::Record(RecordValue::of_type(self.values, self.fields.data_type()))
+    }
 }
 
 /// What a variable holds.
@@ -59,6 +71,12 @@ struct Level<'b> {
     label: &'b str,
     /// The first of them.
     from: usize,
+}
+
+/// The variables that [`Frame::hide_after`] has taken out of a frame.
+pub(super) struct Hidden<'b> {
+    slots: Vec<Slot<'b>>,
+    levels: Vec<Level<'b>>,
 }
 
 /// All that can be named at a place.
@@ -247,6 +265,33 @@ impl<'b> Frame<'b> {
         self.layout = None;
     }
 
+    /// Makes the frame what it was when a bound cursor was declared, until [`Frame::restore`].
+    pub(super) fn hide_after(&mut self, cursor: &Declaration) -> Hidden<'b> {
+        let is_own = |slot: &Slot<'_>| slot.cursor.is_some_and(|own| std::ptr::eq(own, cursor));
+        let at = self.slots.iter().position(is_own).expect("the cursor is declared");
+        let depth = self.levels.partition_point(|level| level.from <= at);
+        self.layout = None;
+        Hidden { slots: self.slots.split_off(at + 1), levels: self.levels.split_off(depth) }
+    }
+
+    pub(super) fn restore(&mut self, hidden: Hidden<'b>) {
+        self.slots.extend(hidden.slots);
+        self.levels.extend(hidden.levels);
+        self.layout = None;
+    }
+
+    /// The slot that holds the parameter which was declared in slot `at`. A named row has a second one, with fields.
+    pub(super) fn parameter(&self, at: usize) -> usize {
+        let end = self.levels.get(1).map_or(self.slots.len(), |body| body.from);
+        let is_own = |slot: &Slot<'_>| matches!(slot.held, Held::Row(_)) && slot.name == self.slots[at].name;
+        let is_row = |ty: DataType| ty == DataType::Record || ty.is_composite();
+        self.slots[..end]
+            .iter()
+            .rposition(is_own)
+            .filter(|_| is_row(self.slots[at].data_type()))
+            .unwrap_or(at)
+    }
+
     /// Begins the level around a routine's body, which has FOUND.
     pub(super) fn enter_body(&mut self) {
         self.enter("");
@@ -297,8 +342,8 @@ impl<'b> Frame<'b> {
         let mut path = target.path.as_slice();
         let first = path.first().ok_or_else(unknown)?;
         let mut slot = match first.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()) {
-            Some(n) => n.checked_sub(1).filter(|at| *at < self.slots.len()),
-            None => self.find(first),
+            Some(n @ 1..) => (n <= self.slots.len()).then(|| self.parameter(n - 1)),
+            _ => self.find(first),
         };
         if slot.is_none() && path.len() > 1 {
             // The label of a block.
@@ -346,9 +391,7 @@ impl<'b> Frame<'b> {
 
     pub(super) fn value_at(&self, place: Place) -> Datum {
         match (self.row_at(place.slot), place.field) {
-            (Some(row), None) if !self.slots[place.slot].is_absent => {
-                Datum::Record(row.values.as_slice().into())
-            }
+            (Some(row), None) if !self.slots[place.slot].is_absent => row.clone().into_datum(),
             _ => self.single(place).clone(),
         }
     }

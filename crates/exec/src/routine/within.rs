@@ -99,7 +99,10 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
         while outcome.rows.len() < enough
             && let Some(batch) = execution.next().await?
         {
-            if wanted == Wanted::AsAsked && planned.is_read_only && !planned.has_effects {
+            if matches!(wanted, Wanted::AsAsked | Wanted::AsFetched)
+                && planned.is_read_only
+                && !planned.has_effects
+            {
                 execution.leave_place();
                 outcome.rest = Some(Box::new(Rest { execution, first: Some(batch), callers: None }));
                 outcome.scan.iter().for_each(|scan| scan.note_read(&statement));

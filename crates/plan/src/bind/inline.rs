@@ -37,7 +37,7 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
 
 /// The parameters that go in, as a body names them.
 pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variables {
-    let values = desc.inputs().map(|p| Variable {
+    let values = Variables::parameters_of(desc).map(|p| Variable {
         name: p.name.as_str().into(),
         ty: if p.ty.is_domain() { p.ty.clone() } else { p.ty.of_values() },
         is_bare: true,

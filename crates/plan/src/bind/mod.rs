@@ -27,6 +27,7 @@
 mod agg;
 mod arbiter;
 mod arguments;
+pub(crate) mod assignment;
 pub(crate) mod available;
 mod batched;
 mod builtin;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, Returns, RoutineDesc, quote_ident};
 use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty,
-    Volatility,
+    DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
 };
 use meridian_introspection::CatalogFunction;
 use meridian_types::Gate;
@@ -214,14 +213,7 @@ impl Compiler<'_> {
             )?,
         };
         if let Some(to) = to {
-            let assigned = binder.coerce(value.clone(), to, CastContext::Assignment, 0);
-            // PL/pgSQL converts through text where there is no cast.
-            value = assigned
-                .or_else(|_| {
-                    let text = binder.coerce(value, &DataType::Text, CastContext::Explicit, 0)?;
-                    binder.coerce(text, to, CastContext::Explicit, 0)
-                })
-                .ok()?;
+            value = binder.assign_in_routine(value, to).ok()?;
         }
         let is_denied = binder.effects.needs.iter().any(|need| matches!(need, Need::On(id, wanted) if !self.owner.may(ctx.snapshot, *id, Part::Whole).has(*wanted)));
         let is_unfit = (value.has_subquery() && !self.may_query) || !binder.draft.ctes.is_empty();

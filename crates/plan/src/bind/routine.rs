@@ -18,7 +18,7 @@ use crate::expr::Expr;
 use crate::needs::Need;
 use crate::parse::dotted;
 use crate::physical::SetFunction;
-use crate::routine::{Routine, Variable, VariableRow, Variables};
+use crate::routine::{Routine, Variable, VariableRow, Variables, labelled_row};
 use crate::session::SessionStatement;
 
 /// The names of a routine's variables, as if they were columns around the statement.
@@ -86,6 +86,20 @@ impl Binder<'_> {
     pub(crate) fn value(&mut self, e: &ast::Expr, variables: &Variables) -> Result<Expr> {
         let scope = Scope { from: variables_scope(variables), ..Scope::default() };
         self.typed_expr(e, &mut Cx::new(&scope, Clause::Select))
+    }
+
+    /// The record that a routine keeps for a named parameter of a row type. Assignments change only that record.
+    pub(super) fn row_parameter(&mut self, index: usize) -> Option<Expr> {
+        let variables = self.ctx.variables;
+        let level = variables.0.first()?;
+        let parameter =
+            level.values.get(index).filter(|v| v.ty == DataType::Record || v.ty.is_composite())?;
+        let hidden = labelled_row(&level.name, &parameter.name);
+        let at = variables.0.iter().position(|row| {
+            row.record.as_ref().is_some_and(|record| record.block == level.name)
+                && (row.name == parameter.name || *row.name == *hidden)
+        })?;
+        Some(self.row_value(&variables_scope(variables).tables[at]))
     }
 
     /// The fields of a `ROW(...)`, with their types.

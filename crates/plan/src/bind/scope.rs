@@ -288,6 +288,10 @@ impl Binder<'_> {
                 return Err(ambiguous(name, position));
             }
             found = Some(c);
+            // Of a record's fields with one name, PL/pgSQL takes the first.
+            if matches!(c.expr, Expr::Param { .. }) {
+                break;
+            }
         }
         let Some(c) = found else {
             if super::row::is_unassigned(t) {

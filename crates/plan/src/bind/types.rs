@@ -123,7 +123,9 @@ impl Binder<'_> {
             return self.cast_row(expr, to, context, position);
         }
         if let Some(e) = self.reg_cast(&expr, &from, to)? {
-            return Ok(e);
+            // An object's name comes as `text`, which has neither a length nor padding.
+            let needs_fit = matches!(to, DataType::Char(_) | DataType::Varchar(Some(_)));
+            return if needs_fit { self.plain_cast(e, to, context, position) } else { Ok(e) };
         }
         let immutable = is_immutable_cast(&from, to);
         if immutable
@@ -257,15 +259,17 @@ impl Binder<'_> {
         Ok(ty)
     }
 
+    /// `true` if a cast between the types applies in an assignment.
+    pub(super) fn can_assign(&self, from: &DataType, to: &DataType) -> bool {
+        can_cast(from, to, CastContext::Assignment)
+            || is_record(from) && to.base().is_composite()
+            || self.resolver.user_cast(from, to, CastContext::Assignment).is_some()
+    }
+
     /// A value for a column: assignment casts are allowed, and the error names the column.
     pub(super) fn assign(&mut self, expr: Expr, column: &str, to: &DataType, position: u32) -> Result<Expr> {
         let from = expr.ty();
-        let has_cast = || {
-            can_cast(&from, to, CastContext::Assignment)
-                || is_record(&from) && to.base().is_composite()
-                || self.resolver.user_cast(&from, to, CastContext::Assignment).is_some()
-        };
-        if from != DataType::Unknown && !from.same_type(to) && !has_cast() {
+        if !self.can_assign(&from, to) {
             let message = format!("column \"{column}\" is of type {to} but expression is of type {from}");
             return Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,
@@ -283,8 +287,13 @@ impl Binder<'_> {
             .strip_prefix('$')
             .and_then(|n| n.parse().ok())
             .filter(|n| (1..=PARAMS_MAX).contains(n))
+            // PL/pgSQL's `$0` is a variable of that name.
+            .or_else(|| self.variables().position(|v| *v.name == *text).map(|index| index + 1))
             .ok_or_else(|| super::params::undefined(text, position))?;
         let index = number - 1;
+        if let Some(row) = self.row_parameter(index) {
+            return Ok(row);
+        }
         let ty = self.params.mention(index, position);
         if !ty.is_domain() {
             return Ok(Expr::Param { index, ty });

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Datum, Field, RecordValue, natural_type};
+use meridian_datum::{DataType, Field, RecordValue};
 
 /// The names and types of a row's fields, with their collations. A clone shares them.
 #[derive(Clone, Debug, Default)]
@@ -13,8 +13,6 @@ pub struct Fields {
     collations: Option<Arc<[Option<u32>]>>,
     /// The composite type that has these fields, unless the row is anonymous.
     row_type: Option<DataType>,
-    /// The types were taken from values, which do not tell `integer` from `bigint`.
-    are_guessed: bool,
 }
 
 impl Fields {
@@ -32,15 +30,10 @@ impl Fields {
 
     /// The fields of a value. `ty` is the type of its expression.
     pub fn of_value(row: &RecordValue, ty: &DataType) -> Fields {
-        let ty = row.type_within(ty);
-        if ty.fields().len() == row.len() {
-            return Fields::of_type(ty);
+        match row.type_within(ty) {
+            own if own.fields().len() == row.len() => Fields::of_type(own),
+            _ => Fields::of_type(&DataType::row_of(row.typed(ty).map(|(_, ty)| ty.into_owned()))),
         }
-        let field = |(at, value): (usize, &Datum)| match ty.fields().get(at) {
-            Some(f) => (Arc::from(f.name.as_str()), f.ty.clone()),
-            None => (Arc::from(format!("f{}", at + 1)), natural_type(value)),
-        };
-        Fields { are_guessed: true, ..row.iter().enumerate().map(field).collect() }
     }
 
     /// The composite type that has these fields, unless the row is anonymous.
@@ -48,9 +41,14 @@ impl Fields {
         self.row_type.as_ref()
     }
 
-    /// `true` if the types were taken from values.
-    pub fn are_guessed(&self) -> bool {
-        self.are_guessed
+    /// The type of a row with these fields, whether or not it has a name.
+    pub fn data_type(&self) -> DataType {
+        let field = |((name, ty), collation): (&(Arc<str>, DataType), Option<u32>)| Field {
+            collation,
+            ..Field::new(&**name, ty.clone())
+        };
+        let anonymous = || DataType::record_of(self.iter().zip(self.collations()).map(field).collect());
+        self.row_type.clone().unwrap_or_else(anonymous)
     }
 
     /// The same fields with these collations.
@@ -90,12 +88,12 @@ impl Deref for Fields {
 
 impl FromIterator<(Arc<str>, DataType)> for Fields {
     fn from_iter<I: IntoIterator<Item = (Arc<str>, DataType)>>(fields: I) -> Fields {
-        Fields { list: fields.into_iter().collect(), collations: None, row_type: None, are_guessed: false }
+        Fields { list: fields.into_iter().collect(), collations: None, row_type: None }
     }
 }
 
 impl From<&[(Arc<str>, DataType)]> for Fields {
     fn from(fields: &[(Arc<str>, DataType)]) -> Fields {
-        Fields { list: fields.into(), collations: None, row_type: None, are_guessed: false }
+        Fields { list: fields.into(), collations: None, row_type: None }
     }
 }

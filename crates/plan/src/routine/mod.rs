@@ -17,7 +17,7 @@ pub use names::BodyNames;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use meridian_catalog::{Mode, Returns, RoutineDesc};
+use meridian_catalog::{Language, Mode, Parameter, Returns, RoutineDesc};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 pub use crate::parse::plpgsql::{body as parse_body, condition_matches};
@@ -159,6 +159,12 @@ pub fn labelled_row(label: &str, record: &str) -> String {
 pub const KEY_COLUMN: &str = "\0key";
 
 impl Variables {
+    /// The parameters that are variables of a body, in the order of `$1`, `$2` and so on. A body in SQL has only those
+    /// that go in. Called, inlined and indexed bodies all use this list.
+    pub fn parameters_of(desc: &RoutineDesc) -> impl Iterator<Item = &Parameter> {
+        desc.parameters.iter().filter(|p| p.mode.is_input() || desc.language == Language::PlPgSql)
+    }
+
     /// The types of the parameters.
     pub fn types(&self) -> Vec<DataType> {
         self.0.iter().flat_map(|row| &row.values).map(|v| v.ty.clone()).collect()
@@ -187,14 +193,16 @@ pub struct Routine {
 impl Routine {
     /// A routine, with the row type of the relation whose rows it gives.
     pub fn new(desc: Arc<RoutineDesc>, row: Option<DataType>) -> Self {
-        let column = |(p, number): (&meridian_catalog::Parameter, u32)| {
+        let column = |(p, number): (&Parameter, u32)| {
             let name = if p.name.is_empty() { format!("column{number}") } else { p.name.clone() };
             (Arc::from(name), p.ty.clone())
         };
         let outputs: Vec<_> = desc.outputs().zip(1..).map(column).collect();
+        // A function's only output parameter is its result, and no column of it.
+        let is_result = !desc.is_procedure && matches!(outputs[..], [(_, DataType::Record)]);
         let result = match &desc.returns {
             Returns::RowOf(_) => row.expect("the caller knows the relation"),
-            Returns::Value(DataType::Record) if !outputs.is_empty() => {
+            Returns::Value(DataType::Record) if !outputs.is_empty() && !is_result => {
                 return Routine {
                     desc,
                     result: crate::bind::row_of_columns(&outputs),

@@ -130,7 +130,7 @@ impl Session {
     fn take_over(&mut self, name: &str) -> Result<(), SqlError> {
         let transaction = self.txn.open().filter(|_| self.portals.get(name).is_none());
         let Some(cursor) =
-            transaction.and_then(|t| t.attempt.deferred.cursors(|cursors| cursors.open.remove(name)))
+            transaction.and_then(|t| t.attempt.deferred.cursors(|cursors| cursors.hand_over(name)))
         else {
             return Ok(());
         };
@@ -222,10 +222,11 @@ impl Session {
 
     /// CLOSE.
     pub(crate) fn close_cursor(&mut self, name: Option<&str>) -> Result<&'static str, SqlError> {
-        match (name, self.txn.open()) {
-            (Some(name), _) => self.take_over(name)?,
-            (None, Some(transaction)) => transaction.attempt.deferred.cursors(|cursors| cursors.open.clear()),
-            (None, None) => {}
+        if let Some(name) = name {
+            self.take_over(name)?;
+        }
+        if let Some(transaction) = self.txn.open() {
+            transaction.attempt.deferred.cursors(|cursors| cursors.close(name));
         }
         match name {
             None => {

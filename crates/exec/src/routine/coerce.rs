@@ -1,0 +1,34 @@
+//! Takes values to the types of variables and results. The binder decides how, and the body keeps its coercions.
+
+use meridian_datum::cast::is_no_op;
+use meridian_datum::{DataType, Datum, Result};
+use meridian_plan::Expr;
+
+use super::plans::{Calls, Value};
+use super::steps::Run;
+use crate::eval::Row;
+
+impl Run<'_, '_> {
+    /// A value as one of another type, as by an assignment.
+    pub(super) async fn convert(&mut self, value: Datum, from: &DataType, to: &DataType) -> Result<Datum> {
+        if is_no_op(from, to) || value.is_null() && !to.is_domain() {
+            return Ok(value);
+        }
+        let coercion = self.coercion(from, to)?;
+        match coercion.value.calls {
+            Calls::Nothing => self.coerce_at_once(&coercion.value.expr, value),
+            _ => Box::pin(self.coerce_by_calls(&coercion.value, value)).await,
+        }
+    }
+
+    /// Applies a coercion that calls nothing which waits.
+    pub(super) fn coerce_at_once(&self, coercion: &Expr, value: Datum) -> Result<Datum> {
+        self.host.statement().ctx().scope().datum(coercion, Row::Values(&[value]))
+    }
+
+    async fn coerce_by_calls(&mut self, coercion: &Value, value: Datum) -> Result<Datum> {
+        self.read_ahead().await?;
+        self.is_stale |= coercion.calls == Calls::Volatile;
+        self.host.compute(&coercion.expr, Row::Values(&[value])).await
+    }
+}

@@ -1,0 +1,114 @@
+//! Calls with effects in the select list of a cursor. As in PostgreSQL, each is made when its row is fetched.
+//!
+//! OPEN runs the rest of the query, so the rows are those of its snapshot. The column of a postponed expression holds
+//! the expression's inputs until then.
+
+use std::sync::Arc;
+
+use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_plan::{Expr, Operator, PlannedStatement, StatementPlan};
+use parking_lot::Mutex;
+
+use super::steps::Run;
+use crate::eval::Row;
+
+/// The postponed expressions of a cursor, and the rows for which they are computed.
+#[derive(Clone, Debug)]
+pub(super) struct Postponed {
+    /// Each with its column.
+    exprs: Arc<[(usize, Expr)]>,
+    /// The copies of a cursor in savepoints share the rows. Only the first `count` belong to this copy.
+    rows: Arc<Mutex<Vec<Vec<Datum>>>>,
+    count: usize,
+}
+
+impl Postponed {
+    /// Takes the expressions with effects out of a query's select list. `None` if it has none that can wait.
+    pub(super) fn split(
+        planned: &PlannedStatement,
+        params: &[Datum],
+    ) -> Option<(PlannedStatement, Postponed)> {
+        let StatementPlan::Query(plan) = &planned.plan else { return None };
+        let Operator::Project { exprs, .. } = &plan.op else { return None };
+        let mut calls = exprs.iter().filter(|e| e.has_effects()).peekable();
+        if calls.peek().is_none() || calls.any(Expr::has_subquery) {
+            return None;
+        }
+        let (mut rest, mut postponed) = (planned.clone(), Vec::new());
+        let StatementPlan::Query(plan) = &mut rest.plan else { return None };
+        let Operator::Project { exprs, .. } = &mut plan.op else { return None };
+        for (at, e) in exprs.iter_mut().enumerate().filter(|(_, e)| e.has_effects()) {
+            let mut inputs = Vec::new();
+            take_inputs(e, params, &mut inputs);
+            postponed.push((at, std::mem::replace(e, Expr::Row(inputs))));
+            Arc::make_mut(&mut plan.types)[at] = DataType::Record;
+        }
+        Some((rest, Postponed { exprs: postponed.into(), rows: Arc::default(), count: 0 }))
+    }
+
+    fn push(&mut self, row: Vec<Datum>) {
+        let mut rows = self.rows.lock();
+        rows.truncate(self.count);
+        rows.push(row);
+        self.count += 1;
+    }
+
+    /// A row that has been computed, counted from 0.
+    pub(super) fn row(&self, at: usize) -> Option<Vec<Datum>> {
+        self.rows.lock()[..self.count].get(at).cloned()
+    }
+
+    /// All rows that have been computed.
+    pub(super) fn rows(&self) -> Vec<Vec<Datum>> {
+        self.rows.lock()[..self.count].to_vec()
+    }
+}
+
+/// Makes an expression one over a row of `inputs`, without parameters.
+fn take_inputs(e: &mut Expr, params: &[Datum], inputs: &mut Vec<Expr>) {
+    match e {
+        Expr::Param { index, ty } => *e = Expr::Const(params[*index].clone(), ty.clone()),
+        Expr::Column { ty, .. } => {
+            let field = Expr::column(inputs.len(), ty.clone());
+            inputs.push(std::mem::replace(e, field));
+        }
+        _ => e.for_each_child_mut(&mut |child| take_inputs(child, params, inputs)),
+    }
+}
+
+impl Run<'_, '_> {
+    /// Computes the postponed expressions of a cursor's first rows.
+    pub(super) async fn compute_postponed(&mut self, name: &str, count: usize) -> Result<()> {
+        while let Some((mut postponed, mut row)) = self.cursors(|cursors| {
+            let cursor = cursors.open.get(name)?;
+            let postponed = cursor.postponed.clone().filter(|postponed| postponed.count < count)?;
+            cursor.row_as_read(postponed.count).map(|row| (postponed, row))
+        }) {
+            self.read_ahead().await?;
+            self.is_stale = true;
+            for (at, e) in postponed.exprs.iter() {
+                let Datum::Record(inputs) = std::mem::take(&mut row[*at]) else {
+                    return Err(SqlError::internal("the inputs of a postponed expression are a row"));
+                };
+                row[*at] = self.host.compute(e, Row::Values(&inputs)).await?;
+            }
+            self.hold(std::slice::from_ref(&row))?;
+            postponed.push(row);
+            self.cursors(|cursors| {
+                if let Some(cursor) = cursors.open.get_mut(name) {
+                    cursor.postponed = Some(postponed);
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// Computes all that these cursors have postponed. The session takes a cursor over with finished rows.
+    pub(super) async fn finish_cursors(&mut self, names: &[String]) -> Result<()> {
+        for name in names {
+            self.compute_postponed(name, usize::MAX).await?;
+            self.cursors(|cursors| cursors.open.get_mut(name).into_iter().for_each(super::Cursor::finish));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! The coercion of a value that a routine assigns to a variable, passes to a cursor, or returns.
+
+use meridian_datum::{CastContext, DataType, Result};
+
+use super::Binder;
+use crate::PlanContext;
+use crate::expr::Expr;
+use crate::lower::Lowerer;
+use crate::needs::Needs;
+
+/// Takes a value to another type: it casts, fits lengths and precisions, and checks domains.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Coercion {
+    /// The result, over a row whose only column is the value.
+    pub expr: Expr,
+    /// The privileges for the functions of a user's cast and of a domain's checks.
+    pub needs: Needs,
+}
+
+/// Plans a routine's assignment of a value of type `from` to a place of type `to`.
+///
+/// # Errors
+/// 42846 if the types do not even meet in text.
+pub fn plan_coercion(ctx: &PlanContext<'_>, from: &DataType, to: &DataType) -> Result<Coercion> {
+    let mut binder = Binder::new(ctx, "");
+    let col = binder.draft.new_col();
+    let from = if *from == DataType::Unknown { DataType::Text } else { from.of_values() };
+    let value = binder.assign_in_routine(Expr::column(col, from), to)?;
+    let expr = Lowerer::new(ctx.snapshot).expr_over(&value, &[col])?;
+    Ok(Coercion { expr, needs: binder.finish().effects.take_needs().into() })
+}
+
+impl Binder<'_> {
+    /// Like the assignment to a column. Where that has no cast, PL/pgSQL goes through the value's text.
+    pub(super) fn assign_in_routine(&mut self, mut value: Expr, to: &DataType) -> Result<Expr> {
+        if !self.can_assign(&value.ty(), to) {
+            let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, 0)?;
+            value = match to.base() {
+                // As for a literal, the fields of an interval type tell what a bare number counts.
+                to @ DataType::Rounded(..) => Expr::Cast {
+                    input: Box::new(text),
+                    from: DataType::Unknown,
+                    to,
+                    context: CastContext::Assignment,
+                },
+                // The length is left to the assignment below, because an explicit cast would cut the value.
+                to => self.built_in_cast(text, &to.without_modifier(), CastContext::Explicit, 0)?,
+            };
+        }
+        self.coerce(value, to, CastContext::Assignment, 0)
+    }
+}
