@@ -167,7 +167,8 @@ impl<'h, 'b> Run<'h, 'b> {
                 // A row without values is NULL as a whole.
                 let Some(Datum::Record(values)) = row.pop() else { continue };
                 check_width(values.len())?;
-                for ((value, from), to) in values.typed(&ty).zip(&wanted) {
+                let typed: Vec<_> = values.typed(&ty).collect();
+                for ((value, from), to) in typed.into_iter().zip(&wanted) {
                     row.push(self.convert(value.clone(), &from, to).await.map_err(of)?);
                 }
             }
