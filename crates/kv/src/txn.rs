@@ -23,6 +23,7 @@ mod routes;
 mod stamped;
 mod swap;
 mod votes;
+mod weak_locks;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -82,6 +83,7 @@ pub(crate) struct TxnState {
     parents: votes::DeferredParents,
     far: far_locks::FarLocks,
     held: held::HeldRows,
+    weak: weak_locks::WeakLocks,
     lock_timeout: Option<Duration>,
     /// See [`meridian_kv_api::Batching::is_last_attempt`].
     is_last_attempt: bool,
@@ -188,6 +190,7 @@ impl Txn {
             parents: Default::default(),
             far: Default::default(),
             held: Default::default(),
+            weak: Default::default(),
             lock_timeout: None,
             is_last_attempt: false,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },

@@ -134,6 +134,7 @@ impl Txn {
             shard,
             call,
         });
+        self.open()?.weak.note_row(key, locking);
         self.has_guessed_far.store(true, Ordering::Relaxed);
         Ok(Some(value))
     }

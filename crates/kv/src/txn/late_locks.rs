@@ -213,6 +213,9 @@ impl Txn {
         let Some(value) = value.filter(is_usable) else { return Ok(None) };
         let (value, is_full) = {
             let mut state = self.open()?;
+            if value.is_some() {
+                state.weak.note_row(key, locking);
+            }
             (state.late.add(key.clone(), value, locking), state.late.is_full())
         };
         if is_full {
@@ -342,7 +345,9 @@ impl Txn {
             if !holds {
                 return Err(CHANGED);
             }
-            self.check_locked_read(reader.newest(), locking).await?;
+            // These keys were guessed to be free, and are written by now. At REPEATABLE READ a newer deletion counts.
+            let checked = if locking == Locking::EXCLUSIVE { Locking::ROW } else { locking };
+            self.check_locked_read(reader.newest(), checked).await?;
             self.note_held(&keys, &found, locking, reader.newest());
             self.open()?.late.guesses.retain(|(of, guesses)| *of != locking || !guesses.keys().eq(&keys));
         }

@@ -145,7 +145,13 @@ impl Txn {
         mut wanted: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
         let since = self.live.state.lock().view.skip_locked_at();
-        let own = |key: &Key| self.live.state.lock().buffer.get(key).cloned();
+        let own = |key: &Key| {
+            let state = self.live.state.lock();
+            let is_too_weak = |value: &Option<Bytes>| {
+                value.is_some() && locking.lock == ReadLock::Exclusive && state.weak.has_row(key)
+            };
+            state.buffer.get(key).filter(|value| !is_too_weak(value)).cloned()
+        };
         let mut values = Vec::with_capacity(keys.len());
         while let Some(first) = keys.get(values.len()).filter(|_| wanted > 0) {
             // A row that this transaction has written is its own, though the shard may not have it.
@@ -165,7 +171,13 @@ impl Txn {
             let locked = self.note(read::points(&reader, &rest[..count]).await)?;
             self.check_locked_read(reader.newest(), locking).await?;
             wanted = wanted.saturating_sub(locked.iter().flatten().count());
-            values.extend(locked);
+            let mut state = self.live.state.lock();
+            for (key, value) in rest.iter().zip(locked) {
+                if value.is_some() {
+                    state.weak.note_row(key, locking);
+                }
+                values.push(value.and_then(|stored| state.buffer.get(key).cloned().unwrap_or(Some(stored))));
+            }
         }
         values.resize(keys.len(), None);
         Ok(values)
@@ -183,6 +195,9 @@ impl Txn {
             }
         };
         self.check_locked_read(newest, locking).await?;
+        if value.is_some() && locking.lock == ReadLock::NoKeyExclusive {
+            self.live.state.lock().weak.note_row(&keys[0], locking);
+        }
         self.note_held(&keys, std::slice::from_ref(&value), locking, newest);
         Ok(value)
     }

@@ -181,6 +181,9 @@ impl KvTxn for Txn {
         self.enter(Keys::Point(&key)).await?;
         let is_deferrable = std::mem::take(&mut locking.is_deferrable);
         let is_child_locked = std::mem::take(&mut locking.is_child_locked);
+        if let Some(weak) = self.too_weakly_locked(std::slice::from_ref(&key), locking) {
+            Box::pin(self.strengthen(weak)).await?;
+        }
         if let Some(value) = self.own_row(&key, locking)? {
             return Ok(value);
         }
@@ -229,6 +232,9 @@ impl KvTxn for Txn {
         self.enter(Keys::Points(&keys)).await?;
         let is_deferrable = std::mem::take(&mut locking.is_deferrable);
         let is_child_locked = std::mem::take(&mut locking.is_child_locked);
+        if let Some(weak) = self.too_weakly_locked(&keys, locking) {
+            Box::pin(self.strengthen(weak)).await?;
+        }
         let mut values = vec![None; keys.len()];
         let mut positions = Vec::new();
         let mut stored = Vec::new();
@@ -270,8 +276,11 @@ impl KvTxn for Txn {
                 read
             }
         };
-        let state = self.live.state.lock();
+        let mut state = self.live.state.lock();
         for ((i, key), value) in positions.into_iter().zip(&stored).zip(read) {
+            if value.is_some() {
+                state.weak.note_row(key, locking);
+            }
             // A read that waits has looked into the buffer already.
             let own = if locking.wait == LockWait::Wait { None } else { state.buffer.get(key) };
             values[i] = own.cloned().unwrap_or(value);
@@ -296,7 +305,8 @@ impl KvTxn for Txn {
                 page
             }
         };
-        let state = self.live.state.lock();
+        let mut state = self.live.state.lock();
+        state.weak.note_span(&request.span, request.locking);
         Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit))
     }
 
@@ -326,7 +336,8 @@ impl KvTxn for Txn {
                 pages
             }
         };
-        let state = self.live.state.lock();
+        let mut state = self.live.state.lock();
+        request.spans.iter().for_each(|span| state.weak.note_span(span, request.locking));
         let overlaid = |(page, span)| state.buffer.overlay(page, span, request.reverse, request.limit);
         Ok(pages.into_iter().zip(&request.spans).map(overlaid).collect())
     }
