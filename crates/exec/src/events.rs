@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::context::Statement;
 use crate::dml::{Fired, Orphans};
-use crate::foreign_keys::KeyEvent;
+use crate::foreign_keys::{Cause, KeyEvent};
 use crate::memory::{MemoryAccount, Reservation};
 
 /// Something that has happened, and asks for more.
@@ -48,8 +48,8 @@ pub(crate) struct Events(Arc<Mutex<Queue>>);
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<Event>,
-    /// Where the events begin of the write that is being made.
-    own: usize,
+    /// The events of the present write that further keys may join: each one's constraint, cause and position.
+    joinable: Vec<(u32, Cause, usize)>,
     /// What the events hold.
     memory: Option<Reservation>,
     writes: Vec<Write>,
@@ -75,21 +75,24 @@ impl Queue {
 }
 
 impl Events {
-    /// Adds an event. Those of one write about one thing are one: `join` puts it to an earlier one, or gives it back.
-    pub(crate) fn push(&self, event: Event, mut join: impl FnMut(&mut Event, Event) -> Option<Event>) {
-        let mut queue = self.0.lock();
-        let own = queue.own;
-        let mut event = Some(event);
-        for earlier in queue.waiting.range_mut(own..) {
-            let Some(left) = event.take() else { return };
-            event = join(earlier, left);
-        }
-        queue.waiting.extend(event);
+    pub(crate) fn push(&self, event: Event) {
+        self.0.lock().waiting.push_back(event);
     }
 
-    /// Adds a call of a trigger.
-    pub(crate) fn call(&self, fired: Fired) {
-        self.0.lock().waiting.push_back(Event::Trigger(fired));
+    /// Adds keys of a foreign key. They join the write's earlier keys with the same cause, unless the other action lies
+    /// between: one parent may have taken the key of a deleted one, so the actions must keep their order.
+    pub(crate) fn push_keys(&self, event: KeyEvent) {
+        let Queue { waiting, joinable, .. } = &mut *self.0.lock();
+        let (oid, cause) = (event.link.key().oid, event.cause);
+        if let Some((.., at)) = joinable.iter().find(|open| (open.0, open.1) == (oid, cause)) {
+            let Event::Key(earlier) = &mut waiting[*at] else { unreachable!("only keys are joinable") };
+            return earlier.keys.extend(event.keys);
+        }
+        if cause != Cause::Referring {
+            joinable.retain(|open| open.0 != oid || open.1 == Cause::Referring);
+        }
+        joinable.push((oid, cause, waiting.len()));
+        waiting.push_back(Event::Key(event));
     }
 
     /// Takes memory for events from a statement's account.
@@ -112,10 +115,12 @@ impl Events {
 
     /// A further part of a write is made: takes back the calls that were to follow its end.
     pub(crate) fn prolong_write(&self, rows: &Arc<Written>) {
-        let mut queue = self.0.lock();
+        let Queue { waiting, joinable, .. } = &mut *self.0.lock();
         let ends = |e: &Event| matches!(e, Event::Trigger(fired) if fired.ends(rows));
-        queue.own -= queue.waiting.range(..queue.own).filter(|e| ends(e)).count();
-        queue.waiting.retain(|e| !ends(e));
+        for (.., at) in joinable {
+            *at -= waiting.range(..*at).filter(|e| ends(e)).count();
+        }
+        waiting.retain(|e| !ends(e));
     }
 
     /// A trigger is shown these rows. What is written to their table from now on belongs to another write.
@@ -124,7 +129,7 @@ impl Events {
     }
 
     /// Removes the waiting events of foreign keys that `wanted` selects. Call it before an event's first write.
-    pub(crate) fn take_keys(&self, wanted: impl Fn(&KeyEvent) -> bool) -> Vec<KeyEvent> {
+    pub(crate) fn take_keys(&self, mut wanted: impl FnMut(&KeyEvent) -> bool) -> Vec<KeyEvent> {
         let (mut queue, mut taken) = (self.0.lock(), Vec::new());
         for event in std::mem::take(&mut queue.waiting) {
             match event {
@@ -132,14 +137,14 @@ impl Events {
                 other => queue.waiting.push_back(other),
             }
         }
-        queue.own = queue.waiting.len();
+        queue.joinable.clear();
         taken
     }
 
     fn next(&self) -> Option<Event> {
         let mut queue = self.0.lock();
         let next = queue.waiting.pop_front();
-        queue.own = queue.waiting.len();
+        queue.joinable.clear();
         if next.is_none() {
             queue.writes.clear();
         }

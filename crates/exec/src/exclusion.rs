@@ -108,9 +108,13 @@ impl Exclusion {
         &self.writer
     }
 
-    /// Whether an update of these ordinals may bring rows into conflict.
+    /// Whether an update of these ordinals needs a check. A pending check knows its entry by a key that ends with the
+    /// primary key, so an entry that only moves must be noted again.
     pub(crate) fn is_constrained_by(&self, changed: &[usize]) -> bool {
-        self.writer.is_constrained_by(changed)
+        match self.excluded.timing() {
+            Timing::Immediate => self.writer.is_constrained_by(changed),
+            _ => !self.writer.is_untouched_by(changed),
+        }
     }
 
     /// The values of the index's columns, of which equal ones are as many as this.
@@ -142,10 +146,12 @@ impl Exclusion {
     }
 
     /// For each entry, another one that may not be beside it. Several entries must all be written already.
+    /// Unless they `are_written`, the key of an entry may hold that of a stored row with the same primary key.
     fn rivals<'a>(
         &'a self,
         stmt: &'a Statement,
         entries: &'a [Entry],
+        are_written: bool,
     ) -> BoxFuture<'a, Result<Vec<Option<Entry>>>> {
         Box::pin(async move {
             let mut rivals: Vec<Option<Entry>> = vec![None; entries.len()];
@@ -167,15 +173,14 @@ impl Exclusion {
                     let all = self.writer.span_of(start);
                     let before = keys[..keys.partition_point(|other| *other < key)].last();
                     let after = keys.get(keys.partition_point(|other| *other <= key));
+                    let next = if are_written { key.next() } else { key.clone() };
                     spans.push(match (by_neighbours, reverse) {
                         (false, _) => all,
                         (true, true) => all.intersect(&Span::new(
                             before.map_or(Key::MIN, |before| Key::clone(before)),
                             Some(key.clone()),
                         )),
-                        (true, false) => {
-                            all.intersect(&Span::new(key.next(), after.map(|after| Key::next(after))))
-                        }
+                        (true, false) => all.intersect(&Span::new(next, after.map(|after| Key::next(after)))),
                     });
                 }
                 let done = places.iter().map(|(at, ..)| rivals[*at].is_some()).collect();
@@ -184,7 +189,10 @@ impl Exclusion {
                     let ((own, values), other) = (&entries[at], self.reader.read_row(key, value)?);
                     let is_rival = match by_neighbours {
                         true => self.takes_part(&other) && self.conflicts(values, &other),
-                        false => key != own.as_bytes() && self.operators_hold(stmt, values, &other)?,
+                        false => {
+                            !(are_written && key == own.as_bytes())
+                                && self.operators_hold(stmt, values, &other)?
+                        }
                     };
                     if is_rival {
                         rivals[at] = Some((Key::copy_from(key), other));
@@ -234,7 +242,7 @@ impl Exclusion {
     /// Whether a row that is not there yet may be added.
     pub(crate) async fn admits(&self, stmt: &Statement, row: &[Datum]) -> Result<bool> {
         let Some(entry) = self.entry(row)? else { return Ok(true) };
-        Ok(self.rivals(stmt, &[entry]).await?[0].is_none())
+        Ok(self.rivals(stmt, &[entry], false).await?[0].is_none())
     }
 
     /// Looks at rows that were written.
@@ -247,7 +255,7 @@ impl Exclusion {
         }
         for some in rows.chunks(self.at_once(stmt, rows.len())) {
             let entries = self.entries(some)?;
-            let rivals = self.rivals(stmt, &entries).await?;
+            let rivals = self.rivals(stmt, &entries, true).await?;
             for ((own, mut values), rival) in entries.into_iter().zip(rivals) {
                 let Some((key, mut other)) = rival else { continue };
                 // Of two new rows, the one is in the way that was there first.
@@ -272,7 +280,7 @@ impl Exclusion {
             if self.excluded.is_overlapping() {
                 suspects.extend(entries);
             } else {
-                let rivals = self.rivals(stmt, &entries).await?;
+                let rivals = self.rivals(stmt, &entries, true).await?;
                 suspects.extend(
                     entries.into_iter().zip(rivals).filter_map(|(entry, rival)| rival.and(Some(entry))),
                 );
@@ -419,7 +427,7 @@ impl Statement {
                 .zip(stored)
                 .filter_map(|(entry, value)| value.map(|_| Entry::clone(entry)))
                 .collect();
-            let rivals = exclusion.rivals(self, &entries).await?;
+            let rivals = exclusion.rivals(self, &entries, true).await?;
             for ((_, values), rival) in entries.iter().zip(rivals) {
                 if let Some((_, other)) = rival {
                     return Err(exclusion.violation(self, table, false, values, &other));

@@ -245,6 +245,11 @@ impl CompiledPoint {
         if !self.keeps_unique_keys {
             Box::pin(self.check_unique(ctx, p, std::slice::from_ref(&old), &new)).await?;
         }
+        if !self.keeps_unique_keys
+            || self.writer.exclusions.iter().any(|e| e.is_constrained_by(&self.changed))
+        {
+            Box::pin(dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), &new)).await?;
+        }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(stmt, &old, &new[0], &self.changed, &mut writes)?;
         let old = [old];
@@ -277,6 +282,7 @@ impl CompiledPoint {
         dml::lock_rekeyed(stmt, writer, dml::given_up(writer, &old[0], &new[0], &self.changed)?).await?;
         if writer.is_regional() {
             dml::check_regional(stmt, (&p.table, writer), old, new, &self.changed).await?;
+            dml::refuse_newer(stmt, || Ok(vec![writer.primary.key(&new[0])?])).await?;
             crate::walk::note_moves(stmt, (p.table.id, &writer.primary), old, new).await?;
         }
         let (old, new) = (&old[0], &new[0]);
@@ -305,6 +311,7 @@ impl CompiledPoint {
         }
         ctx.stmt.nested_writes.check("deleted", [Ok(key.clone())])?;
         let stmt = ctx.stmt;
+        dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), &[]).await?;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;
         stmt.note_rows(&p.table, &self.writer, Written::Deleted(std::slice::from_ref(&old))).await?;

@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use meridian_datum::{Batch, Result};
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::SessionStatement;
-use meridian_plan::{Operator as Op, Plan, StatementPlan};
+use meridian_plan::{Plan, StatementPlan};
 use meridian_tuning::tunable;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
@@ -265,7 +265,9 @@ async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot, wanted: usize
 /// Runs a statement whose writes are held back until it has finished reading. The result is buffered until the writes
 /// are done, so they happen even if the client fetches only some rows.
 async fn write_then_answer(statement: &Statement, slot: &Slot) -> Result<()> {
-    let op = ops::build(statement.ctx(), plan_of(&statement.planned.plan))?;
+    let plan = plan_of(&statement.planned.plan);
+    statement.arrange_parts(plan).await?;
+    let op = ops::build(statement.ctx(), plan)?;
     let mut rows = RowStore::new(statement).fill(statement.ctx(), op).await?;
     finish_writes(statement).await?;
     let mut next = 0;
@@ -286,21 +288,11 @@ pub(crate) async fn finish_writes(statement: &Statement) -> Result<()> {
 /// A write in the WITH list takes effect whether or not the query reads its rows.
 async fn run_unread_writes(statement: &Statement) -> Result<()> {
     for (index, cte) in statement.planned.ctes.iter().enumerate() {
-        if contains_write(cte) {
+        if crate::dml::write_of(cte).is_some() {
             ops::cte_rows(statement.ctx(), index).await?;
         }
     }
     Ok(())
-}
-
-fn contains_write(plan: &Plan) -> bool {
-    match &plan.op {
-        Op::Modify(_) => true,
-        Op::Filter { input, .. } | Op::Project { input, .. } | Op::Limit { input, .. } => {
-            contains_write(input)
-        }
-        _ => false,
-    }
 }
 
 /// The rows of a statement that has started.

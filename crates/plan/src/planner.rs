@@ -435,6 +435,7 @@ fn finish(
         matches!(planned.plan, StatementPlan::Ddl(_)) && planned.ctes.iter().any(has_write);
     if let Some(query) = copied(&planned.plan) {
         planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
+        planned.writes_apart |= reads_while_writing(query) || planned.ctes.iter().any(has_write);
     }
     planned.wire_types.params.clone_from(&params.domains);
     planned.param_types = params.finish()?;

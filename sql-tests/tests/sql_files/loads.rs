@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::pin::pin;
 
 use bytes::Bytes;
-use futures::SinkExt;
+use futures::{SinkExt, TryStreamExt};
 use meridian_sql_tests::{Cluster, ClusterKind, connect};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
@@ -111,4 +111,24 @@ async fn partitions_are_loaded_in_lots_from_functions_that_leave_them_alone() {
     assert_eq!(number(&client, "SELECT count(*) FROM item_0 WHERE day = 0").await, 4_666);
     let whole = "SELECT count(*) FROM item_1 i JOIN owner o ON o.id = i.owner WHERE length(note) = 1000";
     assert_eq!(number(&client, whole).await, 9_334);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_sees_the_writes_that_a_statement_would() {
+    let cluster = Cluster::start(ClusterKind::Demo, "copy-sight").await;
+    let client = connect(&cluster.url(1)).await.unwrap();
+    let setup = "CREATE TABLE t (id int PRIMARY KEY, so_far bigint, at_first bigint);
+        CREATE FUNCTION so_far() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM t); END';
+        CREATE FUNCTION at_first() RETURNS bigint STABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN (SELECT count(*) FROM t); END';
+        ALTER TABLE t ALTER so_far SET DEFAULT so_far(), ALTER at_first SET DEFAULT at_first()";
+    client.batch_execute(setup).await.unwrap();
+    let mut sink = pin!(client.copy_in::<_, Bytes>("COPY t (id) FROM STDIN").await.unwrap());
+    sink.send(Bytes::from_static(b"0\n1\n2\n")).await.unwrap();
+    sink.finish().await.unwrap();
+    let right = "COPY (WITH gone AS (DELETE FROM t RETURNING id)
+                       SELECT count(*) FROM gone UNION ALL
+                       SELECT count(*) FROM t WHERE so_far = id AND at_first = 0) TO STDOUT";
+    let lines: Vec<Bytes> = client.copy_out(right).await.unwrap().try_collect().await.unwrap();
+    assert_eq!(lines.concat(), b"3\n3\n");
 }

@@ -233,6 +233,92 @@ async fn the_deletion_of_a_parent_waits_for_that_of_its_child() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_grows_stronger_after_its_row_is_written() {
+    let (cluster, admin) = cluster("stronger").await;
+    admin
+        .batch_execute("CREATE TABLE child (parent int REFERENCES t); SET lock_timeout = 300")
+        .await
+        .unwrap();
+    let (holder, _) = session(&cluster, 0).await;
+    for first in ["UPDATE t SET n = 1 WHERE id = 1", "UPDATE t SET n = 1 WHERE n = 0"] {
+        for then in [
+            "SELECT FROM t WHERE id = 1 FOR UPDATE",
+            "SELECT FROM t ORDER BY n DESC, id LIMIT 1 FOR UPDATE SKIP LOCKED",
+            "DELETE FROM t WHERE id = 1",
+            "UPDATE t SET id = 9 WHERE id = 1",
+        ] {
+            holder
+                .batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {first}; {then}"))
+                .await
+                .unwrap();
+            let child = admin
+                .batch_execute("BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO child VALUES (1)")
+                .await;
+            assert_eq!(code(child), "55P03", "{first}; {then}");
+            admin.batch_execute("ROLLBACK").await.unwrap();
+            holder.batch_execute("ROLLBACK").await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_row_waits_for_the_transaction_that_vacates_its_value() {
+    let (cluster, admin) = cluster("vacated").await;
+    let setup = "CREATE TABLE room (id int PRIMARY KEY, name text, open bool, days int4range,
+                     EXCLUDE USING gist (days WITH &&));
+                 CREATE UNIQUE INDEX ON room (lower(name)) WHERE open";
+    admin.batch_execute(setup).await.unwrap();
+    let ((holder, holder_pid), (waiter, waiter_pid)) =
+        (session(&cluster, 0).await, session(&cluster, 1).await);
+    waiter.batch_execute("SET default_transaction_isolation = 'read committed'").await.unwrap();
+    let (name, days) =
+        ("INSERT INTO room VALUES (2, 'A', true)", "INSERT INTO room (id, days) VALUES (2, '[3,4)')");
+    for (vacates, takes) in [
+        ("DELETE FROM room WHERE id = 1", name),
+        ("UPDATE room SET open = false WHERE id = 1", name),
+        ("UPDATE room SET name = 'b'", name),
+        ("DELETE FROM room", days),
+        ("UPDATE room SET days = '[7,9)' WHERE id = 1", days),
+        ("UPDATE room SET days = '[1,2)'", days),
+    ] {
+        admin
+            .batch_execute("DELETE FROM room; INSERT INTO room VALUES (1, 'a', true, '[1,5)')")
+            .await
+            .unwrap();
+        holder.batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; {vacates}")).await.unwrap();
+        let waiting = send(&waiter, takes);
+        waits_for(&admin, waiter_pid, holder_pid).await;
+        holder.batch_execute("COMMIT").await.unwrap();
+        assert!(waiting.await.unwrap().is_ok(), "{vacates}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeatable_read_writes_over_no_newer_version() {
+    let (cluster, admin) = cluster("newer").await;
+    let setup = "CREATE TABLE near (parent int REFERENCES t ON DELETE CASCADE, n int, PRIMARY KEY (parent, n));
+                 CREATE TABLE far (id int PRIMARY KEY, parent int REFERENCES t ON DELETE SET NULL, n int);
+                 INSERT INTO far VALUES (1, 1, 0), (2, NULL, 0), (3, NULL, 0); INSERT INTO near VALUES (2, 0), (2, 1)";
+    admin.batch_execute(setup).await.unwrap();
+    let (late, _) = session(&cluster, 0).await;
+    late.batch_execute("SET transparent_retries = off").await.unwrap();
+    for (meanwhile, write, wanted) in [
+        ("UPDATE far SET n = 1 WHERE id = 1", "DELETE FROM t WHERE id = 1", Some("40001")),
+        ("INSERT INTO near VALUES (2, 2)", "DELETE FROM t WHERE id = 2", Some("40001")),
+        ("DELETE FROM near WHERE n = 0", "DELETE FROM t WHERE id = 2", None),
+        ("DELETE FROM far WHERE id = 2", "INSERT INTO far VALUES (2)", Some("40001")),
+        ("DELETE FROM far WHERE id = 3", "UPDATE far SET id = 3 WHERE id = 1", Some("40001")),
+        ("INSERT INTO far VALUES (4)", "INSERT INTO far VALUES (4)", Some("23505")),
+    ] {
+        late.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM far").await.unwrap();
+        admin.batch_execute(meanwhile).await.unwrap();
+        let error = late.batch_execute(write).await.err();
+        assert_eq!(error.as_ref().map(|error| error.code().unwrap().code()), wanted, "{meanwhile}");
+        late.batch_execute("ROLLBACK").await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writers_wait_for_a_locking_rewrite_until_their_lock_timeout() {
     let (cluster, admin) = cluster("rewrite").await;
     let held = "CREATE FUNCTION held(n int) RETURNS int LANGUAGE plpgsql

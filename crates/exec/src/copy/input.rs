@@ -18,7 +18,7 @@ use super::careful::Converter;
 use super::origin::{Origins, at_field, at_line, at_record};
 use super::record::{Fields, Records};
 use crate::context::Statement;
-use crate::dml::{self, FailedRow, Inserter, Loader, Lot, Target, WRITE_ROWS};
+use crate::dml::{self, FailedRow, Inserter, Interplay, Loader, Lot, Target, WRITE_ROWS};
 use crate::ops;
 use crate::table::TableWriter;
 
@@ -40,6 +40,7 @@ pub struct CopyIn {
     rows: u64,
     /// The triggers of the statement have been called.
     has_begun: bool,
+    interplay: Interplay,
     needs_header: bool,
     /// The first bytes of a character whose others come with the next piece.
     undecoded: Vec<u8>,
@@ -109,6 +110,7 @@ impl CopyIn {
         let needs_header = p.format.header != CopyHeader::Absent;
         let batch = empty_batch(&types, p.format);
         let tuples = (p.format.kind == CopyKind::Binary).then(|| Tuples::new(types.len()));
+        let interplay = Interplay::of_copy(&statement, p.insert);
         Ok(CopyIn {
             statement,
             writer,
@@ -121,6 +123,7 @@ impl CopyIn {
             batch_bytes: 0,
             rows: 0,
             has_begun: false,
+            interplay,
             needs_header,
             undecoded: Vec::new(),
             header: Vec::new(),
@@ -207,7 +210,9 @@ impl CopyIn {
     }
 
     fn is_full(&self) -> bool {
-        WRITE_ROWS.is_reached_by(self.batch.len()) || ops::BATCH_BYTES.is_reached_by(self.batch_bytes)
+        self.interplay.is_row_by_row
+            || WRITE_ROWS.is_reached_by(self.batch.len())
+            || ops::BATCH_BYTES.is_reached_by(self.batch_bytes)
     }
 
     async fn take_tuples(&mut self) -> Result<()> {
@@ -359,10 +364,10 @@ impl CopyIn {
     /// Calls the triggers of the statement, before its first row or when it has written all.
     async fn call_statement_triggers(&mut self, has_written: bool) -> Result<()> {
         let p = parts(&self.statement);
+        let (ctx, has_begun) = (self.statement.ctx(), std::mem::replace(&mut self.has_begun, true));
         if p.insert.table.notes.triggers.is_empty() {
             return Ok(());
         }
-        let (ctx, has_begun) = (self.statement.ctx(), self.has_begun);
         let target =
             self.writer.clone().map(|writer| Target::with_writer(ctx, p.insert, writer)).transpose()?;
         for (is_after, is_due) in [(false, !has_begun), (true, has_written)] {
@@ -372,7 +377,6 @@ impl CopyIn {
                 None => Box::pin(dml::call_view_triggers(ctx, p.insert, is_after)).await?,
             }
         }
-        self.has_begun = true;
         Ok(())
     }
 
@@ -381,6 +385,7 @@ impl CopyIn {
             return Ok(());
         }
         if !self.has_begun {
+            self.interplay.arrange(&self.statement).await?;
             self.call_statement_triggers(false).await?;
         }
         self.batch_bytes = 0;

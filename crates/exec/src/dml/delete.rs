@@ -11,7 +11,7 @@ use meridian_types::{Key, Span};
 
 use super::along::may_write_along;
 use super::constraints::key_text;
-use super::{TableRow, Target, Triggers, WRITE_ROWS, partitioned};
+use super::{Changes, TableRow, Target, Triggers, WRITE_ROWS, lock_vacated, partitioned, refuse_newer};
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::events::Event;
@@ -24,6 +24,7 @@ use crate::table::{IndexReader, TableWriter};
 pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>) -> Result<u64> {
     let stmt = target.ctx.stmt;
     let width = target.plan.width();
+    let keeps_rest = target.plan.returning.is_some() && input.types.len() > width;
     let may_repeat = super::may_repeat(input);
     let rows_max = target.rows_at_once(may_write_along(target, input, &[]));
     let mut seen: HashSet<Key> = HashSet::new();
@@ -44,36 +45,16 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>)
         while let Some(batch) = batches.take(stmt, next).await? {
             next += 1;
             stmt.checkpoint().await?;
-            let mut kept = Vec::with_capacity(batch.len());
-            let mut rows = Vec::with_capacity(batch.len());
+            let mut changes = Changes { old: Vec::with_capacity(batch.len()), ..Changes::default() };
             for r in 0..batch.len() {
                 let mut row = batch.row(r);
-                row.truncate(width);
-                if may_repeat && !seen.insert(target.key(&row)?) || target.is_taken(&row)? {
-                    continue;
+                let rest = row.split_off(width);
+                if !may_repeat || seen.insert(target.key(&row)?) {
+                    changes.old.push(row);
+                    changes.rest.extend(keeps_rest.then_some(rest));
                 }
-                kept.push(r as u32);
-                rows.push(row);
             }
-            if target.has_before_triggers(TriggerEvent::Delete) {
-                let mut wanted = Vec::with_capacity(rows.len());
-                for (row, place) in rows.into_iter().zip(kept) {
-                    if target
-                        .run_before_triggers(TriggerEvent::Delete, Some(&row), None, &[])
-                        .await?
-                        .is_some()
-                    {
-                        remove(target, std::slice::from_ref(&row)).await?;
-                        removed += 1;
-                        wanted.push(place);
-                    }
-                }
-                target.returning_batch(&batch.gather(&wanted), out).await?;
-                continue;
-            }
-            remove(target, &rows).await?;
-            removed += rows.len() as u64;
-            target.returning_batch(&batch.gather(&kept), out).await?;
+            removed += target.apply(changes, &input.types, out).await?;
         }
     }
     Ok(removed)
@@ -89,6 +70,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
     target.check_unchanged("deleted", rows)?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
+        lock_vacated(stmt, &target.writer, chunk, &[]).await?;
         if let Some(watch) = &target.watch {
             Box::pin(watch.before_removal(stmt, chunk)).await?;
         }
@@ -115,6 +97,7 @@ pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     target.check_unchanged("updated", rows)?;
     let keys = rows.iter().map(|row| target.writer.primary.key(row)).collect::<Result<_>>()?;
     super::lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
+    lock_vacated(target.ctx.stmt, &target.writer, rows, &[]).await?;
     target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
@@ -157,7 +140,7 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
         let spans = family_spans(target, parents)?;
         let bytes = spans.iter().map(|span| size_of::<Span>() + 2 * span.start.as_bytes().len());
         stmt.events.hold(&stmt.memory, bytes.sum())?;
-        stmt.events.push(Event::Orphans(Orphans { child, spans }), |_, event| Some(event));
+        stmt.events.push(Event::Orphans(Orphans { child, spans }));
     }
     for child in descendants(stmt, &plain) {
         let rows = rows_below(stmt, &families, &child)?;
@@ -168,6 +151,7 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
         if stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(&child, true)?;
         }
+        refuse_newer(stmt, || Ok(rows.iter().map(|(_, key, _)| key.clone()).collect())).await?;
         let writer = TableWriter::new(&stmt.catalog, &child)?;
         let mut removed = Vec::with_capacity(rows.len());
         for (_, child_key, mut child_row) in rows {
@@ -178,6 +162,7 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
             writer.delete(child_key, &child_row, writes)?;
             removed.push(child_row);
         }
+        lock_vacated(stmt, &writer, &removed, &[]).await?;
         stmt.note_rows(&child, &writer, Written::Deleted(&removed)).await?;
         // Their removal is written together with the row's, and what it means is looked at afterwards.
         if target.watch.is_some() {
@@ -214,7 +199,9 @@ impl Orphans {
         stmt.nested_writes.hold_rows();
         let families = stmt.written_in_each(&self.spans, Locking::EXCLUSIVE).await?;
         let (mut rows, mut memory) = (Vec::new(), stmt.memory.reservation());
-        for (_, _, mut row) in rows_below(stmt, &families, child)? {
+        let found = rows_below(stmt, &families, child)?;
+        refuse_newer(stmt, || Ok(found.iter().map(|(_, key, _)| key.clone()).collect())).await?;
+        for (_, _, mut row) in found {
             if large::in_row(&row) {
                 large::load_row(stmt, &child.columns, &mut row).await?;
             }

@@ -26,6 +26,9 @@ pub fn fill_table<'a>(
     Box::pin(async move {
         let table = made_table(&catalog, table)?;
         if table.materialized.is_none() {
+            if statement.planned.writes_apart {
+                statement.arrange_parts(query).await?;
+            }
             let rows = fill_from(statement, statement, &catalog, table, query).await?;
             if statement.planned.writes_apart {
                 crate::run::finish_writes(statement).await?;

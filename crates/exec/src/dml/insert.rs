@@ -12,7 +12,8 @@ use meridian_types::Key;
 
 use super::along::looks_elsewhere;
 use super::{
-    Loader, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert,
+    Loader, Pipeline, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned,
+    refuse_newer, upsert,
 };
 use crate::changes::Written;
 use crate::ops::{self, BoxOperator};
@@ -103,7 +104,8 @@ pub(crate) struct Inserter<'t, 'a> {
     /// The number of input rows in earlier batches, for [`FailedRow::row`].
     taken: usize,
     failed: Option<FailedRow>,
-    has_before_triggers: bool,
+    pipeline: Pipeline<'t, 'a>,
+    is_row_by_row: bool,
 }
 
 /// The row that made an insert fail, so that COPY can name its line.
@@ -117,6 +119,11 @@ pub(crate) struct FailedRow {
 
 impl<'t, 'a> Inserter<'t, 'a> {
     pub(crate) fn new(target: &'t Target<'a>, on_conflict: Option<&'t OnConflict>) -> Self {
+        let pipeline = Pipeline::of(target, TriggerEvent::Insert);
+        // The conflicts of a batch are read together, so a trigger must not change those of its later rows.
+        let may_change_conflicts = on_conflict
+            .is_some_and(|c| matches!(c.action, ConflictAction::Update { .. }))
+            && target.triggers_may_write_own_table();
         Inserter {
             target,
             on_conflict,
@@ -126,7 +133,8 @@ impl<'t, 'a> Inserter<'t, 'a> {
             taken: 0,
             bytes: 0,
             failed: None,
-            has_before_triggers: target.has_before_triggers(TriggerEvent::Insert),
+            is_row_by_row: pipeline.is_row_by_row() || may_change_conflicts,
+            pipeline,
         }
     }
 
@@ -143,23 +151,23 @@ impl<'t, 'a> Inserter<'t, 'a> {
 
     /// Like [`Self::push`], for a row that has its final row id.
     pub(super) async fn push_numbered(&mut self, mut row: TableRow, out: &mut Vec<Batch>) -> Result<()> {
-        self.target.writer.complete_change(self.target.ctx.stmt, None, &mut row, [])?;
+        if self.is_row_by_row {
+            self.target.ctx.stmt.end_series();
+        }
+        if !self.pipeline.prepare(None, Some(&mut row)).await? {
+            self.taken += 1;
+            return Ok(());
+        }
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
-        // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.
-        let is_single = self.has_before_triggers || self.target.is_row_by_row;
-        let rows_max = if is_single { 1 } else { WRITE_ROWS.get() };
-        if self.rows.len() >= rows_max || crate::ops::BATCH_BYTES.is_reached_by(self.bytes) {
-            // Single rows have been expected from the start.
-            if is_single {
-                self.target.ctx.stmt.end_series();
-            } else {
-                self.target.expect_several_writes();
+        if !self.is_row_by_row {
+            if self.rows.len() < WRITE_ROWS.get() && !crate::ops::BATCH_BYTES.is_reached_by(self.bytes) {
+                return Ok(());
             }
-            self.flush(out).await
-        } else {
-            Ok(())
+            // Single rows have been expected from the start.
+            self.target.expect_several_writes();
         }
+        self.flush(out).await
     }
 
     /// Adds all rows of an operator, and finishes.
@@ -215,21 +223,6 @@ impl<'t, 'a> Inserter<'t, 'a> {
             return Ok(());
         }
         self.target.ctx.stmt.checkpoint().await?;
-        let rows = if self.has_before_triggers {
-            let mut kept = Vec::with_capacity(rows.len());
-            for row in rows {
-                kept.extend(
-                    self.target.run_before_triggers(TriggerEvent::Insert, None, Some(row), &[]).await?,
-                );
-            }
-            if kept.is_empty() {
-                self.taken += 1;
-                return Ok(());
-            }
-            kept
-        } else {
-            rows
-        };
         if rows.len() > 1
             && self.on_conflict.is_some_and(|c| matches!(c.action, ConflictAction::Update { .. }))
         {
@@ -244,7 +237,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
             })?;
             self.taken += count;
             self.affected += written.new.len() as u64;
-            self.target.wrote_parts(TriggerEvent::Insert, &[], &written.new).await?;
+            self.target.inserted_into_parts(&written).await?;
             return self.target.returning(&written, out).await;
         }
         if let Err((at, error)) = self.target.constraints.check(self.target.ctx, &rows).await {
@@ -278,7 +271,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
                 if self.target.ctx.stmt.deferred.is_tentative() {
                     Box::pin(crate::available::mark_upserts(self.target, on_conflict, &mut rows)).await?;
                 }
-                upsert::run(self.target, on_conflict, rows, &mut self.upsert).await?
+                upsert::run(self.target, on_conflict, rows, &mut self.upsert, on_conflict.keeps_old()).await?
             }
         };
         self.affected += written.new.len() as u64;
@@ -397,6 +390,9 @@ async fn new_entries(
             let (row, index) = owners[at];
             return Err((Some(row), duplicate_key(stmt, table, index, &rows[row])));
         }
+    }
+    if !table.has_row_id() {
+        refuse_newer(stmt, || rows.iter().map(|row| target.key(row)).collect()).await.map_err(other)?;
     }
     Ok(writes)
 }

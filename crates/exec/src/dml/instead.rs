@@ -8,27 +8,53 @@ use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 use super::merge::{Deed, decide, deeds_of, give_back};
 use super::{Constraints, TableRow, Triggers, events_and_columns, literal_row};
 use crate::context::Ctx;
-use crate::ops::{self, project};
+use crate::ops::{self, BoxOperator};
 
 fn triggers_of(ctx: Ctx<'_>, plan: &Modify) -> Triggers {
     Triggers::of(ctx.stmt, &plan.table).unwrap_or_else(|| Triggers::none(&plan.table))
 }
 
-/// Hands each row to the triggers; returns how many they have not left alone.
-pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Result<u64> {
+/// Hands each row to the triggers; returns how many they have not left alone. With `is_row_by_row`, a row is computed
+/// only when they are done with the one before it.
+pub(super) async fn run(
+    ctx: Ctx<'_>,
+    plan: &Modify,
+    is_row_by_row: bool,
+    out: &mut Vec<Batch>,
+) -> Result<u64> {
     let triggers = triggers_of(ctx, plan);
     call_view_triggers(ctx, plan, false).await?;
     let mut written = 0;
     match &plan.action {
-        ModifyAction::Insert { source, .. } => {
-            let done = hand_over(ctx, plan, &triggers, insertions(new_rows(ctx, source).await?)).await?;
-            written += done.len();
-            give_back(ctx, plan, &[], &done, out).await?;
+        ModifyAction::Insert { source: InsertSource::Rows(all), .. } => {
+            for some in all.chunks(if is_row_by_row { 1 } else { usize::MAX }) {
+                let mut rows = Vec::with_capacity(some.len());
+                for exprs in some {
+                    rows.push(literal_row(ctx, exprs).await?);
+                }
+                let done = hand_over(ctx, plan, &triggers, insertions(rows)).await?;
+                written += done.len();
+                give_back(ctx, plan, &[], &done, out).await?;
+            }
+        }
+        ModifyAction::Insert { source: InsertSource::Query { input, row }, .. } => {
+            let mut rows = match is_row_by_row {
+                true => ops::project_all(ctx, ops::single_rows(ctx, input)?, row),
+                false => ops::gathered(ctx, ops::project_all(ctx, read_first(ctx, input)?, row)),
+            };
+            while let Some(batch) = rows.next().await? {
+                let deeds = insertions((0..batch.len()).map(|row| batch.row(row)).collect());
+                let done = hand_over(ctx, plan, &triggers, deeds).await?;
+                written += done.len();
+                give_back(ctx, plan, &[], &done, out).await?;
+            }
         }
         ModifyAction::Update { input, .. }
         | ModifyAction::Delete { input }
         | ModifyAction::Merge { input, .. } => {
-            for batch in all(ctx, input).await? {
+            let mut rows =
+                if is_row_by_row { ops::single_rows(ctx, input)? } else { read_first(ctx, input)? };
+            while let Some(batch) = rows.next().await? {
                 let deeds = match &plan.action {
                     ModifyAction::Merge { clauses, .. } => decide(ctx, plan, clauses, &batch).await?,
                     _ => deeds_of(ctx, plan, (0, plan), &batch).await?,
@@ -102,34 +128,7 @@ async fn check_options(ctx: Ctx<'_>, plan: &Modify, row: &TableRow) -> Result<()
     constraints.check(ctx, std::slice::from_ref(row)).await.map_err(|(_, error)| error)
 }
 
-/// The rows of an INSERT.
-async fn new_rows(ctx: Ctx<'_>, source: &InsertSource) -> Result<Vec<TableRow>> {
-    let mut rows = Vec::new();
-    match source {
-        InsertSource::Rows(all) => {
-            for exprs in all {
-                rows.push(literal_row(ctx, exprs).await?);
-            }
-        }
-        InsertSource::Query { input, row } => {
-            for batch in all(ctx, input).await? {
-                let values = project(ctx, row, &batch).await?;
-                rows.extend((0..values.len()).map(|r| values.row(r)));
-            }
-        }
-    }
-    Ok(rows)
-}
-
-/// All that a query gives, so that it sees nothing of what the triggers do.
-async fn all(ctx: Ctx<'_>, input: &Plan) -> Result<Vec<Batch>> {
-    let mut memory = ctx.stmt.memory.reservation();
-    let mut batches = Vec::new();
-    let mut op = ops::build(ctx, input)?;
-    while let Some(batch) = op.next().await? {
-        ctx.stmt.checkpoint().await?;
-        memory.grow(batch.heap_size())?;
-        batches.push(batch);
-    }
-    Ok(batches)
+/// Reads all rows of a query before it yields the first, so that the query sees nothing of what the triggers do.
+fn read_first<'a>(ctx: Ctx<'a>, input: &'a Plan) -> Result<BoxOperator<'a>> {
+    Ok(ops::gathered(ctx, ops::build(ctx, input)?))
 }

@@ -6,20 +6,20 @@
 //! so only then does a statement pay for rows one by one and for before-images.
 
 use meridian_catalog::{
-    Object, ObjectId, ROUTINE_MARK, Returns, RoutineVolatility, TableId, TableRef, TriggerTime,
+    Callee, Object, ObjectId, Returns, RoutineVolatility, TableId, TableRef, TriggerDesc, TriggerTime,
 };
 use meridian_datum::Result;
 use meridian_plan::modify::{Modify, ModifyAction};
-use meridian_plan::{Accesses, Plan, StatementPlan, Stride};
+use meridian_plan::{Accesses, Operator as Op, Plan, StatementPlan, Stride};
 
-use super::{ROWS_AT_ONCE, Target};
+use super::{Parts, ROWS_AT_ONCE, Target};
 use crate::context::Statement;
 use crate::ops::{self, BoxOperator};
 
 /// The needs of the code that a write runs.
 #[derive(Default)]
 pub(crate) struct Interplay {
-    /// A volatile function among the expressions may use the written table, or depend on code that the write runs.
+    /// A volatile function of the statement or of a WHEN may use the written table, or depend on code that the write runs.
     pub(crate) is_row_by_row: bool,
     /// A routine must see writes that would be held back, or must not see writes that it would.
     writes_through: bool,
@@ -50,40 +50,127 @@ fn tables_with_triggers(plan: &Modify) -> impl Iterator<Item = &TableRef> {
     leaves.map(|leaf| &leaf.write.table).chain([&plan.table])
 }
 
+/// Calls `look` for each trigger of a write.
+fn for_each_trigger(stmt: &Statement, plan: &Modify, mut look: impl FnMut(&TriggerDesc)) {
+    for table in tables_with_triggers(plan) {
+        stmt.catalog.triggers(table).iter().for_each(&mut look);
+    }
+}
+
+/// The functions that a trigger's WHEN calls. That happens as its row is written, even for an AFTER trigger.
+fn condition_routines(trigger: &TriggerDesc) -> impl Iterator<Item = ObjectId> {
+    trigger.condition.iter().flat_map(|condition| condition.split('"')).filter_map(Callee::marked)
+}
+
+/// The routines that a trigger runs before its statement has made all writes.
+fn early_routines(trigger: &TriggerDesc) -> impl Iterator<Item = ObjectId> {
+    condition_routines(trigger).chain((trigger.time != TriggerTime::After).then_some(trigger.function))
+}
+
+/// The functions that the statement's expressions call.
+fn functions(stmt: &Statement) -> impl Iterator<Item = ObjectId> {
+    let is_function = |id: &ObjectId| matches!(stmt.catalog.object(*id), Some(Object::Routine(r)) if r.returns != Returns::Trigger);
+    stmt.planned.uses.iter().copied().filter(is_function)
+}
+
+fn volatility(stmt: &Statement, routine: ObjectId) -> Option<RoutineVolatility> {
+    match stmt.catalog.object(routine) {
+        Some(Object::Routine(routine)) => Some(routine.volatility),
+        _ => None,
+    }
+}
+
+fn is_volatile(stmt: &Statement, routine: ObjectId) -> bool {
+    volatility(stmt, routine) == Some(RoutineVolatility::Volatile)
+}
+
+/// `true` if a routine may read or write the table of a write, or the rows that are interleaved in it.
+fn uses_written(stmt: &Statement, routine: ObjectId, plan: &Modify) -> bool {
+    let mut tables = written_tables(stmt, plan);
+    let mut below: Vec<&TableRef> = plan.children.iter().collect();
+    while let Some(table) = below.pop() {
+        tables.push(table.id);
+        below.extend(stmt.catalog.children(table.id));
+    }
+    stmt.catalog.reach_with_writes(routine).includes_any(tables.into_iter())
+}
+
+/// `true` if a routine may write to one of these tables.
+fn may_write(stmt: &Statement, routine: ObjectId, tables: &[TableId]) -> bool {
+    !stmt.catalog.reach(routine).only_reads()
+        && stmt.catalog.reach_with_writes(routine).includes_any(tables.iter().copied())
+}
+
+impl Statement {
+    /// Prepares a statement that would hold its writes back, before any part of it runs. The volatile code of each part
+    /// must see the writes of all parts, and no part may overwrite what that code has written.
+    pub(crate) async fn arrange_parts(&self, query: &Plan) -> Result<()> {
+        let writes: Vec<&Modify> = self.planned.ctes.iter().chain([query]).filter_map(write_of).collect();
+        let mut code: Vec<ObjectId> = functions(self).collect();
+        for write in &writes {
+            for_each_trigger(self, write, |trigger| code.extend(early_routines(trigger)));
+        }
+        let meets = |id: ObjectId| writes.iter().any(|write| uses_written(self, id, write));
+        if !code.into_iter().any(|id| is_volatile(self, id) && meets(id)) {
+            return Ok(());
+        }
+        self.nested_writes.hold_rows();
+        self.write_through().await
+    }
+}
+
+/// The write that a statement or a WITH query is, if any.
+pub(crate) fn write_of(plan: &Plan) -> Option<&Modify> {
+    match &plan.op {
+        Op::Modify(write) => Some(write),
+        Op::Filter { input, .. } | Op::Project { input, .. } | Op::Limit { input, .. } => write_of(input),
+        _ => None,
+    }
+}
+
 impl Interplay {
+    /// The needs of a write's triggers alone.
+    pub(super) fn of_triggers(stmt: &Statement, plan: &Modify) -> Interplay {
+        let mut interplay = Interplay::default();
+        for_each_trigger(stmt, plan, |trigger| {
+            for id in condition_routines(trigger).filter(|id| uses_written(stmt, *id, plan)) {
+                interplay.is_row_by_row |= trigger.is_of_rows && is_volatile(stmt, id);
+                interplay.writes_through = true;
+            }
+            if volatility(stmt, trigger.function).is_some_and(|is| is != RoutineVolatility::Volatile) {
+                interplay.writes_through |= uses_written(stmt, trigger.function, plan);
+            }
+        });
+        interplay
+    }
+
+    /// The needs of a write's triggers and of its statement's functions.
     pub(crate) fn of(stmt: &Statement, plan: &Modify) -> Interplay {
-        let (catalog, uses) = (&stmt.catalog, &stmt.planned.uses);
-        let volatility = |id: ObjectId| match catalog.object(id) {
-            Some(Object::Routine(routine)) => Some((routine.volatility, routine.returns == Returns::Trigger)),
-            _ => None,
-        };
-        let uses_written =
-            |id: ObjectId| catalog.reach_with_writes(id).includes_any(written_tables(stmt, plan).into_iter());
-        let volatile = || {
-            uses.iter().copied().filter(|id| volatility(*id) == Some((RoutineVolatility::Volatile, false)))
-        };
-        let writes_through = volatile().any(uses_written);
-        let is_row_by_row = writes_through || stmt.planned.stride == Stride::WrittenRows;
-        let mut interplay = Interplay { is_row_by_row, writes_through, hides_nested_writes: false };
-        for table in tables_with_triggers(plan) {
-            for trigger in catalog.triggers(table).iter() {
-                let Some((volatility, _)) = volatility(trigger.function) else { continue };
-                if trigger.is_of_rows && trigger.time == TriggerTime::Before {
-                    let names_tables = |id: ObjectId| !catalog.reach(id).only_reads();
-                    interplay.is_row_by_row |= volatile().any(names_tables) && names_tables(trigger.function);
-                }
-                if volatility != RoutineVolatility::Volatile {
-                    interplay.writes_through |= uses_written(trigger.function);
-                } else if trigger.time != TriggerTime::After
-                    && (stmt.planned.writes_apart || !trigger.is_of_rows)
-                {
-                    let reach = catalog.reach_with_writes(trigger.function);
-                    let is_shared = reach.includes_any(uses.iter().map(|id| TableId(id.0)));
-                    interplay.hides_nested_writes |= is_shared;
-                    interplay.writes_through |= stmt.planned.writes_apart && uses_written(trigger.function);
+        let (catalog, mut interplay) = (&stmt.catalog, Interplay::of_triggers(stmt, plan));
+        let volatile = || functions(stmt).filter(|id| is_volatile(stmt, *id));
+        let sees_rows = volatile().any(|id| uses_written(stmt, id, plan));
+        interplay.writes_through |= sees_rows;
+        interplay.is_row_by_row |= sees_rows || stmt.planned.stride == Stride::WrittenRows;
+        let names_tables = |id: ObjectId| !catalog.reach(id).only_reads();
+        for_each_trigger(stmt, plan, |trigger| {
+            for id in early_routines(trigger) {
+                interplay.is_row_by_row |=
+                    trigger.is_of_rows && volatile().any(names_tables) && names_tables(id);
+                if is_volatile(stmt, id) && (stmt.planned.writes_apart || !trigger.is_of_rows) {
+                    let used = stmt.planned.uses.iter().map(|id| TableId(id.0));
+                    interplay.hides_nested_writes |= catalog.reach_with_writes(id).includes_any(used);
                 }
             }
-        }
+        });
+        interplay
+    }
+
+    /// Like [`Self::of`], for COPY FROM. It cannot read its input first, so its stable defaults run after writes too.
+    pub(crate) fn of_copy(stmt: &Statement, plan: &Modify) -> Interplay {
+        let mut interplay = Interplay::of(stmt, plan);
+        interplay.writes_through |= functions(stmt).any(|id| {
+            volatility(stmt, id) == Some(RoutineVolatility::Stable) && uses_written(stmt, id, plan)
+        });
         interplay
     }
 
@@ -127,23 +214,22 @@ impl Target<'_> {
 
     /// `true` if a function or a row trigger may write to a table before the statement has written its last row.
     pub(super) fn code_may_write_to(&self, table: TableId) -> bool {
-        let (catalog, uses) = (&self.ctx.stmt.catalog, &self.ctx.stmt.planned.uses);
-        let writes = |id: ObjectId| {
-            !catalog.reach(id).only_reads() && catalog.reach_with_writes(id).includes_any([table].into_iter())
-        };
-        let is_function = |id: &ObjectId| match catalog.object(*id) {
-            Some(Object::Routine(routine)) => routine.returns != Returns::Trigger,
-            _ => false,
-        };
-        let mut tables = tables_with_triggers(self.plan);
-        uses.iter().copied().filter(is_function).any(writes)
-            || tables.any(|written| {
-                catalog.triggers(written).iter().filter(|trigger| trigger.is_of_rows).any(|trigger| {
-                    // The condition of an AFTER trigger is tested as soon as its row is written.
-                    trigger.condition.as_ref().is_some_and(|condition| condition.contains(ROUTINE_MARK))
-                        || (trigger.time == TriggerTime::Before && writes(trigger.function))
-                })
-            })
+        let stmt = self.ctx.stmt;
+        functions(stmt).any(|id| may_write(stmt, id, &[table])) || self.triggers_may_write_to(&[table])
+    }
+
+    /// `true` if a row's trigger may change other rows of the write before their turn.
+    pub(crate) fn triggers_may_write_own_table(&self) -> bool {
+        (self.triggers.is_some() || self.parts.as_ref().is_some_and(Parts::have_triggers))
+            && self.triggers_may_write_to(&written_tables(self.ctx.stmt, self.plan))
+    }
+
+    fn triggers_may_write_to(&self, tables: &[TableId]) -> bool {
+        let (stmt, mut writes) = (self.ctx.stmt, false);
+        for_each_trigger(stmt, self.plan, |trigger| {
+            writes |= trigger.is_of_rows && early_routines(trigger).any(|id| may_write(stmt, id, tables));
+        });
+        writes
     }
 
     /// `true` if a subquery of a policy or a check option may read a table that changes between the statement's rows.

@@ -191,8 +191,7 @@ impl<T> Loader<T> {
         } else {
             for (batch, _) in &lot {
                 let mut rows: Vec<TableRow> = (0..batch.len()).map(|row| batch.row(row)).collect();
-                rows.iter_mut()
-                    .try_for_each(|row| target.writer.complete_change(target.ctx.stmt, None, row, []))?;
+                rows.iter_mut().try_for_each(|row| target.generate(None, row, &[]))?;
                 target.note_rows(Written::Inserted(&rows)).await?;
             }
         }
@@ -252,7 +251,7 @@ async fn route(
     rows: &mut [TableRow],
     by_leaf: &mut BTreeMap<usize, Vec<TableRow>>,
 ) -> bool {
-    if rows.iter_mut().any(|row| target.writer.complete_change(target.ctx.stmt, None, row, []).is_err())
+    if rows.iter_mut().any(|row| target.generate(None, row, &[]).is_err())
         || target.constraints.check(target.ctx, rows).await.is_err()
     {
         return false;
@@ -277,7 +276,7 @@ async fn encode_rows<'t>(
         rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
     }
     target.number(rows).await?;
-    if rows.iter_mut().any(|row| writer.complete_change(target.ctx.stmt, None, row, []).is_err())
+    if rows.iter_mut().any(|row| target.generate(None, row, &[]).is_err())
         || target.constraints.check(target.ctx, rows).await.is_err()
         || writer.check_regions(stmt, &[], rows).is_err()
         || stmt.has_late_timestamps(table, rows)

@@ -1,7 +1,7 @@
 //! MERGE.
 //!
-//! What happens to each row is worked out before the first is written, so that no clause sees what another has done. Rows are then
-//! written clause by clause; where triggers look on, one by one in the order in which they were read.
+//! What happens to each row is worked out before the first is written, so that no clause sees what another has done. Rows
+//! are then written in the order in which they were read, or clause by clause where that gives the same result.
 
 use std::collections::HashSet;
 
@@ -11,8 +11,9 @@ use meridian_plan::modify::{InsertSource, MergeClause, Modify, ModifyAction};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
+use super::along::keys_stay;
 use super::deeds::{DeedStore, Deeds, StoredDeeds};
-use super::{Inserter, Returning, TableRow, Target, WRITE_ROWS, remove, update};
+use super::{Changes, Pipeline, Returning, TableRow, Target, WRITE_ROWS};
 use crate::context::Ctx;
 use crate::ops;
 
@@ -46,18 +47,9 @@ pub(super) async fn run<'t>(
     let mut op = target.input(input)?;
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
-        for mut deed in decide(ctx, target.plan, clauses, &batch).await? {
-            let own = merger.target_of(&deed);
-            if let (ModifyAction::Update { assignments, .. }, Some(new)) = (&own.plan.action, &mut deed.new) {
-                own.writer.complete_change(
-                    ctx.stmt,
-                    deed.old.as_deref(),
-                    new,
-                    assignments.iter().map(|(o, _)| *o),
-                )?;
-            }
+        for deed in decide(ctx, target.plan, clauses, &batch).await? {
             if target.is_row_by_row {
-                merger.in_order(vec![deed]).await?;
+                merger.one_by_one(vec![deed]).await?;
                 continue;
             }
             if let Some(old) = deed.old.as_ref().filter(|_| !is_watched)
@@ -76,19 +68,33 @@ pub(super) async fn run<'t>(
     if target.plan.returning.is_some() {
         target.expect_several_writes();
     }
+    // A row may take the unique value that an earlier row has given up under another clause.
+    let keeps_order = is_watched || targets.iter().flatten().filter(|own| may_vacate_values(own)).count() > 1;
     match store.finish(ctx.stmt).await? {
-        Deeds::Few(deeds) if is_watched => merger.in_order(deeds).await?,
+        Deeds::Few(deeds) if keeps_order => merger.in_order(deeds, is_watched).await?,
         Deeds::Few(deeds) => merger.by_clause(deeds).await?,
-        Deeds::Many(stored) if is_watched => {
+        Deeds::Many(stored) if keeps_order => {
             let mut at = 0;
             while let Some(deeds) = stored.get(ctx.stmt, at, None).await? {
-                merger.in_order(deeds).await?;
+                merger.in_order(deeds, is_watched).await?;
                 at += 1;
             }
         }
         Deeds::Many(stored) => Box::pin(merger.in_passes(&stored)).await?,
     }
     Ok(merger.affected)
+}
+
+/// `true` for an UPDATE clause that may change a value of a unique or an exclusion constraint.
+fn may_vacate_values(own: &Target<'_>) -> bool {
+    if !matches!(own.plan.action, ModifyAction::Update { .. }) {
+        return false;
+    }
+    let changed = Pipeline::of(own, TriggerEvent::Update).changed;
+    // Partitions may have constraints of their own.
+    own.parts.is_some()
+        || !keys_stay(own, &changed)
+        || own.writer.exclusions.iter().any(|exclusion| exclusion.is_constrained_by(&changed))
 }
 
 /// Writes the deeds of a statement.
@@ -119,7 +125,20 @@ impl<'a, 't> Merger<'a, 't> {
         all
     }
 
-    async fn in_order(&mut self, deeds: Vec<Deed>) -> Result<()> {
+    /// Unless triggers watch, neighbours under one clause are written together.
+    async fn in_order(&mut self, mut deeds: Vec<Deed>, is_watched: bool) -> Result<()> {
+        if is_watched {
+            return self.one_by_one(deeds).await;
+        }
+        for run in deeds.chunk_by_mut(|a, b| a.clause == b.clause) {
+            self.target.ctx.stmt.checkpoint().await?;
+            self.affected += all(self.target_of(&run[0]), run.iter_mut().collect()).await?;
+            give_back(self.target.ctx, self.target.plan, self.input, run, self.out).await?;
+        }
+        Ok(())
+    }
+
+    async fn one_by_one(&mut self, deeds: Vec<Deed>) -> Result<()> {
         for mut deed in deeds {
             self.target.ctx.stmt.checkpoint().await?;
             if one(self.target_of(&deed), &mut deed, &mut self.touched).await? {
@@ -147,7 +166,7 @@ impl<'a, 't> Merger<'a, 't> {
         let stmt = self.target.ctx.stmt;
         for (clause, own) in self.clauses() {
             let may_trade = matches!(own.plan.action, ModifyAction::Update { .. })
-                && !super::along::keys_stay(own, &own.writer.changed(own.events_and_columns().1));
+                && !keys_stay(own, &Pipeline::of(own, TriggerEvent::Update).changed);
             let (mut held, mut memory, mut at) = (Vec::new(), stmt.memory.reservation(), 0);
             while let Some(deeds) = stored.get(stmt, at, Some(clause)).await? {
                 if may_trade {
@@ -269,12 +288,6 @@ async fn one(own: &Target<'_>, deed: &mut Deed, touched: &mut HashSet<Key>) -> R
     {
         return Err(second_time());
     }
-    if deed.new.is_none()
-        && own.has_before_triggers(TriggerEvent::Delete)
-        && own.run_before_triggers(TriggerEvent::Delete, deed.old.as_ref(), None, &[]).await?.is_none()
-    {
-        return Ok(false);
-    }
     let is_written = all(own, vec![deed]).await? > 0;
     // A row that a trigger has left alone may be met again.
     touched.extend(key.filter(|_| is_written));
@@ -284,26 +297,15 @@ async fn one(own: &Target<'_>, deed: &mut Deed, touched: &mut HashSet<Key>) -> R
 /// Writes the rows of one clause. With RETURNING, each deed then has its new row as it was stored.
 async fn all(own: &Target<'_>, mut deeds: Vec<&mut Deed>) -> Result<u64> {
     let returns = own.plan.returning.is_some();
-    let (mut old, mut new, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut changes, mut stored) = (Changes::default(), Vec::new());
     for deed in &mut deeds {
-        old.extend(if returns { deed.old.clone() } else { deed.old.take() });
-        new.extend(deed.new.take());
+        changes.old.extend(if returns { deed.old.clone() } else { deed.old.take() });
+        changes.new.extend(deed.new.take());
     }
-    let affected = match &own.plan.action {
-        _ if deeds.is_empty() => 0,
-        ModifyAction::Update { .. } => update::change(own, old, new, &mut stored).await?,
-        ModifyAction::Delete { .. } => {
-            remove(own, &old).await?;
-            old.len() as u64
-        }
-        _ => {
-            let mut inserter = Inserter::new(own, None);
-            for row in new {
-                inserter.push(row, &mut stored).await?;
-            }
-            inserter.finish(&mut stored).await?
-        }
-    };
+    let affected = if deeds.is_empty() { 0 } else { own.apply(changes, &[], &mut stored).await? };
+    if matches!(own.plan.action, ModifyAction::Delete { .. }) {
+        return Ok(affected);
+    }
     // Only triggers skip rows, and those get one row at a time.
     let rows = stored.iter().flat_map(|batch| (0..batch.len()).map(move |row| batch.row(row)));
     deeds.into_iter().zip(rows).for_each(|(deed, row)| deed.new = Some(row));

@@ -4,7 +4,8 @@
 //! every write lands behind the scan's position ([`along`]). An INSERT does the same if its query may read a table
 //! that the statement, its functions or its triggers write.
 //!
-//! NOT NULL and CHECK are tested in memory. Uniqueness takes one locking read per batch of rows.
+//! All rows then take the same steps ([`pipeline`]). NOT NULL and CHECK are tested in memory. Uniqueness takes one
+//! locking read per batch of rows.
 
 mod along;
 mod apart;
@@ -15,11 +16,13 @@ mod fill;
 mod insert;
 mod instead;
 mod interplay;
+mod key_locks;
 mod load;
 mod merge;
 mod nested_writes;
 mod partition_triggers;
 mod partitioned;
+mod pipeline;
 mod regional;
 mod returning;
 mod span_pages;
@@ -37,10 +40,10 @@ use meridian_tuning::tunable;
 use meridian_types::Key;
 
 use crate::changes::Written;
-use crate::context::Ctx;
+use crate::context::{Ctx, Statement};
 use crate::exclusion::Exclusion;
 use crate::foreign_keys::Watch;
-use crate::ops::{Next, Operator, Pieces, project};
+use crate::ops::{Next, Operator, Pieces};
 use crate::table::TableWriter;
 
 pub(crate) use apart::WritesApart;
@@ -50,16 +53,19 @@ pub(crate) use delete::{Orphans, remove};
 pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter, insert_new};
 pub(crate) use instead::{call_view_triggers, insert_into_view};
-pub(crate) use interplay::Interplay;
+pub(crate) use interplay::{Interplay, write_of};
+pub(crate) use key_locks::{given_up, lock_rekeyed, lock_vacated, refuse_newer};
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
+pub(crate) use pipeline::Changes;
+use pipeline::Pipeline;
 pub(crate) use regional::check_regional;
 pub(crate) use returning::Returning;
 pub(crate) use span_pages::SpanPages;
 pub use triggers::Triggers;
 pub(crate) use triggers::{Fired, RowMap, Trigger};
-pub(crate) use update::{assign, change, given_up, lock_rekeyed, write};
+pub(crate) use update::{assign, write};
 
 tunable! {
     /// Rows written by one call of the store.
@@ -76,7 +82,7 @@ pub(crate) type TableRow = Vec<Datum>;
 #[derive(Default)]
 struct Upserted {
     new: Vec<TableRow>,
-    /// The row that each has replaced. Empty unless RETURNING asks for it.
+    /// The row that each has replaced. Empty unless RETURNING or a transition table asks for it.
     old: Vec<Option<TableRow>>,
 }
 
@@ -109,6 +115,13 @@ pub(crate) struct Target<'a> {
 impl<'a> Target<'a> {
     pub(crate) fn new(ctx: Ctx<'a>, plan: &'a Modify) -> Result<Self> {
         Self::with_writer(ctx, plan, Arc::new(TableWriter::new(&ctx.stmt.catalog, &plan.table)?))
+    }
+
+    /// Like `new`, for a referential action, which runs in a statement of its own.
+    pub(crate) async fn of_action(stmt: &'a Statement, plan: &'a Modify) -> Result<Self> {
+        let interplay = Interplay::of_triggers(stmt, plan);
+        interplay.arrange(stmt).await?;
+        Ok(Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(stmt.ctx(), plan)? })
     }
 
     /// Like `new`, on a catalog that includes the transaction's own schema changes.
@@ -246,38 +259,16 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// `true` if the table or a partition has a BEFORE ROW trigger for the event.
-    pub(crate) fn has_before_triggers(&self, event: TriggerEvent) -> bool {
-        match &self.parts {
-            Some(parts) => parts.have_before_triggers(event),
-            None => self.triggers.as_ref().is_some_and(|triggers| triggers.come_before(event)),
+    /// Like [`Self::wrote_parts`], for the rows of an INSERT. ON CONFLICT may have changed some instead.
+    async fn inserted_into_parts(&self, Upserted { old, new }: &Upserted) -> Result<()> {
+        if self.triggers.is_none() || old.iter().all(Option::is_none) {
+            return self.wrote_parts(TriggerEvent::Insert, &[], new).await;
         }
-    }
-
-    /// Runs the BEFORE ROW triggers. Returns the row to write, or `None` if a trigger skips it.
-    pub(crate) async fn run_before_triggers(
-        &self,
-        event: TriggerEvent,
-        old: Option<&TableRow>,
-        new: Option<TableRow>,
-        changed: &[usize],
-    ) -> Result<Option<TableRow>> {
-        if let Some(parts) = &self.parts {
-            return Box::pin(parts.before(event, old, new, changed)).await;
+        for (old, new) in old.iter().zip(new) {
+            let event = if old.is_some() { TriggerEvent::Update } else { TriggerEvent::Insert };
+            self.wrote_parts(event, old.as_slice(), std::slice::from_ref(new)).await?;
         }
-        let Some(triggers) = &self.triggers else { return Ok(new.or_else(|| old.cloned())) };
-        let mut row = triggers.before(self.ctx.stmt, event, old, new, changed).await?;
-        if event != TriggerEvent::Delete
-            && let Some(row) = &mut row
-        {
-            self.writer.complete_change(
-                self.ctx.stmt,
-                old.map(Vec::as_slice),
-                row,
-                changed.iter().copied(),
-            )?;
-        }
-        Ok(row)
+        Ok(())
     }
 
     /// The trigger events that the statement can cause, and the ordinals of the columns that it assigns.
@@ -309,15 +300,6 @@ impl<'a> Target<'a> {
             returning.push(rows.old.get(at).and_then(Option::as_deref), Some(new.as_slice()), &[]);
         }
         out.extend(returning.finish(self.ctx).await?);
-        Ok(())
-    }
-
-    /// Evaluates RETURNING for a batch of deleted rows, which may include columns of joined tables.
-    pub(crate) async fn returning_batch(&self, batch: &Batch, out: &mut Vec<Batch>) -> Result<()> {
-        let Some(exprs) = &self.plan.returning else { return Ok(()) };
-        if !batch.is_empty() {
-            out.push(project(self.ctx, exprs, batch).await?);
-        }
         Ok(())
     }
 }
@@ -389,7 +371,8 @@ impl<'a> ModifyOp<'a> {
             if self.plan.may_call_stable_late() {
                 self.ctx.stmt.hide_own_writes();
             }
-            let affected = Box::pin(instead::run(self.ctx, self.plan, &mut self.out)).await?;
+            let affected =
+                Box::pin(instead::run(self.ctx, self.plan, interplay.is_row_by_row, &mut self.out)).await?;
             return self.end(affected).await;
         }
         let target = Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(self.ctx, self.plan)? };

@@ -92,14 +92,11 @@ impl Parts<'_> {
             return Ok(Some(row));
         };
         let old = old.map(|old| self.lower_old(leaf, old)).transpose()?;
-        let new = new.map(|new| self.lower(leaf, &new)).transpose()?;
+        let new = new.map(|new| self.lower_unprepared(leaf, &new));
         let changed = self.lower_columns(leaf, changed);
         let Some(own) = triggers.before(self.ctx.stmt, event, old.as_ref(), new, &changed).await? else {
             return Ok(None);
         };
-        self.raise(leaf, &own, &mut row);
-        // Generated columns follow what the triggers have changed.
-        let own = self.lower(leaf, &row)?;
         self.raise(leaf, &own, &mut row);
         Ok(Some(row))
     }

@@ -117,6 +117,13 @@ impl<'a> Parts<'a> {
 
     /// A row as one of a partition.
     pub(super) fn lower(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
+        let mut own = self.lower_unprepared(leaf, row);
+        self.target(leaf)?.writer.complete(&mut own)?;
+        Ok(own)
+    }
+
+    /// Like [`Self::lower`], but computes no generated columns, because triggers may still change their inputs.
+    pub(super) fn lower_unprepared(&self, leaf: usize, row: &[Datum]) -> TableRow {
         let Leaf { write, columns } = &self.routing.leaves[leaf];
         let mut own: TableRow =
             columns.iter().map(|at| at.and_then(|at| row.get(at)).cloned().unwrap_or_default()).collect();
@@ -126,8 +133,7 @@ impl<'a> Parts<'a> {
                 own[at] = Datum::Int(self.ctx.stmt.eval.next_row_id());
             }
         }
-        self.target(leaf)?.writer.complete(&mut own)?;
-        Ok(own)
+        own
     }
 
     /// Like [`Self::lower`], for a row as it was read. Its entries have the stored values of its generated columns, which a
@@ -205,7 +211,7 @@ pub(super) async fn insert(
     }
     let conflicts = parts.routing.leaves.first().is_some_and(|leaf| conflict_of(leaf).is_some());
     if conflicts {
-        return upsert_all(parts, rows, &places, touched).await.map_err(other);
+        return upsert_all(target, parts, rows, &places, touched).await.map_err(other);
     }
     let mut by_leaf: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (row, leaf) in places.iter().enumerate() {
@@ -245,6 +251,7 @@ pub(super) fn conflict_of(leaf: &Leaf) -> Option<&OnConflict> {
 
 /// Rows meet conflicts in their order, so that only neighbours in one partition go together.
 async fn upsert_all(
+    whole: &Target<'_>,
     parts: &Parts<'_>,
     rows: Vec<TableRow>,
     places: &[usize],
@@ -263,7 +270,9 @@ async fn upsert_all(
         let conflict = conflict_of(&parts.routing.leaves[leaf]);
         let conflict =
             conflict.ok_or_else(|| SqlError::internal("all partitions have the same conflicts"))?;
-        let own = upsert::run(target, conflict, own, touched).await?;
+        // The table's transition tables tell changed rows from new ones.
+        let keeps_old = conflict.keeps_old() || whole.triggers.is_some();
+        let own = upsert::run(target, conflict, own, touched, keeps_old).await?;
         let raised = |own: &TableRow| {
             let mut row = TableRow::new();
             parts.raise(leaf, own, &mut row);

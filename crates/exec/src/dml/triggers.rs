@@ -20,7 +20,7 @@ use super::TableRow;
 use crate::commit_timestamp::{check_rows, check_trigger};
 use crate::context::Statement;
 use crate::eval::Row;
-use crate::events::Written;
+use crate::events::{Event, Written};
 use crate::routine::{TriggerCall, TriggerVariables, fire, plan_context};
 
 /// The triggers of a table that are not disabled, in the order of their names.
@@ -223,6 +223,12 @@ impl Triggers {
         mut new: Option<TableRow>,
         changed: &[usize],
     ) -> Result<Option<TableRow>> {
+        // Generated columns are computed after the triggers, which find NULL there.
+        for (value, column) in new.iter_mut().flatten().zip(&self.table.columns) {
+            if column.generated && !column.hidden {
+                *value = Datum::Null;
+            }
+        }
         for trigger in self.meant(TriggerTime::Before, true, event) {
             if !self.concerns(stmt, trigger, event, changed)?
                 || !self.holds(stmt, trigger, old, new.as_ref()).await?
@@ -294,7 +300,7 @@ impl Triggers {
         if stmt.deferred.waits(fired.constraint()) {
             return stmt.deferred.call(fired, held, &stmt.memory);
         }
-        stmt.events.call(fired);
+        stmt.events.push(Event::Trigger(fired));
         Ok(())
     }
 

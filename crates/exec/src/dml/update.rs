@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_catalog::TriggerEvent;
-use meridian_datum::{Batch, DataType, Datum, Result};
+use meridian_datum::{Batch, Datum, Result};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
@@ -11,15 +11,16 @@ use meridian_types::Key;
 use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
 use super::regional::check_regional;
-use super::{Returning, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
+use super::{
+    Changes, Pipeline, TableRow, Target, WRITE_ROWS, duplicate_key, given_up, lock_rekeyed, lock_vacated,
+    refuse_newer,
+};
 use crate::Planted;
 use crate::changes::Written;
-use crate::context::Statement;
 use crate::eval::{Row, Scope};
 use crate::memory::Reservation;
 use crate::ops;
 use crate::spill::RowStore;
-use crate::table::TableWriter;
 
 /// Applies the assignments to a copy of `old`. Their expressions are evaluated on `row`.
 pub(crate) fn assign(
@@ -35,14 +36,6 @@ pub(crate) fn assign(
     Ok(new)
 }
 
-/// Parallel lists of old rows, new rows, and the other input columns, which only RETURNING needs.
-#[derive(Default)]
-struct Changes {
-    old: Vec<TableRow>,
-    new: Vec<TableRow>,
-    rest: Vec<Vec<Datum>>,
-}
-
 /// Runs an UPDATE; returns how many rows were changed.
 pub(super) async fn run(
     target: &Target<'_>,
@@ -50,14 +43,15 @@ pub(super) async fn run(
     assignments: &[(usize, Expr)],
     out: &mut Vec<Batch>,
 ) -> Result<u64> {
-    let (assigned, changed) = columns(target);
-    let writes_along =
-        !looks_elsewhere(assignments.iter().map(|(_, e)| e)) && may_write_along(target, input, &changed);
+    let pipeline = Pipeline::of(target, TriggerEvent::Update);
+    let writes_along = !looks_elsewhere(assignments.iter().map(|(_, e)| e))
+        && may_write_along(target, input, &pipeline.changed);
     let rows_max = target.rows_at_once(writes_along);
     let mut reader = Reader::new(target, input, assignments)?;
     let mut updated = 0;
-    if rows_max == usize::MAX && keys_stay(target, &changed) && !target.ctx.stmt.planned.writes_apart {
-        // All rows must be read first. But no keys change, so the rows can spill to disk and be written batch by batch.
+    let may_trade_keys = !pipeline.is_row_by_row() && !keys_stay(target, &pipeline.changed);
+    if rows_max == usize::MAX && !may_trade_keys && !target.ctx.stmt.planned.writes_apart {
+        // All rows must be read first. But none takes another's key, so they can spill and be written batch by batch.
         let stmt = target.ctx.stmt;
         let (mut rows, mut batches) = (RowStore::new(stmt), 0);
         while let Some(batch) = reader.next().await? {
@@ -70,8 +64,8 @@ pub(super) async fn run(
         let (mut rows, mut next) = (rows.finish(stmt).await?, 0);
         while let Some(batch) = rows.take(stmt, next).await? {
             let mut changes = Changes::default();
-            reader.add(&batch, &mut changes)?;
-            updated += apply_all(target, &input.types, changes, (&assigned, &changed), out).await?;
+            reader.add(&batch, &mut changes);
+            updated += target.apply(changes, &input.types, out).await?;
             next += 1;
         }
         return Ok(updated);
@@ -82,100 +76,9 @@ pub(super) async fn run(
         if !reader.is_done && !target.is_row_by_row {
             target.expect_several_writes();
         }
-        updated += apply_all(target, &input.types, changes, (&assigned, &changed), out).await?;
+        updated += target.apply(changes, &input.types, out).await?;
     }
     Ok(updated)
-}
-
-/// Updates rows whose new values are already computed. Returns how many were changed.
-pub(crate) async fn change(
-    target: &Target<'_>,
-    old: Vec<TableRow>,
-    new: Vec<TableRow>,
-    out: &mut Vec<Batch>,
-) -> Result<u64> {
-    let (assigned, changed) = columns(target);
-    let rest = vec![Vec::new(); old.len()];
-    apply_all(target, &[], Changes { old, new, rest }, (&assigned, &changed), out).await
-}
-
-/// The columns that the statement assigns, and those that may change.
-fn columns(target: &Target<'_>) -> (Vec<usize>, Vec<usize>) {
-    let (_, assigned) = target.events_and_columns();
-    let changed = match target.has_before_triggers(TriggerEvent::Update) {
-        // A BEFORE trigger may change any column.
-        true => {
-            let own = target.plan.table.columns.len();
-            (0..own).chain(own + meridian_plan::partition::EXTRA_COLUMNS..target.plan.width()).collect()
-        }
-        false => target.writer.changed(assigned.clone()),
-    };
-    (assigned, changed)
-}
-
-/// Writes changed rows and returns their number. With BEFORE triggers they are written one by one.
-async fn apply_all(
-    target: &Target<'_>,
-    types: &[DataType],
-    mut changes: Changes,
-    (assigned, changed): (&[usize], &[usize]),
-    out: &mut Vec<Batch>,
-) -> Result<u64> {
-    if target.ctx.stmt.writes_apart() {
-        let Changes { old, new, rest } = std::mem::take(&mut changes);
-        for ((old, new), rest) in old.into_iter().zip(new).zip(rest) {
-            if !target.is_taken(&old)? {
-                changes.old.push(old);
-                changes.new.push(new);
-                changes.rest.push(rest);
-            }
-        }
-    }
-    if !target.has_before_triggers(TriggerEvent::Update) {
-        apply(target, types, &mut changes, changed, out).await?;
-        return Ok(changes.new.len() as u64);
-    }
-    let mut updated = 0;
-    for ((old, new), rest) in changes.old.into_iter().zip(changes.new).zip(changes.rest) {
-        let new = target.run_before_triggers(TriggerEvent::Update, Some(&old), Some(new), assigned).await?;
-        let Some(new) = new else { continue };
-        let mut one = Changes { old: vec![old], new: vec![new], rest: vec![rest] };
-        // A write of all columns would need the large values that no trigger has asked for.
-        let mut differing = None;
-        if target.parts.is_none() && crate::large::in_row(&one.old[0]) {
-            target.check_unchanged("updated", &one.old)?;
-            differing = Some(crate::large::load_changed(target, &mut one.old[0], &mut one.new[0]).await?);
-        }
-        apply(target, types, &mut one, differing.as_deref().unwrap_or(changed), out).await?;
-        updated += 1;
-    }
-    Ok(updated)
-}
-
-async fn apply(
-    target: &Target<'_>,
-    types: &[DataType],
-    changes: &mut Changes,
-    changed: &[usize],
-    out: &mut Vec<Batch>,
-) -> Result<()> {
-    if let Some(parts) = &target.parts {
-        Box::pin(partitioned::change(target, parts, &changes.old, &mut changes.new, changed)).await?;
-        target.wrote_parts(TriggerEvent::Update, &changes.old, &changes.new).await?;
-    } else {
-        for chunk in changes.new.chunks(WRITE_ROWS.piece_of(changes.new.len())) {
-            target.ctx.stmt.checkpoint().await?;
-            target.constraints.check(target.ctx, chunk).await.map_err(|(_, e)| e)?;
-        }
-        write(target, &changes.old, &changes.new, changed).await?;
-    }
-    if let Some(mut returning) = Returning::of(target.plan, types, changes.new.len()) {
-        for ((old, new), rest) in changes.old.iter().zip(&changes.new).zip(&changes.rest) {
-            returning.push(Some(old.as_slice()), Some(new.as_slice()), rest);
-        }
-        out.extend(returning.finish(target.ctx).await?);
-    }
-    Ok(())
 }
 
 /// Reads the input of an UPDATE and computes the new rows.
@@ -217,7 +120,7 @@ impl<'a, 't> Reader<'a, 't> {
             if changes.new.len() + batch.len() > 1 {
                 memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
             }
-            self.add(&batch, &mut changes)?;
+            self.add(&batch, &mut changes);
         }
         Ok(changes)
     }
@@ -255,7 +158,7 @@ impl<'a, 't> Reader<'a, 't> {
     }
 
     /// Splits a batch from [`Self::next`] into old and new rows.
-    fn add(&self, batch: &Batch, changes: &mut Changes) -> Result<()> {
+    fn add(&self, batch: &Batch, changes: &mut Changes) {
         let own = batch.columns().len() - self.assignments.len();
         for row in 0..batch.len() {
             let mut old = batch.row(row);
@@ -265,13 +168,10 @@ impl<'a, 't> Reader<'a, 't> {
             for ((ordinal, _), value) in self.assignments.iter().zip(values) {
                 new[*ordinal] = value;
             }
-            let assigned = self.assignments.iter().map(|(o, _)| *o);
-            self.target.writer.complete_change(self.target.ctx.stmt, Some(&old), &mut new, assigned)?;
             changes.old.push(old);
             changes.new.push(new);
-            changes.rest.push(if self.keeps_rest { rest } else { Vec::new() });
+            changes.rest.extend(self.keeps_rest.then_some(rest));
         }
-        Ok(())
     }
 }
 
@@ -283,7 +183,11 @@ pub(crate) async fn write(
     changed: &[usize],
 ) -> Result<()> {
     target.check_unchanged("updated", old)?;
-    if !keys_stay(target, changed) {
+    let may_rekey = !keys_stay(target, changed);
+    if may_rekey || target.writer.exclusions.iter().any(|exclusion| exclusion.is_constrained_by(changed)) {
+        lock_vacated(target.ctx.stmt, &target.writer, old, new).await?;
+    }
+    if may_rekey {
         let mut keys = Vec::new();
         for (old, new) in old.iter().zip(new) {
             keys.extend(given_up(&target.writer, old, new, changed)?);
@@ -303,6 +207,7 @@ pub(crate) async fn write(
     check_unique(target, old, new, changed).await?;
     let moves = target.writer.primary.is_constrained_by(changed);
     if moves {
+        refuse_newer(target.ctx.stmt, || new.iter().map(|row| target.key(row)).collect()).await?;
         check_parents(target, new).await?;
         super::delete::refuse_children(target, old, new).await?;
         let table = (target.plan.table.id, &target.writer.primary);
@@ -312,7 +217,7 @@ pub(crate) async fn write(
     target.note_rows(Written::Updated(old, new)).await?;
     // A row may take over a unique key that a row of a later chunk gives up. That removal would delete the new entry,
     // so additions wait even if their own chunk removes nothing, as when a row enters a partial index.
-    let may_trade_keys = WRITE_ROWS.is_exceeded_by(old.len()) && !keys_stay(target, changed);
+    let may_trade_keys = WRITE_ROWS.is_exceeded_by(old.len()) && may_rekey;
     let mut additions: Vec<KvWrite> = Vec::new();
     for (old, new) in
         old.chunks(WRITE_ROWS.piece_of(old.len())).zip(new.chunks(WRITE_ROWS.piece_of(new.len())))
@@ -346,36 +251,7 @@ pub(crate) async fn write(
     let Some(triggers) = &target.triggers else { return Ok(()) };
     // `UPDATE OF` triggers go by the assigned columns. `changed` lists all columns if there is a BEFORE trigger.
     let (_, assigned) = target.events_and_columns();
-    let asked = if assigned.is_empty() { changed } else { &assigned };
-    Box::pin(triggers.after(stmt, TriggerEvent::Update, old, new, asked)).await
-}
-
-/// The unique keys that a changed row gives up, and with them its primary key. Others may hold key-share locks there.
-pub(crate) fn given_up(
-    writer: &TableWriter,
-    old: &[Datum],
-    new: &[Datum],
-    changed: &[usize],
-) -> Result<Vec<Key>> {
-    let mut keys = Vec::new();
-    for index in writer.unique_indexes().filter(|index| index.is_constrained_by(changed)) {
-        // A row that only leaves a partial index keeps its keys.
-        if index.own_columns().chain(index.region_ordinal()).any(|at| old.get(at) != new.get(at)) {
-            keys.extend(index.existing_constrained_key(old).filter(|_| !index.is_table_primary()));
-            keys.push(writer.primary.key(old)?);
-        }
-    }
-    Ok(keys)
-}
-
-/// Strengthens the locks of an UPDATE on keys that are [given up](given_up).
-pub(crate) async fn lock_rekeyed(stmt: &Statement, writer: &TableWriter, keys: Vec<Key>) -> Result<()> {
-    // A lone UPDATE of a regional table assumes that the keys of `Locking::EXCLUSIVE` are free, and these are not.
-    let locking = if writer.primary.is_regional() { Locking::ROW } else { Locking::EXCLUSIVE };
-    for chunk in keys.chunks(WRITE_ROWS.piece_of(keys.len())) {
-        stmt.wait(stmt.txn.multi_get(chunk.to_vec(), locking)).await?;
-    }
-    Ok(())
+    Box::pin(triggers.after(stmt, TriggerEvent::Update, old, new, &assigned)).await
 }
 
 async fn check_unique(

@@ -14,7 +14,7 @@ use meridian_types::Key;
 
 use super::along::keys_stay;
 use super::insert::insert_new;
-use super::{Constraints, TableRow, Target, Upserted, update};
+use super::{Constraints, Pipeline, TableRow, Target, Upserted, update};
 use crate::eval::Row;
 use crate::large;
 use crate::table::{IndexReader, IndexWriter, Wanted, unfinished_change};
@@ -22,7 +22,16 @@ use crate::table::{IndexReader, IndexWriter, Wanted, unfinished_change};
 /// Unique keys of rows that this statement has added or changed.
 #[derive(Default)]
 pub(super) struct Touched {
-    keys: HashSet<Key>,
+    /// Each key with the number of its batch.
+    keys: HashMap<Key, u64>,
+    batch: u64,
+}
+
+impl Touched {
+    /// `true` if the present batch has taken the key. Its read of the conflicts shows only the earlier batches.
+    fn is_of_batch(&self, key: &Key) -> bool {
+        self.keys.get(key) == Some(&self.batch)
+    }
 }
 
 /// A proposed row meets an existing one.
@@ -89,16 +98,19 @@ fn is_unobserved(target: &Target<'_>) -> bool {
         && stmt.is_enabled(PlanMethod::BatchedWrites)
 }
 
-/// Adds rows or resolves their conflicts; returns the rows that were added or changed.
+/// Adds rows or resolves their conflicts; returns the rows that were added or changed. With `keeps_old`, also returns
+/// the rows that they have replaced.
 pub(super) async fn run(
     target: &Target<'_>,
     on_conflict: &OnConflict,
     rows: Vec<TableRow>,
     touched: &mut Touched,
+    keeps_old: bool,
 ) -> Result<Upserted> {
+    touched.batch += 1;
     let mut unwritten =
         Unwritten { keeps_changes: rows.len() > 1 && is_unobserved(target), ..Unwritten::default() };
-    let written = resolve(target, on_conflict, rows, touched, &mut unwritten).await;
+    let written = resolve(target, on_conflict, rows, touched, &mut unwritten, keeps_old).await;
     // An error of an earlier row comes first.
     let is_of_a_row = |error: &SqlError| !error.is_conflict && error.state != SqlState::QUERY_CANCELED;
     if written.as_ref().err().is_none_or(is_of_a_row) {
@@ -113,6 +125,7 @@ async fn resolve(
     rows: Vec<TableRow>,
     touched: &mut Touched,
     unwritten: &mut Unwritten,
+    keeps_old: bool,
 ) -> Result<Upserted> {
     check_arbiters(target, on_conflict)?;
     let found = existing(target, on_conflict, &rows).await?;
@@ -120,7 +133,6 @@ async fn resolve(
     if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
         stored.read_ahead(target, &found).await?;
     }
-    let keeps_old = on_conflict.keeps_old();
     let mut written = Upserted::default();
     // The keys that rows of this batch have given up since `found` was read.
     let mut vacated: HashSet<Key> = HashSet::new();
@@ -129,13 +141,13 @@ async fn resolve(
             continue;
         }
         conflicts.retain(|c| {
-            touched.keys.contains(&c.identity) || (c.value.is_some() && !vacated.contains(&c.identity))
+            touched.is_of_batch(&c.identity) || (c.value.is_some() && !vacated.contains(&c.identity))
         });
         if !conflicts.is_empty() && conflicts.iter().all(|c| !is_finished(c.index)) {
             return Err(unfinished_change(&target.plan.table));
         }
         conflicts.retain(|c| is_finished(c.index));
-        let own_conflict = conflicts.iter().any(|c| touched.keys.contains(&c.identity));
+        let own_conflict = conflicts.iter().any(|c| touched.keys.contains_key(&c.identity));
         if let Some(conflict) = conflicts.first() {
             match &on_conflict.action {
                 ConflictAction::Nothing => {}
@@ -198,7 +210,9 @@ async fn is_admitted(
 
 fn remember(target: &Target<'_>, row: &TableRow, touched: &mut Touched) -> Result<()> {
     for index in target.writer.unique_indexes() {
-        touched.keys.extend(index.constrained_key(row)?.map(|key| index.identity(&key)).transpose()?);
+        if let Some(key) = index.constrained_key(row)? {
+            touched.keys.insert(index.identity(&key)?, touched.batch);
+        }
     }
     Ok(())
 }
@@ -399,20 +413,9 @@ async fn change(
     let resolved = target.ctx.resolve_row(assignments.iter().map(|(_, e)| e), row).await?;
     let scope = target.ctx.scope_with(&resolved);
     let mut new = update::assign(scope, old, assignments, row)?;
-    target.writer.complete_change(
-        target.ctx.stmt,
-        Some(old),
-        &mut new,
-        assignments.iter().map(|(o, _)| *o),
-    )?;
-    let assigned: Vec<usize> = assignments.iter().map(|(o, _)| *o).collect();
-    let mut changed = target.writer.changed(assigned.clone());
-    if target.has_before_triggers(TriggerEvent::Update) {
-        let run_before_triggers =
-            target.run_before_triggers(TriggerEvent::Update, Some(old), Some(new), &assigned).await?;
-        let Some(row) = run_before_triggers else { return Ok(None) };
-        new = row;
-        changed = (0..target.plan.table.columns.len()).collect();
+    let pipeline = Pipeline::of(target, TriggerEvent::Update);
+    if !pipeline.prepare(Some(old), Some(&mut new)).await? {
+        return Ok(None);
     }
     check(target, &on_conflict.update_checks, &new).await?;
     // The policies for INSERT follow the table's constraints, and do not apply to this row.
@@ -420,7 +423,7 @@ async fn change(
     let constraints = Constraints::new(&target.plan.table, &target.plan.checks[..own]);
     constraints.check(target.ctx, std::slice::from_ref(&new)).await.map_err(|(_, e)| e)?;
     check(target, &on_conflict.view_checks, &new).await?;
-    Ok(Some((new, changed)))
+    Ok(Some((new, pipeline.changed)))
 }
 
 async fn is_true(target: &Target<'_>, condition: &Expr, row: Row<'_>) -> Result<bool> {

@@ -1,5 +1,6 @@
 //! What becomes of keys that have changed: constraints are looked at, and rows follow their parents.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{KeyAction, Reader, TableRef, TriggerEvent};
@@ -7,12 +8,12 @@ use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, InsertSource, Modify, ModifyAction};
 use meridian_plan::partition::PARTITION_CHECK;
-use meridian_plan::{Expr, PlanContext, plan_check, plan_default};
+use meridian_plan::{Expr, Operator, Plan, PlanContext, plan_check, plan_default};
 
 use super::link::{Finder, Link, Side};
 use super::{moving, turn};
 use crate::context::Statement;
-use crate::dml::{self, TableRow, Target, Triggers};
+use crate::dml::{Changes, TableRow, Target, Triggers};
 use crate::table::unfinished_change;
 
 /// Keys of a foreign key that a write has touched.
@@ -152,10 +153,9 @@ impl KeyEvent {
         if has_rows && stmt.catalog.has_publications() {
             stmt.catalog.check_replica_identity(link.child(), event == TriggerEvent::Delete)?;
         }
-        if has_rows && event == TriggerEvent::Delete {
-            delete_children(stmt, link.child(), found.into_iter().flatten().collect()).await?;
-        } else if has_rows {
-            update(stmt, &link, action, &keys, found, &changed).await?;
+        if has_rows {
+            let setter = (!deletes).then(|| Setter::new(stmt, action, link.child(), &changed)).transpose()?;
+            Box::pin(write_children(stmt, (&link, &finder), setter, &keys, found)).await?;
         }
         if let Some(triggers) = &triggers {
             Box::pin(triggers.after_statement(stmt, event, &changed)).await?;
@@ -172,17 +172,9 @@ impl KeyEvent {
 
 /// Deletes rows whose parents are gone.
 pub(crate) async fn delete_children(stmt: &Statement, child: &TableRef, rows: Vec<TableRow>) -> Result<()> {
-    let nested = nested(stmt, child, false)?;
-    let target = Target::new(stmt.ctx(), &nested)?;
-    if !target.has_before_triggers(TriggerEvent::Delete) {
-        return dml::remove(&target, &rows).await;
-    }
-    for row in rows {
-        if target.run_before_triggers(TriggerEvent::Delete, Some(&row), None, &[]).await?.is_some() {
-            dml::remove(&target, &[row]).await?;
-        }
-    }
-    Ok(())
+    let plan = delete_of(stmt, child)?;
+    let changes = Changes { old: rows, ..Changes::default() };
+    Target::of_action(stmt, &plan).await?.apply(changes, &[], &mut Vec::new()).await.map(drop)
 }
 
 /// Computes the values that an action gives to columns of referring rows.
@@ -230,39 +222,65 @@ impl<'a> Setter<'a> {
     }
 }
 
-/// Gives rows that refer to changed keys other values in some columns.
-async fn update(
+/// Updates the rows that were `found` for each key, or deletes them if there is no `setter`.
+async fn write_children(
     stmt: &Statement,
-    link: &Link,
-    action: KeyAction,
+    (link, finder): (&Link, &Finder<'_>),
+    setter: Option<Setter<'_>>,
     keys: &[KeyChange],
     found: Vec<Vec<TableRow>>,
-    changed: &[usize],
 ) -> Result<()> {
-    let child = link.child();
-    let nested = nested(stmt, child, true)?;
-    let setter = Setter::new(stmt, action, child, changed)?;
-    let target = Target::new(stmt.ctx(), &nested)?;
-    let (mut old, mut new) = (Vec::new(), Vec::new());
-    for (change, rows) in keys.iter().zip(found) {
+    let plan = match &setter {
+        Some(setter) => update_of(stmt, link.child(), setter.changed)?,
+        None => delete_of(stmt, link.child())?,
+    };
+    let target = Target::of_action(stmt, &plan).await?;
+    // In PostgreSQL each key's action is a statement, which finds the rows as earlier triggers have left them.
+    let is_by_key = keys.len() > 1 && target.triggers_may_write_own_table() && !takes_later_key(keys);
+    let mut changes = Changes::default();
+    for (change, mut rows) in keys.iter().zip(found) {
+        if is_by_key {
+            target.apply(std::mem::take(&mut changes), &[], &mut Vec::new()).await?;
+            stmt.nested_writes.release_rows();
+            stmt.nested_writes.hold_rows();
+            let mut memory = stmt.memory.reservation();
+            rows = finder.rows(stmt, std::slice::from_ref(change), &mut memory).await?.remove(0);
+        }
         for row in rows {
-            let mut next = setter.apply(stmt, link, change, &row).await?;
-            target.writer.complete_change(stmt, Some(&row), &mut next, changed.iter().copied())?;
-            let Some(next) =
-                target.run_before_triggers(TriggerEvent::Update, Some(&row), Some(next), changed).await?
-            else {
-                continue;
-            };
-            old.push(row);
-            new.push(next);
+            if let Some(setter) = &setter {
+                changes.new.push(setter.apply(stmt, link, change, &row).await?);
+            }
+            changes.old.push(row);
         }
     }
-    target.constraints.check(stmt.ctx(), &new).await.map_err(|(_, e)| e)?;
-    let changed = match target.has_before_triggers(TriggerEvent::Update) {
-        true => (0..child.columns.len()).collect(),
-        false => target.writer.changed(changed.to_vec()),
-    };
-    dml::write(&target, &old, &new, &changed).await
+    target.apply(changes, &[], &mut Vec::new()).await.map(drop)
+}
+
+/// `true` if a parent has taken the key that a later one gives up. Its children would follow both.
+fn takes_later_key(keys: &[KeyChange]) -> bool {
+    let mut taken: BTreeSet<&[Datum]> = BTreeSet::new();
+    keys.iter().any(|KeyChange { key, next }| {
+        let Some(next) = next else { return false };
+        let is_taken = taken.contains(&key[..next.len()]);
+        taken.insert(next);
+        is_taken
+    })
+}
+
+fn no_input() -> Plan {
+    Plan { op: Operator::Values { rows: Vec::new() }, types: Vec::new().into(), rows: 0.0 }
+}
+
+/// The UPDATE of an action. Its assignments only tell triggers and indexes which columns change.
+pub(super) fn update_of(stmt: &Statement, table: &TableRef, changed: &[usize]) -> Result<Modify> {
+    let assignments = changed.iter().map(|at| (*at, Expr::Const(Datum::Null, table.part_type(*at).clone())));
+    let action = ModifyAction::Update { input: no_input(), assignments: assignments.collect() };
+    Ok(Modify { action, ..nested(stmt, table, true)? })
+}
+
+/// The DELETE of an action.
+fn delete_of(stmt: &Statement, table: &TableRef) -> Result<Modify> {
+    Ok(Modify { action: ModifyAction::Delete { input: no_input() }, ..nested(stmt, table, false)? })
 }
 
 pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<T>) -> Result<T> {

@@ -28,6 +28,8 @@ pub(super) async fn lock_children(
     for (child, key) in stmt.catalog.keys_checked_by_vote(table) {
         let link = Link::to_rows_of(&stmt.catalog, child, key, table)?;
         let values: Vec<Vec<Datum>> = rows.iter().map(|row| pick(row, link.to())).collect();
+        // Without an index, a writer of any child would make all parents look locked.
+        let wait = if wait == LockWait::SkipLocked && link.lacks_index() { LockWait::Wait } else { wait };
         if wait != LockWait::SkipLocked {
             lock_places(stmt, &link, &values, wait).await?;
             continue;

@@ -7,16 +7,16 @@ use meridian_catalog::{
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, SqlError, SqlState, cast, to_text};
 use meridian_kv_api::{Locking, Reads, ScanRequest};
 use meridian_plan::PlanMethod;
-use meridian_types::{Key, Span};
+use meridian_types::{Gate, Key, Span};
 
 use super::flags::{Flags, region_of};
 use super::follow::{Cause, KeyChange};
 use super::parents::{Parents, same_columns};
 use super::unindexed::ChildScan;
 use crate::context::Statement;
-use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
+use crate::dml::{SpanPages, TableRow, WRITE_ROWS, refuse_newer};
 use crate::memory::Reservation;
-use crate::table::{Decoded, Homes, IndexReader, IndexWriter, Prefix};
+use crate::table::{Decoded, Homes, IndexReader, IndexWriter, Prefix, in_region};
 
 /// Whose values a list is of; always in the order of the constraint's columns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -94,7 +94,7 @@ impl Link {
     }
 
     /// `true` if only a scan of the whole table finds the children.
-    fn lacks_index(&self) -> bool {
+    pub(super) fn lacks_index(&self) -> bool {
         self.key.is_unindexed && self.child.finder(&self.key).is_none()
     }
 
@@ -127,6 +127,14 @@ impl Link {
     fn types(&self) -> impl Iterator<Item = (&DataType, &DataType)> {
         let child = self.from.iter().map(|&o| self.child.part_type(o));
         child.zip(self.to.iter().map(|&o| self.parent.part_type(o)))
+    }
+
+    /// `true` if a column of the constraint refers from `varchar` or `text` to `char`, which ignores trailing blanks.
+    pub(super) fn ignores_blanks(&self, at: usize) -> bool {
+        let (child, parent) = (self.child.part_type(self.from[at]), self.parent.part_type(self.to[at]));
+        !self.key.has_period
+            && matches!(parent.of_values(), DataType::Char(_))
+            && matches!(child.of_values(), DataType::Text | DataType::Varchar(_))
     }
 
     /// `true` if a parent's entry may lie in any region.
@@ -184,8 +192,13 @@ impl Link {
     /// The values in the parent's types; `None` where these have no equal ones.
     fn of_parent(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Option<Vec<Datum>> {
         let mut there = Vec::with_capacity(values.len());
-        for (value, (from, to)) in values.iter().zip(self.types()) {
+        for (at, (value, (from, to))) in values.iter().zip(self.types()).enumerate() {
             let value = match side {
+                // Older nodes would not find a padded child when they delete its parent.
+                Side::Child if self.ignores_blanks(at) && stmt.catalog.has(Gate::Replication6) => {
+                    let trimmed = value.as_str().map(|text| Datum::from(text.trim_end_matches(' ')));
+                    translate(&stmt.eval, &trimmed?, from, to)
+                }
                 Side::Child => translate(&stmt.eval, value, from, to),
                 Side::Parent => Some(value.clone()),
             };
@@ -288,6 +301,9 @@ pub(super) struct Finder<'a> {
     regional: Option<IndexWriter>,
     /// Takes the index's place if the key has none.
     scan: Option<Box<ChildScan<'a>>>,
+    /// Set if children may be padded: the first such column of the index, and the test of an entry. The spans of a
+    /// parent then have other entries too.
+    padded: Option<(usize, Box<ChildScan<'a>>)>,
 }
 
 impl<'a> Finder<'a> {
@@ -300,15 +316,19 @@ impl<'a> Finder<'a> {
         let wanted = if is_primary { all.clone() } else { table.locator_ordinals() };
         let regional =
             table.is_regional(index).then(|| IndexWriter::new(catalog, table, index)).transpose()?;
+        let order: Vec<_> = columns.filter_map(|c| Some((place(c.column)?, c.direction))).collect();
+        let scan = || ChildScan::new(catalog, link, index).map(Box::new);
+        let padded = order.iter().position(|(at, _)| link.ignores_blanks(*at));
         Ok(Finder {
             link,
             prefix: Prefix::of(catalog, table, index)?,
-            order: columns.filter_map(|c| Some((place(c.column)?, c.direction))).collect(),
+            order,
             has_more: index.columns.len() > link.from.len(),
             entry: IndexReader::new(catalog, table, index, &wanted)?.with_stand_ins(),
             is_primary,
             regional,
-            scan: link.lacks_index().then(|| ChildScan::new(catalog, link).map(Box::new)).transpose()?,
+            scan: link.lacks_index().then(scan).transpose()?,
+            padded: padded.map(|position| scan().map(|scan| (position, scan))).transpose()?,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins(),
             row_key: IndexWriter::new(catalog, table, &table.primary)?,
         })
@@ -328,19 +348,60 @@ impl<'a> Finder<'a> {
             let Some(value) = value else { return Ok(Vec::new()) };
             own.push(value);
         }
-        if let Some(index) = &self.regional {
-            let ordered: Vec<Datum> = self.order.iter().map(|(at, _)| own[*at].clone()).collect();
-            return Ok(index.places(&index.homes(stmt), &ordered)?.iter().map(Span::prefix).collect());
+        let mut ordered: Vec<Datum> = self.order.iter().map(|(at, _)| own[*at].clone()).collect();
+        if let (Some((position, _)), Side::Parent) = (&self.padded, side) {
+            ordered.truncate(position + 1);
+            return self.padded_spans(stmt, ordered);
         }
+        match &self.regional {
+            Some(index) => Ok(index.places(&index.homes(stmt), &ordered)?.iter().map(Span::prefix).collect()),
+            None => Ok(vec![self.span_of(&ordered)]),
+        }
+    }
+
+    /// The entries that begin with these values, in an index without regions.
+    fn span_of(&self, ordered: &[Datum]) -> Span {
         let mut key = self.prefix.start();
-        for (position, (at, direction)) in self.order.iter().enumerate() {
+        for (position, (value, (_, direction))) in ordered.iter().zip(&self.order).enumerate() {
             self.prefix.before_column(&mut key, position);
-            self.prefix.push(&mut key, position, &own[*at], *direction);
+            self.prefix.push(&mut key, position, value, *direction);
         }
-        if self.has_more {
+        if self.has_more && ordered.len() == self.order.len() {
             self.prefix.before_column(&mut key, self.order.len());
         }
-        Ok(vec![self.prefix.span_of(&key.finish())])
+        self.prefix.span_of(&key.finish())
+    }
+
+    /// Spans with all entries that begin with these values, however many blanks follow the last one.
+    fn padded_spans(&self, stmt: &Statement, first: Vec<Datum>) -> Result<Vec<Span>> {
+        let (mut last, at) = (first.clone(), first.len() - 1);
+        // U+FFFF follows the blank in all collations.
+        last[at] = Datum::text(format!("{} \u{FFFF}", first[at].as_str().unwrap_or_default()));
+        let Some(index) = &self.regional else {
+            return Ok(vec![self.span_of(&first).hull(&self.span_of(&last)).of_member(self.prefix.member())]);
+        };
+        let (bare_first, bare_last) = (index.bare_key(&first)?, index.bare_key(&last)?);
+        let mut spans = Vec::new();
+        for place in index.places(&index.homes(stmt), &first[..at])? {
+            let region = region_of(&place)?;
+            let there = |bare: &Key| in_region(bare, &region).map(|key| Span::prefix(&key));
+            spans.push(there(&bare_first)?.hull(&there(&bare_last)?));
+        }
+        Ok(spans)
+    }
+
+    /// `true` if an entry in the spans of a key is that of a row which refers to it. `parent` has the key's values if
+    /// they are a parent's.
+    async fn is_child(
+        &self,
+        stmt: &Statement,
+        entry: (&Key, &[u8]),
+        parent: Option<&[Datum]>,
+    ) -> Result<bool> {
+        match self.padded.as_ref().zip(parent) {
+            Some(((_, scan), parent)) => Box::pin(scan.refers_to(stmt, entry, parent)).await,
+            None => self.entry.is_row(entry.0.as_bytes()),
+        }
     }
 
     /// The spans of those keys that rows can refer to, each with its position.
@@ -366,9 +427,9 @@ impl<'a> Finder<'a> {
         stmt: &Statement,
         parents: &[(Vec<Datum>, String)],
     ) -> Result<Vec<bool>> {
+        let keys: Vec<&[Datum]> = parents.iter().map(|(values, _)| values.as_slice()).collect();
         if let Some(scan) = &self.scan {
             // Rows of the parent's own region count too, which only keeps a needless flag.
-            let keys: Vec<&[Datum]> = parents.iter().map(|(values, _)| values.as_slice()).collect();
             return Box::pin(scan.are_referred_to(stmt, Side::Parent, &keys)).await;
         }
         let mut spans = Vec::new();
@@ -380,7 +441,7 @@ impl<'a> Finder<'a> {
                 }
             }
         }
-        self.have_rows(stmt, spans, parents.len(), Locking::SHARED).await
+        self.have_rows(stmt, spans, (Side::Parent, &keys), Locking::SHARED).await
     }
 
     /// For each key, whether any row refers to it. Where none does, none will before the transaction ends.
@@ -398,14 +459,14 @@ impl<'a> Finder<'a> {
         for keys in keys.chunks(keys_at_once(stmt, keys.len())) {
             let spans = self.spans(stmt, side, keys).await?;
             if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
-                let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
+                let has_rows = self.have_rows(stmt, spans.clone(), (side, keys), Locking::PLAIN).await?;
                 for (at, span) in &spans {
                     if has_rows[*at] {
                         self.await_deletions(stmt, Some(span.clone())).await?;
                     }
                 }
             }
-            answers.extend(self.have_rows(stmt, spans, keys.len(), locking).await?);
+            answers.extend(self.have_rows(stmt, spans, (side, keys), locking).await?);
         }
         Ok(answers)
     }
@@ -414,16 +475,17 @@ impl<'a> Finder<'a> {
         &self,
         stmt: &Statement,
         spans: Vec<(usize, Span)>,
-        keys: usize,
+        (side, keys): (Side, &[&[Datum]]),
         locking: Locking,
     ) -> Result<Vec<bool>> {
-        let mut found = vec![false; keys];
+        let mut found = vec![false; keys.len()];
         // The first entries may be of interleaved tables, or deleted by this transaction.
         let mut scans = SpanPages::new(spans, 8, locking);
         while let Some(pages) = scans.next(stmt).await? {
             for (at, rows) in pages {
-                for (key, _) in rows.iter() {
-                    found[at] |= self.entry.is_row(key)?;
+                let parent = (side == Side::Parent).then_some(keys[at]);
+                for (key, value) in rows {
+                    found[at] = found[at] || self.is_child(stmt, (&key, &value), parent).await?;
                 }
             }
             scans.skip(&found);
@@ -475,7 +537,7 @@ impl<'a> Finder<'a> {
                 let (mut parents, mut entries) = (Vec::new(), Vec::new());
                 for (at, rows) in pages {
                     for (key, value) in rows {
-                        if self.entry.is_row(key.as_bytes())? {
+                        if self.is_child(stmt, (&key, &value), Some(&keys[at].key)).await? {
                             parents.push(at);
                             entries.push((key, value));
                         }
@@ -517,10 +579,12 @@ impl<'a> Finder<'a> {
             .map(|(key, value)| self.entry.read_row(key.as_bytes(), value))
             .collect::<Result<_>>()?;
         if self.is_primary {
+            refuse_newer(stmt, || Ok(entries.iter().map(|(key, _)| key.clone()).collect())).await?;
             return Ok(read);
         }
         let keys = read.iter().map(|key| self.row_key.key_of_values(key)).collect::<Result<Vec<Key>>>()?;
         let values = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        refuse_newer(stmt, || Ok(keys.clone())).await?;
         let mut rows = Vec::with_capacity(keys.len());
         for (key, value) in keys.iter().zip(values) {
             let value = value.ok_or_else(|| broken(&self.link.key, "the row of an index entry"))?;

@@ -53,7 +53,6 @@ pub use validation::KeyValidation;
 
 use crate::context::Statement;
 use crate::dml::TableRow;
-use crate::events::Event;
 use crate::table::Homes;
 
 /// The foreign keys that writes to a table concern.
@@ -290,16 +289,7 @@ fn push(stmt: &Statement, link: &Arc<Link>, cause: Cause, keys: Vec<KeyChange>) 
     let held =
         keys.iter().map(|k| size_of::<KeyChange>() + bytes(&k.key) + k.next.as_deref().map_or(0, bytes));
     stmt.events.hold(&stmt.memory, held.sum())?;
-    let event = Event::Key(KeyEvent { link: link.clone(), cause, keys });
-    stmt.events.push(event, |earlier, event| {
-        let Event::Key(earlier) = earlier else { return Some(event) };
-        let Event::Key(event) = event else { unreachable!("keys are joined") };
-        if earlier.link.key().oid == event.link.key().oid && earlier.cause == event.cause {
-            earlier.keys.extend(event.keys);
-            return None;
-        }
-        Some(Event::Key(event))
-    });
+    stmt.events.push_keys(KeyEvent { link: link.clone(), cause, keys });
     Ok(())
 }
 

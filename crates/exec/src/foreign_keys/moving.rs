@@ -4,15 +4,15 @@
 //! otherwise a moved row would meet the event of its new partition, and follow a second parent.
 
 use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, KeyAction, PartitionKey, TableRef};
-use meridian_datum::{Datum, Result};
-use meridian_plan::modify::{Modify, ModifyAction};
-use meridian_plan::{Expr, Operator, Plan, plan_routing};
+use meridian_datum::Result;
+use meridian_plan::modify::Modify;
+use meridian_plan::plan_routing;
 
-use super::follow::{Cause, KeyEvent, Setter, broken_by, nested, violation, with_context};
+use super::follow::{Cause, KeyEvent, Setter, broken_by, update_of, violation, with_context};
 use super::link::Link;
 use super::parents::same_columns;
 use crate::context::Statement;
-use crate::dml::{self, Target};
+use crate::dml::{Changes, Target};
 
 /// A constraint as it was declared on a partitioned table.
 type Declared<'c> = (&'c TableRef, &'c ForeignKeyDesc);
@@ -47,31 +47,36 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let cause = first.cause;
     let mut events = vec![first];
+    // Events behind the constraint's other action keep their turn.
+    let mut is_due = true;
     events.extend(stmt.events.take_keys(|other| {
-        other.cause == cause
-            && declared(&stmt.catalog, &other.link).is_some_and(|(_, its)| its.oid == key.oid)
+        let is_same = other.cause != Cause::Referring
+            && declared(&stmt.catalog, &other.link).is_some_and(|(_, its)| its.oid == key.oid);
+        is_due &= !is_same || other.cause == cause;
+        is_same && is_due
     }));
     let set = if cause == Cause::Removed { key.set_on_delete() } else { &key.columns[..] };
     let changed: Vec<usize> = set.iter().map(|id| root.ordinal(*id)).collect();
-    let update = update_of(stmt, root, &changed)?;
-    let target = Target::new(stmt.ctx(), &update)?;
+    let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, &stmt.owner_of(root), root))?);
+    let update = Modify { routing, ..update_of(stmt, root, &changed)? };
+    let target = Target::of_action(stmt, &update).await?;
     target.check_replica_identity()?;
     target.call_statement_triggers(false).await?;
     stmt.nested_writes.hold_rows();
     let setter = Setter::new(stmt, action, root, &changed)?;
-    let (mut old, mut new, mut memory) = (Vec::new(), Vec::new(), stmt.memory.reservation());
+    let (mut changes, mut memory) = (Changes::default(), stmt.memory.reservation());
     for KeyEvent { link, keys, .. } in &events {
         let finder = link.finder(stmt)?;
         let found = finder.rows(stmt, keys, &mut memory).await?;
         for (change, rows) in keys.iter().zip(found) {
             for row in rows {
                 let row = target.row_of_partition(link.child(), &row)?;
-                new.push(setter.apply(stmt, link, change, &row).await?);
-                old.push(row);
+                changes.new.push(setter.apply(stmt, link, change, &row).await?);
+                changes.old.push(row);
             }
         }
     }
-    dml::change(&target, old, new, &mut Vec::new()).await?;
+    target.apply(changes, &[], &mut Vec::new()).await?;
     target.call_statement_triggers(true).await?;
     if action == KeyAction::SetDefault {
         // A row whose default is the old key has not changed, so nobody has looked for its parent.
@@ -83,13 +88,4 @@ pub(super) async fn follow(
         }
     }
     Ok(())
-}
-
-/// An UPDATE without input. Its assignments only tell triggers and indexes which columns change.
-fn update_of(stmt: &Statement, root: &TableRef, changed: &[usize]) -> Result<Modify> {
-    let input = Plan { op: Operator::Values { rows: Vec::new() }, types: Vec::new().into(), rows: 0.0 };
-    let assignments = changed.iter().map(|at| (*at, Expr::Const(Datum::Null, root.part_type(*at).clone())));
-    let action = ModifyAction::Update { input, assignments: assignments.collect() };
-    let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, &stmt.owner_of(root), root))?);
-    Ok(Modify { action, routing, ..nested(stmt, root, true)? })
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use meridian_catalog::{CatalogSnapshot, Direction};
+use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc};
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::{Locking, ScanRequest};
 use meridian_types::{Key, Span};
@@ -35,18 +35,22 @@ pub(super) struct Search {
 }
 
 impl<'a> ChildScan<'a> {
-    pub(super) fn new(catalog: &CatalogSnapshot, link: &'a Link) -> Result<Self> {
+    /// `index` is the child's index whose entries it is shown.
+    pub(super) fn new(catalog: &CatalogSnapshot, link: &'a Link, index: &IndexDesc) -> Result<Self> {
         let (table, mut ordinals) = (link.child(), link.from().to_vec());
         ordinals.sort_unstable();
         ordinals.dedup();
-        let reader = IndexReader::new(catalog, table, &table.primary, &ordinals)?.with_stand_ins();
-        Ok(ChildScan { link, prefix: Prefix::of(catalog, table, &table.primary)?, ordinals, reader })
+        let reader = IndexReader::new(catalog, table, index, &ordinals)?.with_stand_ins();
+        Ok(ChildScan { link, prefix: Prefix::of(catalog, table, index)?, ordinals, reader })
     }
 
     /// Encodes a child's values as the hidden index would, so that the same values are equal with and without it.
     fn image(&self, values: &[Datum]) -> Key {
         let (key, mut image) = (self.link.key(), self.prefix.start());
-        for (column, value) in key.columns.iter().zip(values) {
+        for (at, (column, value)) in key.columns.iter().zip(values).enumerate() {
+            let padded = if self.link.ignores_blanks(at) { value.as_str() } else { None };
+            let trimmed = padded.map(|text| Datum::from(text.trim_end_matches(' ')));
+            let value = trimmed.as_ref().unwrap_or(value);
             match key.equality(*column) {
                 Some(collator) => push_datum(&mut image, &collator.key(value), Direction::Ascending),
                 None => push_datum(&mut image, value, Direction::Ascending),
@@ -83,6 +87,17 @@ impl<'a> ChildScan<'a> {
         let value = |ordinal: &usize| row[self.ordinals.partition_point(|other| other < ordinal)].clone();
         let values: Vec<Datum> = self.link.from().iter().map(value).collect();
         Ok(Some(self.image(&values)))
+    }
+
+    /// `true` if an entry refers to the parent with these values.
+    pub(super) async fn refers_to(
+        &self,
+        stmt: &Statement,
+        (key, value): (&Key, &[u8]),
+        parent: &[Datum],
+    ) -> Result<bool> {
+        let Some(own) = self.link.of_child(stmt, parent) else { return Ok(false) };
+        Ok(self.reference(stmt, key, value).await? == Some(self.image(&own)))
     }
 
     /// Locks the next page. `None` at the table's end, and once no key is wanted.
