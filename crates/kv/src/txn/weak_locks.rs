@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use meridian_kv_api::{KvError, LockWait, Locking, ReadLock, SpanSet};
-use meridian_tuning::tunable;
 use meridian_types::{Key, Span};
 use smallvec::SmallVec;
 
@@ -17,11 +16,9 @@ use crate::read;
 /// A short transaction allocates nothing for its rows.
 const INLINE_ROWS: usize = 8;
 
-tunable! {
-    /// Beyond these sizes, rows count as weakly locked that are not. That costs only requests.
-    const ROWS_MAX: usize = 1 << 16, small = 2;
-    const SPANS_MAX: usize = 1024, small = 2;
-}
+/// Beyond these sizes, rows count as weakly locked that are not. That costs only requests.
+const ROWS_MAX: usize = 1 << 16;
+const SPANS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct WeakLocks {
@@ -45,7 +42,7 @@ impl WeakLocks {
         }
         if self.first.len() < INLINE_ROWS {
             self.first.push(hash(key));
-        } else if ROWS_MAX.is_reached_by(self.further.len()) {
+        } else if self.further.len() >= ROWS_MAX {
             self.note_span(&Span::point(key), locking);
         } else {
             self.further.insert(hash(key));
@@ -56,7 +53,7 @@ impl WeakLocks {
     pub(super) fn note_span(&mut self, span: &Span, locking: Locking) {
         if locking.lock == ReadLock::NoKeyExclusive && !span.is_empty() {
             self.spans.insert(span.clone());
-            if SPANS_MAX.is_exceeded_by(self.spans.len()) {
+            if self.spans.len() > SPANS_MAX {
                 self.spans.coarsen();
             }
         }
