@@ -272,6 +272,7 @@ impl Binder<'_> {
             let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
             return Err(undefined(function.def.name, &types).at(at));
         }
+        function.def = self.as_all_nodes_have(function.def);
         let mut cast = Vec::with_capacity(args.len());
         let is_text = function.result_type == DataType::Text;
         let row_type = args.iter().map(Expr::ty).find(|ty| ty.is_composite() || *ty == DataType::Record);
@@ -396,7 +397,8 @@ impl Binder<'_> {
         let mut types = vec![left.ty()];
         types.extend(items.iter().map(|(i, _)| i.ty()));
         let Ok(ty) = super::types::common_type("IN", &types) else { return Ok(None) };
-        if self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
+        // A set compares datums, but boxes, for one, are equal if their areas are.
+        if !ty.is_comparable() || self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
             return Ok(None);
         }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;
