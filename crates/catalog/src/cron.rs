@@ -4,7 +4,8 @@ use crate::descriptor::{DatabaseDesc, SchemaDesc, TableRef};
 use crate::ids::ObjectId;
 use crate::notes::Part;
 use crate::object::Object;
-use crate::privilege::{Authority, Privileges};
+use crate::privilege::{AccessList, Authority, Grant, Privileges};
+use crate::role::RoleId;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// The extension's name.
@@ -92,6 +93,30 @@ impl<'a> Cron<'a> {
     pub fn routines(self) -> impl Iterator<Item = ObjectId> + 'a {
         let named = move |name| self.catalog.routines_in(self.schema.id, name).map(|routine| routine.head.id);
         ROUTINES.into_iter().flat_map(named)
+    }
+
+    /// The access lists that the extension's script gives a member, where they are not the default.
+    pub fn initial_grants(self, id: ObjectId) -> Vec<(Part, AccessList)> {
+        use Privileges as P;
+        let Some(((_, name, owner), kind)) = self.catalog.owned(id).zip(self.catalog.securable(id)) else {
+            return Vec::new();
+        };
+        let owner = self.catalog.roles().id_of(owner);
+        let to_public = |privileges| Grant { to: RoleId::PUBLIC, by: owner, privileges, options: P::NONE };
+        let mut whole = kind.default_list(owner);
+        match name {
+            "schedule_in_database" | "alter_job" => whole.0.retain(|grant| grant.to != RoleId::PUBLIC),
+            "job" | "runid_seq" | "job_ids" | "writable_jobs" => whole.0.push(to_public(P::SELECT)),
+            "job_run_details" | "own_jobs" => whole.0.push(to_public(P::SELECT.and(P::DELETE))),
+            "jobid_seq" => whole.0.push(to_public(P::SELECT.and(P::USAGE))),
+            _ => return Vec::new(),
+        }
+        let writable = self.catalog.object(id).filter(|_| name == "writable_jobs");
+        let columns = CHOSEN_BY_CALLER.into_iter().filter_map(|column| {
+            let privileges = if column == "jobname" { P::INSERT } else { P::INSERT.and(P::UPDATE) };
+            Some((Part::Column(writable?.column(column)?), AccessList(vec![to_public(privileges)])))
+        });
+        std::iter::once((Part::Whole, whole)).chain(columns).collect()
     }
 
     /// All its objects. Only DROP EXTENSION drops them.

@@ -122,7 +122,7 @@ pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, T
 pub use library::Symbol;
 pub use memo::Memo;
 pub use name_list::split_names;
-pub use names::{choose_name, element_names};
+pub use names::{choose_name, element_names, truncated};
 pub use new_storage::{NewStorage, Reservation, StoragePlacer};
 pub use not_null::{NOT_NULL_CHECK, NotNull, NotNullConstraint, not_null_check};
 pub use notes::{Notes, Part};

@@ -5,6 +5,11 @@ use meridian_datum::PostgresVersion;
 use crate::objects::NAME_BYTES_MAX;
 use crate::{CatalogSnapshot, Object, ObjectId, Relation, SchemaId, TableId};
 
+/// An identifier as PostgreSQL keeps it: its first 63 bytes, without a split character.
+pub fn truncated(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
 /// Generates a name like `t_a_b_key`, cut to the maximum length, with a number added if it is taken.
 pub fn choose_name(table: &str, columns: &[String], label: &str, taken: &dyn Fn(&str) -> bool) -> String {
     let columns = columns.join("_");

@@ -65,6 +65,16 @@ struct Names {
     routines: HashTrieMapSync<String, Vec<ObjectId>>,
 }
 
+/// Looks a name up. Earlier releases stored some names uncut, and statements can only give their beginning.
+fn named<'n, T>(names: &'n HashTrieMapSync<String, T>, name: &str) -> Option<&'n T> {
+    let found = names.get(name);
+    if found.is_some() || name.len() + size_of::<char>() <= crate::objects::NAME_BYTES_MAX {
+        return found;
+    }
+    let longer = names.iter().filter(|(own, _)| crate::truncated(own) == name);
+    longer.min_by_key(|(own, _)| *own).map(|(_, value)| value)
+}
+
 impl Names {
     fn is_empty(&self) -> bool {
         self.schemas.is_empty()
@@ -522,7 +532,7 @@ impl CatalogSnapshot {
     /// A type in one schema.
     pub fn type_in(&self, schema: SchemaId, name: &str) -> Option<&Object> {
         self.note(Topic::Name(schema.0, name));
-        self.object(*self.names.get(&schema.0)?.types.get(name)?)
+        self.object(*named(&self.names.get(&schema.0)?.types, name)?)
     }
 
     /// The names of a schema's relations. Nothing is copied.
@@ -534,8 +544,7 @@ impl CatalogSnapshot {
     /// A relation in one schema.
     pub fn relation_in(&self, schema: SchemaId, name: &str) -> Option<Relation> {
         self.note(Topic::Name(schema.0, name));
-        let named = *self.names.get(&schema.0)?.relations.get(name)?;
-        Some(match named {
+        Some(match *named(&self.names.get(&schema.0)?.relations, name)? {
             Named::Object(id) => Relation::Object(self.object(id)?.clone()),
             Named::Table(id) => Relation::Table(self.table(id)?.clone()),
             Named::Index(id, index) => Relation::Index(self.table(id)?.clone(), index),

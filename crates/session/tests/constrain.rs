@@ -220,9 +220,11 @@ async fn between_the_schemas_nothing_is_relied_on() {
         run(&mut s, "select id from t order by b desc limit 1").await,
         format!("[id]\n{ROWS}\nSELECT 1\n")
     );
-    let seen =
-        run(&mut s, "select conname, convalidated from pg_constraint where conname = 't_b_check'").await;
-    assert_eq!(seen, "[conname | convalidated]\nt_b_check | f\nSELECT 1\n");
+    // A dump must not have a check that may still fail, and compares the two counts.
+    let checks =
+        "select relchecks, (select count(*) from pg_constraint where contype = 'c' and conrelid = c.oid)
+        from pg_class c where relname = 't'";
+    assert_eq!(run(&mut s, checks).await, "[relchecks | count]\n0 | 0\nSELECT 1\n");
     for write in [
         "insert into t values (0, 0, null)",
         "update t set b = null where id = 1",

@@ -333,6 +333,36 @@ impl CatalogSnapshot {
     }
 }
 
+impl TableDesc {
+    /// Each foreign key of a partitioned table with the key of a partition that belongs to it: one that asks and does
+    /// the same. Keys of the same name are paired first. The partition's other keys are its own.
+    pub fn keys_in_partition<'p, 't>(
+        &'p self,
+        partition: &'t TableDesc,
+    ) -> Vec<(&'p ForeignKeyDesc, &'t ForeignKeyDesc)> {
+        let meaning = |table: &TableDesc, key: &ForeignKeyDesc| {
+            let names = |ids: &[ColumnId]| {
+                ids.iter().map(|id| table.part_name(table.ordinal(*id))).collect::<Vec<_>>()
+            };
+            let rules = (key.matching, key.on_update, key.on_delete, key.timing, key.has_period);
+            (names(&key.columns), names(&key.set_columns), key.parent, key.referenced.clone(), rules)
+        };
+        let mut pairs: Vec<(&ForeignKeyDesc, &ForeignKeyDesc)> = Vec::new();
+        for is_by_name in [true, false] {
+            for key in &self.foreign_keys {
+                let fits = |own: &&ForeignKeyDesc| {
+                    (!is_by_name || own.name == key.name)
+                        && pairs.iter().all(|(above, below)| above.oid != key.oid && below.oid != own.oid)
+                        && meaning(partition, own) == meaning(self, key)
+                };
+                let found = partition.foreign_keys.iter().find(fits);
+                pairs.extend(found.map(|own| (key, own)));
+            }
+        }
+        pairs
+    }
+}
+
 /// The named indexes of a partitioned table with those of a partition that belong to them.
 fn belonging<'t>(parent: &TableDesc, partition: &'t TableDesc) -> Vec<(IndexId, &'t IndexDesc)> {
     let mut left: Vec<&IndexDesc> = partition.all_indexes().filter(|i| partition.is_named(i)).collect();

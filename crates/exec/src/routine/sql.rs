@@ -53,6 +53,16 @@ impl Rows {
         self.rows.into_iter().map(|row| vec![record(row)]).collect()
     }
 
+    /// Adds the [region that the function omits](Routine::omitted_region), as NULL.
+    pub(super) fn with_region(mut self, routine: &Routine) -> Rows {
+        let Some(at) = routine.omitted_region(self.fields.len()) else { return self };
+        let mut fields = self.fields.to_vec();
+        fields.insert(at, routine.columns[at].clone());
+        self.fields = fields.into_iter().collect();
+        self.rows.iter_mut().for_each(|row| row.insert(at.min(row.len()), Datum::Null));
+        self
+    }
+
     /// The rows as a function gives them: the fields of its result may come as columns, or as one value.
     pub(super) fn shaped_for(mut self, routine: &Routine) -> Rows {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;

@@ -192,7 +192,7 @@ impl<'h, 'b> Run<'h, 'b> {
         if routine.gives_rows() && routine.columns.is_empty() {
             return Ok(last.into_records(&self.host.statement().catalog));
         }
-        let last = last.shaped_for(routine);
+        let last = last.shaped_for(routine).with_region(routine);
         if last.fields.len() != wanted.len() {
             let detail = if last.fields.len() > wanted.len() {
                 "Final statement returns too many columns."

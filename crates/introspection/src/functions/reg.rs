@@ -451,13 +451,22 @@ impl Names<'_> {
             [.., schema, name] => (Some(schema.as_str()), name.as_str()),
             [] => return Ok(None),
         };
-        let Some(database) = self.snapshot.database(self.database) else { return Ok(None) };
-        let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
-        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
-        let mut schemas = schemas.into_iter().filter_map(|s| self.snapshot.schema(database.id, s));
-        let own = schemas.find_map(|s| {
-            let plain = self.type_oids(s.id, name).map(|(oid, array)| if base == text { oid } else { array });
-            plain.or_else(|| Some(self.type_oids(s.id, self.snapshot.array_element_name(s.id, name)?)?.1))
+        let mut schemas = self.schemas(schema);
+        if let Some(temporary) = self.snapshot.schema_by_id(SchemaId::TEMPORARY) {
+            // The temporary schema comes first, unless the path gives it another place.
+            let is_it = |name: &str| name == "pg_temp" || name == temporary.name;
+            let earlier =
+                self.search_path.iter().position(|s| is_it(s)).map_or(0, |at| {
+                    Names { search_path: &self.search_path[..at], ..*self }.schemas(None).len()
+                });
+            match schema {
+                None => schemas.insert(earlier, temporary.id),
+                Some(named) => schemas.extend(is_it(named).then_some(temporary.id)),
+            }
+        }
+        let own = schemas.into_iter().find_map(|s| {
+            let plain = self.type_oids(s, name).map(|(oid, array)| if base == text { oid } else { array });
+            plain.or_else(|| Some(self.type_oids(s, self.snapshot.array_element_name(s, name)?)?.1))
         });
         let is_built_in = schema == Some(commit_timestamp::SCHEMA) && name == commit_timestamp::NAME;
         let built_in = if base == text { commit_timestamp::OID } else { commit_timestamp::ARRAY_OID };
@@ -529,7 +538,7 @@ fn single_name(text: &str) -> Result<String> {
     Ok(name)
 }
 
-/// Splits a possibly qualified and quoted name and folds what is not quoted.
+/// Splits a possibly qualified and quoted name, folds what is not quoted, and cuts each part as the lexer does.
 ///
 /// # Errors
 /// 42602 if the text is no name.
@@ -558,6 +567,7 @@ pub fn split_name(text: &str) -> Result<Vec<String>> {
         if part.is_empty() {
             return Err(invalid());
         }
+        part.truncate(meridian_catalog::truncated(&part).len());
         parts.push(part);
         while chars.next_if(char::is_ascii_whitespace).is_some() {}
         match chars.next() {
@@ -592,7 +602,13 @@ fn parse_type(text: &str) -> Result<Option<DataType>> {
         if close < open {
             return Ok(None);
         }
-        name.replace_range(open..=close, "");
+        // The precision of `float` chooses the type.
+        let is_single = name[..open].trim_end() == "float"
+            && name[open + 1..close].trim().parse().is_ok_and(|bits: u32| bits <= 24);
+        name.replace_range(
+            if is_single { 0..=close } else { open..=close },
+            if is_single { "real" } else { "" },
+        );
     }
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);

@@ -168,6 +168,12 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             if args[0].as_bool() == Some(true) && !path.iter().any(|s| s == "pg_catalog") {
                 path.insert(0, "pg_catalog".to_owned());
             }
+            if let Some(temporary) = scope.snapshot.schema_by_id(meridian_catalog::SchemaId::TEMPORARY)
+                && args[0].as_bool() == Some(true)
+                && !path.iter().any(|s| s == "pg_temp" || *s == temporary.name)
+            {
+                path.insert(0, temporary.name.clone());
+            }
             describe::array(DataType::Name, path.into_iter().map(Datum::from).collect())
         }
         F::CurrentUser => Datum::from(&*session.user()),

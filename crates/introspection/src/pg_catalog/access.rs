@@ -132,11 +132,9 @@ fn of_virtual_schema() -> AccessList {
 /// The privileges that a new database has, which dumps leave out.
 pub(super) fn pg_init_privs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "objoid classoid objsubid privtype initprivs");
+    let cron = ctx.scope.snapshot.cron(ctx.scope.session.database());
     for (class, id) in super::databases::cron_members(ctx) {
-        for (part, list) in ctx.scope.snapshot.notes(id).iter().flat_map(|notes| &notes.grants) {
-            // The extension's script grants to PUBLIC alone. Grants to roles came later, and belong into a dump.
-            let is_initial = |grant: &&Grant| grant.to == RoleId::PUBLIC || grant.to == grant.by;
-            let initial = AccessList(list.0.iter().filter(is_initial).cloned().collect());
+        for (part, initial) in cron.into_iter().flat_map(|cron| cron.initial_grants(id)) {
             let owner = ctx.scope.snapshot.owned(id).map_or("", |(.., owner)| owner);
             let initial =
                 initial.shown(ctx.scope.snapshot.roles().id_of(owner), ctx.scope.session.postgres_version());

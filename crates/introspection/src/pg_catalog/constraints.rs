@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
-    CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, KeyAction, Matching,
-    NotNullConstraint, TableRef, Timing, VirtualTable, interleave_oid, primary_key_oid,
+    CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, IndexState, KeyAction,
+    Matching, NotNullConstraint, TableDesc, TableRef, Timing, VirtualTable, interleave_oid, primary_key_oid,
 };
 use meridian_datum::{DataType, Datum};
 
@@ -69,10 +69,15 @@ impl Kind<'_> {
     }
 }
 
-/// The constraints of a table.
+/// The checks that catalogs show. One without a name is the bound of a running ATTACH PARTITION.
+pub(super) fn checks(table: &TableDesc) -> impl Iterator<Item = &CheckDesc> {
+    table.checks.iter().filter(|c| !c.name.starts_with('\0') && !table.is_unfinished(c.oid))
+}
+
+/// The constraints of a table, without those of a change that may still fail.
 pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<Constraint<'a>> {
     let mut out = Vec::new();
-    for index in table.all_indexes().filter(|i| is_listed(table, i)) {
+    for index in table.all_indexes().filter(|i| is_listed(table, i) && i.state == IndexState::Public) {
         let primary = table.is_primary_key(index);
         let oid = match (index.constraint_oid, primary) {
             (Some(oid), _) => oid,
@@ -86,18 +91,20 @@ pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<
         };
         out.push(Constraint { oid, name: index.name.clone(), kind });
     }
-    // One without a name is a partition's to be, whose rows are being looked at.
-    let checks = table.checks.iter().filter(|c| !c.name.starts_with('\0'));
-    out.extend(checks.map(|c| Constraint { oid: c.oid, name: c.name.clone(), kind: Kind::Check(c) }));
+    out.extend(checks(table).map(|c| Constraint { oid: c.oid, name: c.name.clone(), kind: Kind::Check(c) }));
+    let declared = || table.foreign_keys.iter().filter(|key| !table.is_unfinished(key.oid));
     let interleaved = table
         .interleave
         .and_then(|i| Some(i.foreign_key(table, snapshot.table(i.parent)?, interleave_oid(table))));
-    // Where it is declared besides, that is the one to show.
+    // A declared key that asks and does the same is shown in its place.
     let is_declared = |k: &ForeignKeyDesc| {
-        table.foreign_keys.iter().any(|d| d.parent == k.parent && d.columns == k.columns)
+        declared().any(|d| {
+            (d.parent, &d.columns, &d.referenced) == (k.parent, &k.columns, &k.referenced)
+                && (d.on_delete, d.timing, d.enforced) == (k.on_delete, k.timing, true)
+        })
     };
     let interleaved = interleaved.filter(|k| !is_declared(k)).map(Cow::Owned);
-    for key in table.foreign_keys.iter().map(Cow::Borrowed).chain(interleaved) {
+    for key in interleaved.into_iter().chain(declared().map(Cow::Borrowed)) {
         if let Some(parent) = snapshot.table(key.parent) {
             out.push(Constraint {
                 oid: key.oid,
@@ -153,7 +160,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
          confupdtype confdeltype confmatchtype conislocal connoinherit conkey confkey conpfeqop conppeqop conffeqop \
          confdelsetcols conbin conexclop conenforced conperiod",
     );
-    let numbers = |of: &meridian_catalog::TableDesc, ids: &[ColumnId]| {
+    let numbers = |of: &TableDesc, ids: &[ColumnId]| {
         if ids.is_empty() {
             return Datum::Null;
         }

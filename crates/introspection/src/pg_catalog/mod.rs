@@ -326,11 +326,6 @@ fn with_row_types(table: &VirtualTable, rows: &mut Rows, ctx: Context<'_>) {
     }
 }
 
-/// The oid of a role that was never renamed; [`Roles::id_of`](meridian_catalog::Roles::id_of) knows all.
-pub(crate) fn role_oid(name: &str) -> u32 {
-    RoleId::of_name(name).0
-}
-
 /// The roles that anything is known of, sorted: those that there are, and where there are no passwords the names of the
 /// session and of owners.
 pub(crate) fn role_names(scope: Scope<'_>) -> Vec<String> {
@@ -357,7 +352,7 @@ pub(crate) fn role_name(scope: Scope<'_>, oid: u32) -> Option<String> {
     if let Some(role) = scope.snapshot.roles().get(RoleId(oid)) {
         return Some(role.name.clone());
     }
-    mentioned_roles(scope).find(|name| role_oid(name) == oid).map(Cow::into_owned)
+    mentioned_roles(scope).find(|name| RoleId::of_name(name).0 == oid).map(Cow::into_owned)
 }
 
 /// The oid of a schema of a database.

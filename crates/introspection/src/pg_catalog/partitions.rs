@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_catalog::{
-    AccessMethod, CatalogSnapshot, ColumnId, PartitionKey, Strategy, TableDesc, TableId, TableRef,
-    VirtualTable, bound_text,
+    AccessMethod, CatalogSnapshot, PartitionKey, Strategy, TableDesc, TableId, TableRef, VirtualTable,
+    bound_text,
 };
 use meridian_datum::{DataType, DateStyle, Datum, EvalContext, TimeZone};
 
@@ -186,13 +186,8 @@ pub(super) fn parent_of(ctx: Context<'_>, table: &TableRef, c: &Constraint<'_>) 
 
         Kind::Check(check) => parent.checks.iter().any(|p| p.name == check.name).then_some(0),
         Kind::Foreign { key, .. } => {
-            let names = |t: &TableDesc, ids: &[ColumnId]| -> Vec<String> {
-                ids.iter().map(|id| t.part_name(t.ordinal(*id))).collect()
-            };
-            let is_same = |p: &&meridian_catalog::ForeignKeyDesc| {
-                p.parent == key.parent && names(parent, &p.columns) == names(table, &key.columns)
-            };
-            parent.foreign_keys.iter().find(is_same).map(|p| p.oid)
+            let mut pairs = parent.keys_in_partition(table).into_iter();
+            pairs.find(|(_, own)| own.oid == key.oid).map(|(above, _)| above.oid)
         }
     }
 }

@@ -10,7 +10,7 @@ use meridian_datum::{DataType, Datum, EvalContext, to_text};
 use super::maker::{Maker, flag, int, letter, oid, text, texts, vector};
 use super::types::{collation_of, opclass_of, token_type};
 use super::user_types::composites;
-use super::{Context, Rows, role_oid, system_tables};
+use super::{Context, ROOT_OID, Rows, system_tables};
 use crate::functions::{index_def, shown_text};
 
 /// The access method of tables.
@@ -102,7 +102,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text(if t.materialized.is_some() { "m" } else { "r" }),
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
             int(last_attnum(ctx, t)),
-            int(t.checks.len()),
+            int(super::constraints::checks(t).count()),
             flag(has_foreign_keys(ctx.scope, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
             text("d"),
@@ -163,7 +163,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(v.oid),
             text(v.name),
             oid(ctx.virtual_schema(v)),
-            oid(role_oid("root")),
+            oid(ROOT_OID),
             oid(if v.is_view { 0 } else { HEAP }),
             oid(0),
             Datum::Float4(-1.0),

@@ -110,8 +110,11 @@ pub(super) fn pg_ts_dict(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Some("snowball") => SNOWBALL,
             _ => UNACCENT_TEMPLATE,
         };
-        let options: Vec<String> =
-            definition.options.iter().map(|o| format!("{} = '{}'", o.name, o.value)).collect();
+        let options: Vec<String> = definition
+            .options
+            .iter()
+            .map(|o| format!("{} = '{}'", o.name, o.value.replace('\'', "''")))
+            .collect();
         let options = if options.is_empty() { Datum::Null } else { text(options.join(", ")) };
         rows.push([
             oid(head.id.0),

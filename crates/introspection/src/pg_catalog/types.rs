@@ -68,7 +68,14 @@ pub(super) fn collation_of(ty: &DataType) -> u32 {
         let all = TYPES.lines().map(|line| (line.number("oid"), line.number("typcollation")));
         all.filter(|(_, collation)| *collation != 0).collect()
     });
-    let oid = ty.base().oid();
+    let ty = ty.base();
+    if let DataType::Array(element) = &ty {
+        return collation_of(element);
+    }
+    if ty.extension().is_some() && ty.category() == TypeCategory::String {
+        return meridian_catalog::collation::DEFAULT;
+    }
+    let oid = ty.oid();
     COLLATABLE.iter().find(|(own, _)| *own == oid).map_or(0, |(_, collation)| *collation)
 }
 
@@ -207,7 +214,6 @@ pub(super) fn of_extension(table: &VirtualTable, extension: &'static Extension, 
         let is_array = element.is_some();
         let functions = if is_array { OF_ARRAYS } else { [0; 6] };
         let [input, output, receive, send, analyze, subscript] = functions.map(oid);
-        let is_string = info.category == TypeCategory::String;
         rows.push([
             oid(ty.oid()),
             text(&*ty.pg_name()),
@@ -231,7 +237,7 @@ pub(super) fn of_extension(table: &VirtualTable, extension: &'static Extension, 
             text((if is_array && info.align != 'd' { 'i' } else { info.align }).to_string()),
             text((if is_array { 'x' } else { info.storage }).to_string()),
             int(-1),
-            oid(if is_string { meridian_catalog::collation::DEFAULT } else { 0 }),
+            oid(collation_of(&ty)),
         ]);
     }
     rows.finish()

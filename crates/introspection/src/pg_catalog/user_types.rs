@@ -7,7 +7,7 @@ use meridian_catalog::{
 use meridian_datum::{DataType, Datum, EnumLabel};
 
 use super::maker::{Maker, flag, int, oid, text};
-use super::{Context, Rows, databases, role_oid, types};
+use super::{Context, Rows, databases, types};
 
 /// The functions of types by their oids: input, output, receive, send, analyze, subscript.
 type Functions = [u32; 6];
@@ -111,11 +111,11 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         };
         let relation = desc.relation().unwrap_or(0);
         let base = desc.domain().map(|domain| &domain.base);
-        push(&mut rows, own, relation);
+        push(ctx, &mut rows, own, relation);
         if base.is_some_and(DataType::is_array) {
             rows.fill(table, "typndims typanalyze", [int(1), oid(OF_ARRAYS[4])]);
         }
-        push(&mut rows, array, 0);
+        push(ctx, &mut rows, array, 0);
         rows.fill(table, "typcollation", [oid(base.map_or(0, types::collation_of))]);
     }
     let mut all = super::listed::rows(ctx, table);
@@ -126,14 +126,14 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     all
 }
 
-fn push(rows: &mut Maker, r: Row<'_>, relation: u32) {
+fn push(ctx: Context<'_>, rows: &mut Maker, r: Row<'_>, relation: u32) {
     let default = || r.domain.and_then(|d| d.default.as_deref()).map_or(Datum::Null, text);
     let [input, output, receive, send, analyze, subscript] = r.functions.map(oid);
     rows.push([
         oid(r.oid),
         text(r.name),
         oid(r.head.schema.oid()),
-        oid(role_oid(&r.head.owner)),
+        ctx.role(&r.head.owner),
         int(r.len),
         flag(r.by_value),
         text(r.kind),
@@ -247,7 +247,7 @@ pub(super) fn relations(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text(&*desc.head.name),
             oid(desc.head.schema.oid()),
             oid(desc.head.id.oid()),
-            oid(role_oid(&desc.head.owner)),
+            ctx.role(&desc.head.owner),
             Datum::Float4(-1.0),
             text("p"),
             text("c"),

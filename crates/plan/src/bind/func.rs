@@ -73,9 +73,8 @@ pub(super) fn is_row_constructor(f: &ast::Function) -> bool {
 impl Binder<'_> {
     /// The name of a function without its schema, if that is the schema of the function's extension.
     pub(super) fn of_extension<'p>(&self, parts: &'p [String]) -> Option<&'p String> {
-        let ([schema, name], snapshot) = (parts, self.ctx.snapshot) else { return None };
-        let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
-        (snapshot.schema_by_id(*made)?.name == *schema).then_some(name)
+        let [schema, name] = parts else { return None };
+        self.resolver.is_of_extension(schema, name).then_some(name)
     }
 
     /// A call. Outside of an extension's schema, the names of its functions are free for those of users.
@@ -90,6 +89,12 @@ impl Binder<'_> {
             call.written.clone_from(&call.name);
             if self.resolver.routines_on_path(&call.name).is_empty() {
                 return Err(no_such_function(&parts, call.position));
+            }
+        } else if self.of_extension(&parts).is_some() && !super::table_function::is_set_returning(name) {
+            // Users may overload the function in the extension's schema, which need not be on the path.
+            let qualified = crate::parse::dotted::join(&parts);
+            if !self.resolver.routines_on_path(&qualified).is_empty() {
+                call.written = qualified;
             }
         }
         Ok(call)
@@ -436,9 +441,7 @@ impl Binder<'_> {
             return Ok(Some(Expr::Const(value, to.clone())));
         }
         if from.is_string() && named(to) {
-            if let Expr::Const(Datum::Text(s), _) = expr {
-                return Ok(Some(Expr::Const(self.resolver.reg_literal(s, to)?, to.clone())));
-            }
+            // Only a literal without a type is looked up while binding. A text is looked up at each evaluation.
             let function = meridian_introspection::reg_input(to);
             return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
         }
@@ -451,6 +454,16 @@ impl Binder<'_> {
 }
 
 impl Resolver<'_> {
+    /// `true` if an extension in this schema has a function of this name.
+    pub(super) fn is_of_extension(&self, schema: &str, name: &str) -> bool {
+        let snapshot = self.ctx.snapshot;
+        let home = || {
+            let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
+            snapshot.schema_by_id(*made)
+        };
+        home().is_some_and(|home| home.name == schema)
+    }
+
     /// A name of the catalog as its oid: `'t'::regclass`. PostgreSQL looks literals up while parsing, and so the plan
     /// depends on the catalog's version, which every cached plan is checked against.
     pub(super) fn reg_literal(&self, text: &str, to: &DataType) -> Result<Datum> {

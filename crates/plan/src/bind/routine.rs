@@ -266,7 +266,7 @@ impl Binder<'_> {
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
         let domains: Vec<_> = call.args.iter().map(|arg| self.domain_of(arg)).collect();
-        self.function_over_domains(&call.name, given.collect(), &domains, call.variadic, call.position)
+        self.function_over_domains(&call.written, given.collect(), &domains, call.variadic, call.position)
     }
 
     /// The call of the user's function that has this name and takes these arguments, if there is one.
@@ -540,7 +540,13 @@ impl Resolver<'_> {
         prefer_for_literals(&mut fits);
         let best = fits.iter().map(|f| f.domains).max();
         fits.retain(|f| Some(f.domains) == best);
-        // What is built in comes first, unless it fits worse.
+        // What is built in comes first, unless it fits worse. So does an extension's function in its schema.
+        let (shown, (schema, bare)) = (name, dotted::split(name));
+        let name = if schema.is_some_and(|schema| self.is_of_extension(&schema, &bare)) {
+            bare.as_str()
+        } else {
+            name
+        };
         let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
         if (lookup_function(name, &types).is_ok() && !self.is_free_name(name)
             || lookup_aggregate(name, &types).is_ok())
@@ -558,7 +564,7 @@ impl Resolver<'_> {
             fits.retain(|f| (f.is_exact || is_better(f)) && is_fixed(f) || takes_any && f.is_uncast);
         }
         if fits.len() > 1 {
-            let message = format!("function {} is not unique", shown_call(name, given));
+            let message = format!("function {} is not unique", shown_call(shown, given));
             return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
                 "Could not choose a best candidate function. You might need to add explicit type casts.",
             ));

@@ -62,6 +62,14 @@ pub(super) fn call(function: &str, args: Vec<Expr>) -> Result<Expr> {
     Ok(Expr::Call { function: Arc::new(lookup_function(function, &types)?), args })
 }
 
+/// `true` for a cast of an `xid` to an integer. A table's `xmin` and `xmax` had the type `oid` in earlier releases, so
+/// stored SQL has such casts. They go through that type.
+pub(super) fn is_cast_through_oid(from: &DataType, to: &DataType) -> bool {
+    matches!(from, DataType::Plain(_))
+        && from.info().name == "xid"
+        && matches!(to, DataType::Int4 | DataType::Int8)
+}
+
 /// 0 of a type, or NULL on the missing side of an outer join, where `never_null` is NULL.
 fn zero(never_null: &Expr, ty: DataType) -> Result<Expr> {
     let is_there = Expr::IsNull { input: Box::new(never_null.clone()), negated: true };
@@ -86,11 +94,11 @@ fn of_computed_row(table: &ScopeTable, name: &str) -> Result<Expr> {
 impl FromScope {
     /// Gives the target of ON CONFLICT an `xmax` that is 1 if the row `existed`.
     pub(super) fn expose_existed(&mut self, existed: Expr) {
-        let number = |n: i64| Expr::Const(Datum::Int(n), DataType::Oid);
+        let number = |n: u32| Expr::Const(meridian_datum::plain::xid_value(n), built_in("xid"));
         let expr = Expr::Case {
             branches: vec![(existed, number(1))],
             otherwise: Box::new(number(0)),
-            ty: DataType::Oid,
+            ty: built_in("xid"),
         };
         let column = ScopeColumn { name: XMAX.into(), expr, hidden: true, origin: (0, 0) };
         self.tables[0].columns.push(column.clone());
@@ -171,11 +179,14 @@ impl Binder<'_> {
                 let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
                 args.extend(values.map(|(c, _)| c.expr.clone()));
                 self.draft.xmins.note_named();
-                let Some(mark) = mark_of(table)? else { return call(ROW_VERSION, args).map(Some) };
-                args = vec![call(ROW_VERSION, args)?, mark];
-                MARKED_VERSION
+                let mut version = call(ROW_VERSION, args)?;
+                if let Some(mark) = mark_of(table)? {
+                    version = call(MARKED_VERSION, vec![version, mark])?;
+                }
+                let (input, context) = (Box::new(version), CastContext::Assignment);
+                return Ok(Some(Expr::Cast { input, from: DataType::Oid, to: built_in("xid"), context }));
             }
-            XMAX => return zero(first, DataType::Oid).map(Some),
+            XMAX => return zero(first, built_in("xid")).map(Some),
             _ => return zero(first, built_in("cid")).map(Some),
         };
         call(function, args).map(Some)

@@ -116,6 +116,10 @@ impl Binder<'_> {
         if from.is_composite() && is_record(&from) && to.is_composite() {
             return self.cast_row(expr, to, context, position);
         }
+        if super::system_column::is_cast_through_oid(&from, to) {
+            let number = self.plain_cast(expr, &DataType::Oid, context, position)?;
+            return self.plain_cast(number, to, context, position);
+        }
         if !from.same_type(to) && !can_cast(&from, to, context) {
             return Err(SqlError::cannot_cast(&from.to_string(), &to.to_string()).at(position));
         }

@@ -6,7 +6,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility};
+use meridian_datum::{
+    CastContext, DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility,
+};
 use meridian_introspection::CatalogFunction;
 
 use super::system_column::{MARKED_VERSION, ROW_VERSION};
@@ -50,8 +52,13 @@ impl Xmins {
             return false;
         }
         match as_label(e).map_or(e, |(text, ..)| text) {
-            // A catalog's `xmin` has this cast. Tools that describe a schema must not fail on it.
-            Expr::Cast { from: DataType::Oid, to: DataType::Plain(_), .. } => false,
+            // A catalog's `xmin` has the explicit cast. Tools that describe a schema must not fail on it.
+            Expr::Cast {
+                from: DataType::Oid,
+                to: DataType::Plain(_),
+                context: CastContext::Explicit,
+                ..
+            } => false,
             Expr::Cast { input, .. } => self.is_xmin(input),
             Expr::Call { function, .. } if matches!(function.def.name, ROW_VERSION | MARKED_VERSION) => true,
             Expr::Column { index, .. } => self.columns.borrow().contains(*index),

@@ -295,11 +295,11 @@ pub(super) fn read(
         }
         "DROP" if c.word("OWNED") => return super::owner::drop_owned(&mut c).map(Some),
         "DROP" => return super::objects::read("DROP", &mut c),
-        "LISTEN" => SessionStatement::Listen(Listening::To(channel(&mut c)?)),
+        "LISTEN" => SessionStatement::Listen(Listening::To(c.ident()?)),
         "UNLISTEN" if c.token(&Token::Mul) => SessionStatement::Listen(Listening::ToNothing),
-        "UNLISTEN" => SessionStatement::Listen(Listening::NotTo(channel(&mut c)?)),
+        "UNLISTEN" => SessionStatement::Listen(Listening::NotTo(c.ident()?)),
         "NOTIFY" => {
-            let channel = channel(&mut c)?;
+            let channel = c.ident()?;
             let mut payload = String::new();
             if c.token(&Token::Comma) {
                 match c.peek() {
@@ -331,13 +331,6 @@ pub(super) fn read(
     };
     c.expect_end()?;
     session(command)
-}
-
-/// A channel name, cut to the maximum length of names.
-fn channel(c: &mut Cursor<'_>) -> Result<String> {
-    let mut name = c.ident()?;
-    name.truncate(name.floor_char_boundary(crate::bind::NAME_BYTES_MAX));
-    Ok(name)
 }
 
 pub(super) fn integer(c: &mut Cursor<'_>) -> Result<i64> {

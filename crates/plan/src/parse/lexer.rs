@@ -5,6 +5,7 @@
 //! sqlparser's, so that its parser reads them, and carry positions that errors can show: characters from 1 in the field
 //! `column`, the end exclusive. White space and comments are left out.
 
+use meridian_catalog::truncated;
 use meridian_datum::format::{plain_number, prefixed_radix};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::keywords::Keyword;
@@ -271,7 +272,11 @@ impl Lexer<'_> {
         {
             return Token::make_word(text, None);
         }
-        Token::Word(Word { value: text.to_owned(), quote_style: None, keyword: Keyword::NoKeyword })
+        Token::Word(Word {
+            value: truncated(text).to_owned(),
+            quote_style: None,
+            keyword: Keyword::NoKeyword,
+        })
     }
 
     /// The name in quotes that begins here.
@@ -421,7 +426,11 @@ impl Lexer<'_> {
     }
 }
 
-fn quoted_word(value: String) -> Token {
+fn quoted_word(mut value: String) -> Token {
+    // The marks of stored SQL begin with a NUL, and are no identifiers.
+    if !value.starts_with('\0') {
+        value.truncate(truncated(&value).len());
+    }
     Token::Word(Word { value, quote_style: Some('"'), keyword: Keyword::NoKeyword })
 }
 

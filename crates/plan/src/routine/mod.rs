@@ -238,6 +238,13 @@ impl Routine {
         Self::new(desc, None)
     }
 
+    /// The place of the region among its columns, if a statement with `given` columns omits it. A dump shows the hidden
+    /// region as a column of its table, and not in the functions that return the table's rows.
+    pub fn omitted_region(&self, given: usize) -> Option<usize> {
+        let columns = (self.columns.len() == given + 1).then_some(&self.columns)?;
+        columns.iter().position(|(name, _)| &**name == meridian_catalog::ROW_REGION)
+    }
+
     /// The types of its columns in FROM.
     pub fn output_types(&self) -> Vec<DataType> {
         match self.columns.as_slice() {

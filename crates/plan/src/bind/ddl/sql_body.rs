@@ -234,11 +234,15 @@ impl DdlBinder<'_> {
         {
             return None;
         }
-        if columns.len() != routine.columns.len() {
-            let how = if columns.len() > routine.columns.len() { "many" } else { "few" };
+        let mut wanted: Vec<_> = routine.columns.iter().collect();
+        if let Some(at) = routine.omitted_region(columns.len()) {
+            wanted.remove(at);
+        }
+        if columns.len() != wanted.len() {
+            let how = if columns.len() > wanted.len() { "many" } else { "few" };
             return Some(format!("Final statement returns too {how} columns."));
         }
-        let mut pairs = columns.iter().zip(&routine.columns).zip(1..);
+        let mut pairs = columns.iter().zip(wanted).zip(1..);
         let ((given, (_, wanted)), number) =
             pairs.find(|((given, (_, wanted)), _)| !self.is_assignable(&given.ty, wanted))?;
         Some(format!("Final statement returns {} instead of {wanted} at column {number}.", given.ty))

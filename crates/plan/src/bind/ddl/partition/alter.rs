@@ -3,7 +3,7 @@
 //! The statement is bound once for each table, against that table's columns. Checks and foreign keys get the same names
 //! as in the parent. All changes take effect together.
 
-use meridian_catalog::{ColumnId, ForeignKeyDesc, Hint, IndexId, TableRef, Timing};
+use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, Hint, IndexId, TableRef, Timing};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -50,7 +50,7 @@ impl DdlBinder<'_> {
             for partition in &below {
                 operations.iter().try_for_each(|op| refuse_key(partition, op))?;
                 let reaching = self.reaching(&table, partition, operations, &actions)?;
-                let mut own = self.alter_own_part(partition, &reaching)?;
+                let mut own = self.alter_own_part(&table, partition, &reaching)?;
                 copy_constraint_names(&actions, &mut own);
                 if !own.is_empty() {
                     changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
@@ -170,9 +170,10 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// Binds a parent's actions for a partition. An exclusion constraint that the partition has already is left out.
+    /// Binds a parent's actions for a partition. A constraint for which the partition has a spare index is left out.
     fn alter_own_part(
         &mut self,
+        root: &TableRef,
         partition: &TableRef,
         operations: &[TableAction],
     ) -> Result<Vec<AlterAction>> {
@@ -180,15 +181,16 @@ impl DdlBinder<'_> {
         for op in operations {
             let mut is_there = false;
             if let TableAction::AddConstraint { constraint, .. } = op
-                && partition.indexes.iter().any(|index| index.excluded.is_some())
+                && partition.indexes.iter().any(|index| index.constraint_oid.is_some())
             {
                 let mut d = crate::bind::definition::definition_of(self.ctx.snapshot, partition);
                 d.exclusion_keys.clear();
+                let known = d.indexes.len();
                 // A constraint that needs the statement's other actions is a new one.
                 is_there = self.constraint(constraint, false, &mut d).is_ok()
                     && d.indexes
-                        .last()
-                        .is_some_and(|new| new.excluded.is_some() && has_equivalent(partition, new));
+                        .get(known)
+                        .is_some_and(|new| has_spare(self.ctx.snapshot, root, partition, new));
             }
             own.extend((!is_there).then(|| op.clone()));
         }
@@ -243,34 +245,15 @@ impl DdlBinder<'_> {
             let mut op = op.clone();
             let reaches = match &mut op {
                 TableAction::AddConstraint { constraint, .. } => match &constraint.kind {
-                    ConstraintKind::Exclude(_) => {
+                    ConstraintKind::Exclude(_) | ConstraintKind::Unique(_) => {
                         constraint.name = None;
                         true
                     }
-                    ConstraintKind::PrimaryKey(key) | ConstraintKind::Unique(key)
-                        if key.is_temporal || constraint.timing != Timing::Immediate =>
-                    {
+                    ConstraintKind::PrimaryKey(key) => {
+                        let is_plain = !key.is_temporal && constraint.timing == Timing::Immediate;
                         constraint.name = None;
-                        true
+                        !is_plain || partition.primary.constraint_oid.is_none()
                     }
-                    ConstraintKind::PrimaryKey(_) => {
-                        constraint.name = None;
-                        partition.primary.constraint_oid.is_none()
-                    }
-                    ConstraintKind::Unique(key) => {
-                        constraint.name = None;
-                        let columns: Vec<String> =
-                            key.columns.iter().map(|(name, _)| name_of(name)).collect();
-                        let names = |i: &meridian_catalog::IndexDesc| -> Vec<String> {
-                            i.columns
-                                .iter()
-                                .map(|c| partition.part_name(partition.ordinal(c.column)))
-                                .collect()
-                        };
-                        let own = partition.all_indexes().filter(|i| i.constraint_oid.is_some());
-                        !own.into_iter().any(|i| i.id != IndexId::PRIMARY && names(i) == columns)
-                    }
-
                     ConstraintKind::Check { .. } => {
                         let name = constraint.name.as_deref();
                         name.is_none_or(|name| partition.checks.iter().all(|own| own.name != name))
@@ -337,7 +320,7 @@ impl DdlBinder<'_> {
         self.ctx.snapshot.index_below(root, index, table)
     }
 
-    /// CREATE INDEX on a partitioned table. Partitions get the index first, unless they have an equivalent one.
+    /// CREATE INDEX on a partitioned table. Partitions get the index first, unless they have a spare one.
     pub(in crate::bind::ddl) fn create_partitioned_index(
         &mut self,
         c: &CreateIndex,
@@ -360,7 +343,7 @@ impl DdlBinder<'_> {
             for partition in below {
                 let change = self.index_on(&unnamed, &partition)?;
                 let is_there = match &change {
-                    Ddl::CreateIndex { index, .. } => has_equivalent(&partition, index),
+                    Ddl::CreateIndex { index, .. } => has_spare(self.ctx.snapshot, &table, &partition, index),
                     _ => true,
                 };
                 if !is_there {
@@ -411,18 +394,17 @@ pub(super) fn alike_key<'t>(
     key: &ForeignKeyDesc,
     partition: &'t TableRef,
 ) -> Option<&'t ForeignKeyDesc> {
-    let meaning = |table: &TableRef, key: &ForeignKeyDesc| {
-        let names =
-            |ids: &[ColumnId]| ids.iter().map(|id| table.part_name(table.ordinal(*id))).collect::<Vec<_>>();
-        let rules = (key.matching, key.on_update, key.on_delete, key.timing, key.has_period);
-        (names(&key.columns), names(&key.set_columns), key.parent, key.referenced.clone(), rules)
-    };
-    let alike = partition.foreign_keys.iter().filter(|own| meaning(partition, own) == meaning(root, key));
-    alike.min_by_key(|own| own.name != key.name)
+    root.keys_in_partition(partition).into_iter().find(|(above, _)| above.oid == key.oid).map(|(_, own)| own)
 }
 
-/// `true` if the partition has an index equivalent to the new one.
-fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
+/// `true` if an index of a partition belongs, directly or not, to an index of `root`.
+fn is_attached(snapshot: &CatalogSnapshot, root: &TableRef, table: &TableRef, index: IndexId) -> bool {
+    let above = snapshot.index_of_parent(table, index);
+    above.is_some_and(|(parent, index)| parent.id == root.id || is_attached(snapshot, root, parent, index.id))
+}
+
+/// `true` if the partition has an index that a new one of `root` can adopt: an equivalent one that serves no other.
+fn has_spare(snapshot: &CatalogSnapshot, root: &TableRef, table: &TableRef, new: &NewIndex) -> bool {
     let expressions: Vec<&str> = new.expressions.iter().map(|e| e.text.as_str()).collect();
     table.all_indexes().filter(|i| table.is_named(i)).any(|i| {
         let key =
@@ -440,12 +422,13 @@ fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
         let storing = i.storing.iter().map(|id| table.ordinal(*id)).eq(new.storing.iter().copied());
         key && storing
             && i.columns.len() == new.columns.len()
-            && i.unique == new.unique
+            && (i.unique, i.nulls_equal) == (new.unique, new.nulls_equal)
             && i.method == new.method
             && i.predicate == new.predicate
             && i.constraint_oid.is_some() == new.is_constraint
             && i.excluded == new.excluded
             && i.id != IndexId::PRIMARY
+            && !is_attached(snapshot, root, table, i.id)
     })
 }
 
