@@ -83,7 +83,7 @@ where
                 StreamEnd::Connection(ending) => return ending,
             }
         }
-        input.set_page(exchange.sink.page());
+        input.set_page(exchange.session.code_page());
         let mut frame = BytesMut::new();
         let message = match input.next(&mut frame) {
             Ok(Some(message)) => message,
@@ -364,6 +364,8 @@ where
                 // An error goes out at once, as in PostgreSQL: a client may wait for an answer before it sends Sync.
                 let failed = result.is_err();
                 if let Err(error) = result {
+                    // Sync must not commit a part of the pipeline, whichever layer has raised the error.
+                    self.session.refuse().await;
                     self.error(&error);
                     self.mode = Mode::SkipToSync;
                 }

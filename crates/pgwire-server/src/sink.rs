@@ -96,10 +96,6 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
         let _gone = tokio::time::timeout(FATAL_WITHIN, ResultSink::flush(self)).await;
     }
 
-    pub(crate) fn page(&self) -> Option<&'static CodePage> {
-        self.page
-    }
-
     pub(crate) fn into_writer(self) -> W {
         self.writer
     }

@@ -43,6 +43,8 @@ pub struct PlannedStatement {
     pub stride: crate::Stride,
     /// It calls a function that takes long by design, and so does not begin on its session's thread.
     pub is_costly: bool,
+    /// It calls a function such as `clock_timestamp()`, whose value no replay can repeat.
+    pub reads_clock: bool,
     /// Everything read lies in one operation (one key, one list of keys, or one span of one index), as
     /// `ReadOnlyOptions::single_operation` asks.
     pub single_operation: bool,
@@ -189,6 +191,7 @@ impl PlannedStatement {
             writes_by_calls: false,
             stride: Default::default(),
             is_costly: false,
+            reads_clock: false,
             single_operation: false,
             writes_apart: false,
             locks_for_session: false,

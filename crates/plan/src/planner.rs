@@ -411,6 +411,7 @@ fn query_statement(
         writes_by_calls: false,
         stride,
         is_costly: false,
+        reads_clock: false,
         cacheable: true,
         as_of: None,
         notices: Vec::new(),
@@ -455,6 +456,7 @@ fn finish(
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
     planned.is_costly = effects.is_costly;
+    planned.reads_clock = effects.reads_clock;
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
@@ -496,6 +498,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,
+        reads_clock: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),

@@ -8,14 +8,14 @@ use meridian_exec::Statement;
 use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
 use meridian_kv_api::{KvTxn, LockWait};
-use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
+use meridian_plan::ddl::{AlterAction, CreateTable, Ddl, Dropped};
 use meridian_types::Timestamp;
 
 use crate::closing::Manner;
 use crate::commit::{Commit, Committer, Failure};
 use crate::{
-    DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, index, roles, rows,
-    scaffold,
+    DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, foreign_key, index,
+    roles, rows, scaffold,
 };
 
 impl DdlServices {
@@ -166,13 +166,17 @@ impl DdlServices {
                 Ddl::AlterDomain(altered) => {
                     return Box::pin(domain::in_transaction(self, altered, statement, committed)).await;
                 }
+                Ddl::Drop(dropped) => {
+                    return Box::pin(self.drop_in_transaction(dropped, statement, committed)).await;
+                }
+                Ddl::DropOwned { dropped, .. } => {
+                    outcome = Box::pin(self.drop_in_transaction(dropped, statement, committed)).await?;
+                    // A table may lose both a part and a grant, so the grants are taken from what is left.
+                    let step = self.step_of(statement, outcome.catalog(), &statement.planned);
+                    let changes = self.simple_changes(ddl, &step.catalog).await?;
+                    self.apply(&step, committed, changes, &mut outcome).await?;
+                }
                 _ => {
-                    if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
-                        // Rows of others are removed by a job.
-                        for table in dropped.tables.iter().filter(|table| table.id.is_temporary()) {
-                            rows::truncate(statement, table).await?;
-                        }
-                    }
                     if let Ddl::Regions { database, dropped: Some(region), .. } = ddl {
                         crate::regions::check_vacated(statement, *database, region).await?;
                     }
@@ -182,6 +186,29 @@ impl DdlServices {
             }
             Ok(outcome)
         })
+    }
+
+    /// Drops objects, and builds an index for each foreign key whose index has gone with them.
+    async fn drop_in_transaction(
+        &self,
+        dropped: &Dropped,
+        statement: &Statement,
+        committed: &CatalogSnapshot,
+    ) -> Result<DdlOutcome> {
+        // Rows of others are removed by a job.
+        for table in dropped.tables.iter().filter(|table| table.id.is_temporary()) {
+            rows::truncate(statement, table).await?;
+        }
+        let mut outcome = DdlOutcome::default();
+        self.apply(statement, committed, self.drop_all(dropped, &statement.catalog).await?, &mut outcome)
+            .await?;
+        let mut catalog = outcome.catalog();
+        let steps = foreign_key::new_finders(&catalog, dropped);
+        if !steps.is_empty() {
+            let step = self.step_of(statement, catalog.clone(), &statement.planned);
+            outcome.absorb(self.run_several(&steps, &step, committed).await?, &mut catalog);
+        }
+        Ok(outcome)
     }
 
     /// Runs changes one after the other, each on the catalog that those before it have left.

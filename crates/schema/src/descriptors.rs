@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, DatabaseDesc, DatabaseId, Notes, Object, ObjectId, PUBLIC_OWNER, Part,
-    SchemaDesc, SchemaId, Securable, TableId, TableRef, TypeKind,
+    CatalogChange, CatalogSnapshot, DatabaseDesc, DatabaseId, Notes, Object, PUBLIC_OWNER, Part, SchemaDesc,
+    SchemaId, Securable, TableId, TableRef, TypeKind,
 };
 use meridian_datum::{Result, SqlError};
 use meridian_exec::outdated_plan;
@@ -95,13 +95,9 @@ impl DdlServices {
             }
             Ddl::Grant(granted) => roles::grant(catalog, granted)?,
             Ddl::ChangeOwner { objects, owner, .. } => roles::change_owner(catalog, objects, owner)?,
-            Ddl::DropOwned { dropped, roles, members, .. } => {
-                let mut changes = self.drop_all(dropped, catalog).await?;
-                let tables = dropped.tables.iter().map(|t| t.id.into());
-                let schemas = dropped.schemas.iter().map(|id| ObjectId::from(*id));
-                let gone = tables.chain(schemas).chain(dropped.objects.iter().map(|o| o.id()));
-                let database = &self.job_session.database;
-                changes.extend(roles::forget_roles(catalog, database, roles, &gone.collect()));
+            // Its objects have been dropped in an earlier step.
+            Ddl::DropOwned { roles, members, .. } => {
+                let mut changes = roles::forget_roles(catalog, &self.job_session.database, roles);
                 changes.extend(self.role_changes(members, catalog).await?);
                 changes
             }
@@ -223,7 +219,11 @@ impl DdlServices {
         })
     }
 
-    async fn drop_all(&self, dropped: &Dropped, catalog: &CatalogSnapshot) -> Result<Vec<CatalogChange>> {
+    pub(crate) async fn drop_all(
+        &self,
+        dropped: &Dropped,
+        catalog: &CatalogSnapshot,
+    ) -> Result<Vec<CatalogChange>> {
         let mut changes = self.drop_tables(&dropped.tables).await?;
         changes.extend(dropped.objects.iter().map(|o| CatalogChange::DropObject(o.id())));
         let mut parts = dropped.parts.as_slice();

@@ -14,7 +14,7 @@ use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_exec::for_schema::KeyValidation;
 use meridian_exec::{Statement, outdated_plan};
 use meridian_kv_api::Locking;
-use meridian_plan::ddl::{NewForeignKey, NewIndex};
+use meridian_plan::ddl::{AlterAction, Ddl, Dropped, NewForeignKey, NewIndex};
 use meridian_types::{Gate, Span};
 
 use crate::alter::Alteration;
@@ -150,7 +150,8 @@ pub(crate) fn replaced_finders(table: &TableDesc) -> Vec<IndexId> {
     if !table.indexes.iter().any(|index| index.is_internal) {
         return Vec::new();
     }
-    // DROP ... CASCADE of a type, function or collation takes dependent indexes along, and builds no replacement.
+    // DROP ... CASCADE of a type, function or collation takes dependent indexes along, and would have to build
+    // a replacement.
     let is_plain = |id: ColumnId| {
         table
             .columns
@@ -198,6 +199,19 @@ pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
     rest.indexes.retain(|i| i.id != id);
     let is_unique = table.index(id).is_some_and(|i| i.unique);
     is_unique && table.indexed_keys().any(|k| rest.finder(k).is_none())
+}
+
+/// The changes that give each foreign key an index again, on the catalog that a DROP ... CASCADE has left.
+pub(crate) fn new_finders(catalog: &CatalogSnapshot, dropped: &Dropped) -> Vec<Ddl> {
+    let indexes = dropped.parts.iter().filter(|(_, part)| matches!(part, Part::Index(_)));
+    let tables: BTreeSet<TableId> = indexes.map(|(id, _)| TableId(id.0)).collect();
+    let change = |table: &TableRef| {
+        let bare = table.indexed_keys().filter(|key| table.finder(key).is_none());
+        let actions: Vec<_> =
+            bare.map(|key| AlterAction::SetKeyIndex { name: key.name.clone(), is_on: true }).collect();
+        (!actions.is_empty()).then(|| Ddl::AlterTable { table: table.clone(), actions })
+    };
+    tables.into_iter().filter_map(|id| change(catalog.table(id)?)).collect()
 }
 
 /// Refuses a table whose foreign keys refer to what is not unique, or not any more.

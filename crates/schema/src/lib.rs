@@ -100,8 +100,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
-    NewStorage, Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
+    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, Job, JobSession, NewStorage,
+    Object, ObjectId, Part, SchemaId, TableDesc, TableId, Temporary,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{
@@ -371,17 +371,14 @@ impl DdlServices {
                     let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
                     index::create(self, table, &indexes).await?;
                 }
-                Ddl::DropIndex { indexes } => {
-                    let (others, indexes) = split_by_need_of_replacement(indexes);
-                    for (table, index) in others {
-                        // ALTER TABLE builds the replacement index that the foreign key needs.
-                        alter::online(self, &table, &[AlterAction::DropUnique { index }], planned).await?;
+                Ddl::DropIndex { indexes } => match indexes.as_slice() {
+                    // ALTER TABLE builds the replacement index that the foreign key needs.
+                    [(table, index)] if foreign_key::needs_another(table, *index) => {
+                        alter::online(self, table, &[AlterAction::DropUnique { index: *index }], planned)
+                            .await?;
                     }
-                    if !indexes.is_empty() {
-                        let changes = index::remove(self, &indexes).await?;
-                        self.change(changes).await?;
-                    }
-                }
+                    _ => drop(self.change(index::remove(self, indexes).await?).await?),
+                },
                 Ddl::AlterTable { table, actions } => {
                     alter::online(self, table, actions, planned).await?;
                 }
@@ -494,13 +491,6 @@ impl DdlServices {
     }
 }
 
-type Indexes = Vec<(TableRef, IndexId)>;
-
-/// Divides the indexes to drop into those that a foreign key needs a replacement for, and the rest.
-fn split_by_need_of_replacement(indexes: &[(TableRef, IndexId)]) -> (Indexes, Indexes) {
-    indexes.iter().cloned().partition(|(table, id)| foreign_key::needs_another(table, *id))
-}
-
 /// An empty plan, for jobs that need an executor context but have no statement.
 fn placeholder() -> PlannedStatement {
     PlannedStatement {
@@ -523,6 +513,7 @@ fn placeholder() -> PlannedStatement {
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,
+        reads_clock: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),

@@ -54,7 +54,11 @@ async fn vectors_of(
         statement.catalog.table(table.id).zip(IndexWriter::new(&statement.catalog, table, index).ok());
     let Some((stored, writer)) = known else { return Ok((0, Vec::new())) };
     let reads = writer.vector_reads(table);
-    let place = |at: &usize| stored.columns.iter().position(|c| c.id == table.columns[*at].id);
+    // Neither does a column that it has converted: the committed rows have the old type.
+    let place = |at: &usize| {
+        let own = &table.columns[*at];
+        stored.columns.iter().position(|c| c.id == own.id && c.ty == own.ty)
+    };
     let Some(places) = reads.iter().map(place).collect::<Option<Vec<usize>>>() else {
         return Ok((0, Vec::new()));
     };

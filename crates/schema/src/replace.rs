@@ -34,17 +34,28 @@ pub(crate) fn needs_formats<'e>(
 ) -> bool {
     let own = &services.context.profile.formats;
     conversions.any(|conversion| {
-        let is_text =
-            |e: &Expr| matches!(e, Expr::Cast { to, .. } if to.element().as_ref().unwrap_or(to).is_string());
-        let prints =
-            conversion.any(&mut |e| is_text(e) || matches!(e, Expr::Call { .. } | Expr::Routine { .. }));
-        prints && conversion.any(&mut |e| has_other_format(&e.ty(), own))
+        let is_text = |ty: &DataType| ty.element().as_ref().unwrap_or(ty).is_string();
+        // Writers read the conversion's constants from its text.
+        let converts_text = conversion.any(&mut |e| match e {
+            Expr::Cast { from, to, .. } => is_text(from) || is_text(to),
+            _ => matches!(e, Expr::Call { .. } | Expr::Routine { .. } | Expr::Const(..)),
+        });
+        let is_similarity =
+            |e: &Expr| matches!(e, Expr::Call { function, .. } if function.def.extension == "pg_trgm");
+        converts_text && conversion.any(&mut |e| has_other_format(&e.ty(), own))
+            || own.similarity != Formats::default().similarity && conversion.any(&mut |e| is_similarity(e))
     })
 }
 
 fn has_other_format(ty: &DataType, own: &Formats) -> bool {
-    let (ty, default) = (ty.element().as_ref().unwrap_or(ty).of_values(), Formats::default());
+    let default = Formats::default();
+    if ty.is_array() && own.array_nulls != default.array_nulls {
+        return true;
+    }
+    let ty = ty.element().as_ref().unwrap_or(ty).of_values();
     match &ty {
+        _ if matches!(&*ty.pg_name(), "timestamptz" | "timetz") => own.abbreviations != default.abbreviations,
+        _ if ty.pg_name() == "xml" => own.xml_is_document || own.xml_is_hex,
         DataType::Interval => own.interval_style != default.interval_style,
         DataType::Bytea => own.escapes_bytea,
         DataType::Float4 | DataType::Float8 => own.extra_float_digits < 1,

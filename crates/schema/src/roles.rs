@@ -1,7 +1,5 @@
 //! Changes of roles, and of what names them: owners and access lists.
 
-use std::collections::BTreeSet;
-
 use meridian_catalog::{
     AccessList, CatalogChange, CatalogSnapshot, HasDependents, Notes, ObjectId, Part, Privileges, RoleDesc,
     RoleId, Securable,
@@ -186,12 +184,11 @@ fn initial_defaults(role: RoleId, kind: Securable, is_database: bool) -> AccessL
     if is_database { kind.default_list(role) } else { AccessList::default() }
 }
 
-/// Takes roles out of all access lists of a database and its objects, but for those that go.
+/// Takes roles out of all access lists of a database and its objects.
 pub(crate) fn forget_roles(
     catalog: &CatalogSnapshot,
     database: &str,
     roles: &[RoleId],
-    gone: &BTreeSet<ObjectId>,
 ) -> Vec<CatalogChange> {
     let here = catalog.database(database).map(|d| d.id);
     let is_here = |id| catalog.schema_by_id(id).map(|s| s.database) == here;
@@ -199,7 +196,7 @@ pub(crate) fn forget_roles(
     let schemas = catalog.schemas().filter(|s| Some(s.database) == here).map(|s| s.id.into());
     let tables = catalog.tables().filter(|t| is_here(t.schema)).map(|t| t.id.into());
     let objects = catalog.objects().filter(|o| is_here(o.head().schema)).map(|o| o.id());
-    let all = databases.chain(schemas).chain(tables).chain(objects).filter(|id| !gone.contains(id));
+    let all = databases.chain(schemas).chain(tables).chain(objects);
     let changed = all.filter_map(|id| {
         let mut notes = catalog.notes(id)?.clone();
         if !roles.iter().any(|role| notes.mention(*role)) {

@@ -124,6 +124,7 @@ pub fn write_placeholder() -> PlannedStatement {
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,
+        reads_clock: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),

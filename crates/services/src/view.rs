@@ -33,6 +33,9 @@ use crate::notices::{Notices, severity};
 use crate::sequences::SessionSequences;
 use crate::settings::{Setter, Settings};
 
+/// The one mode of a transaction that a query may change. Its value is not among the [`Settings`].
+const READ_ONLY: &str = "transaction_read_only";
+
 /// What functions and virtual tables ask of the session.
 pub struct View {
     pub shared: Arc<Services>,
@@ -59,9 +62,14 @@ pub struct View {
 }
 
 impl View {
-    pub fn new(shared: Arc<Services>, info: SessionInfo, is_unlisted: bool, settings: Settings) -> Self {
+    pub fn new(shared: Arc<Services>, info: SessionInfo, is_unlisted: bool, mut settings: Settings) -> Self {
         let (user, database): (Arc<str>, Arc<str>) =
             (info.user.as_str().into(), info.database.as_str().into());
+        let (node, unlisted) = (shared.clone(), is_unlisted.then(|| user.clone()));
+        settings.follow_role(move |name| match node.known_catalog().roles().named(name) {
+            Some(role) => role.attributes.superuser,
+            None => unlisted.as_deref() == Some(name),
+        });
         let locks = SessionLocks::new(shared.locks.clone(), info.id, info.pid);
         let (sequences, notices) =
             (SessionSequences::new(shared.sequences.clone()), Notices::new(shared.server.memory.holding()));
@@ -118,7 +126,7 @@ impl View {
             return Ok(None);
         };
         let flag = value.and_then(crate::settings::parse_bool);
-        if name.eq_ignore_ascii_case("transaction_read_only") && flag == Some(true) {
+        if name.eq_ignore_ascii_case(READ_ONLY) && flag == Some(true) {
             modes.read_only = true;
             return Ok(Some("on".to_owned()));
         }
@@ -157,7 +165,7 @@ impl meridian_introspection::SessionInfo for View {
     }
 
     fn session_user(&self) -> Cow<'_, str> {
-        Cow::Owned(self.settings.lock().effective().session_user.to_string())
+        Cow::Owned(self.settings.lock().shown_session_user().to_owned())
     }
 
     fn unlisted_login(&self) -> Option<&str> {
@@ -262,17 +270,21 @@ impl SessionView for View {
             (settings.show(name)?.1.to_string(), settings.effective().forbids_writes);
         drop(settings);
         if forbids_writes {
-            self.set_mode("transaction_read_only", Some("on"))?;
+            self.set_mode(READ_ONLY, Some("on"))?;
         }
         Ok(shown)
     }
 
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
-        self.settings.lock().set(name, value, true)
+        if !name.eq_ignore_ascii_case(READ_ONLY) {
+            return self.settings.lock().set(name, value, true);
+        }
+        self.info.lock().modes.iter_mut().for_each(|modes| modes.read_only = value == Some("on"));
+        Ok(())
     }
 
     fn is_set_locally(&self, name: &str) -> bool {
-        self.settings.lock().is_local(name)
+        name.eq_ignore_ascii_case(READ_ONLY) || self.settings.lock().is_local(name)
     }
 
     fn profile(&self) -> Arc<RunProfile> {

@@ -115,6 +115,9 @@ pub struct Field {
 pub struct RowDescription {
     /// In order.
     pub fields: Vec<Field>,
+    /// The place of each field among the plan's columns, if a schema change has added some since the client was told.
+    /// A sink gets only the fields.
+    pub(crate) picked: Option<Box<[usize]>>,
 }
 
 /// The answer to Describe of a statement.

@@ -9,7 +9,7 @@ use meridian_catalog::{CatalogReads, CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
 use meridian_exec::statements::Sample;
 use meridian_exec::{CompiledPoint, PlanInputs, RunProfile};
-use meridian_plan::ddl::{Ddl, NewIndex};
+use meridian_plan::ddl::Ddl;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::SessionStatement;
@@ -114,7 +114,7 @@ impl CachedPlan {
                 data_type: planned.wire_types.column(at, &c.ty),
                 format: Format::Text,
             });
-            Arc::new(RowDescription { fields: fields.collect() })
+            Arc::new(RowDescription { fields: fields.collect(), picked: None })
         });
         let depends_on_present = planned.uses.iter().any(|id| {
             catalog.table(TableId(id.0)).is_some_and(|table| table.notes.security.enabled)
@@ -167,14 +167,22 @@ impl CachedPlan {
         self.profile.as_ref().is_some_and(|then| self.read.are_equal_in(then, now))
     }
 
-    /// Merges the indexes of the following statements into a CREATE INDEX.
-    pub(crate) fn with_indexes(self, indexes: Vec<NewIndex>, following: &[Arc<ParsedStatement>]) -> Self {
+    /// Merges the following CREATE INDEX statements into this one, with the privileges and objects that they need.
+    pub(crate) fn with_indexes(self, plans: &[CachedPlan], following: &[Arc<ParsedStatement>]) -> Self {
         let mut planned = PlannedStatement::clone(&self.planned);
-        if let StatementPlan::Ddl(ddl) = &mut planned.plan
-            && let Ddl::CreateIndex { more, .. } = &mut **ddl
-        {
-            *more = indexes;
+        let mut needs = planned.needs.all().to_vec();
+        for next in plans.iter().map(|plan| &plan.planned) {
+            if let (StatementPlan::Ddl(first), StatementPlan::Ddl(ddl)) = (&mut planned.plan, &next.plan)
+                && let (Ddl::CreateIndex { more, .. }, Ddl::CreateIndex { index, .. }) =
+                    (&mut **first, &**ddl)
+            {
+                more.push(index.clone());
+            }
+            needs.extend_from_slice(next.needs.all());
+            let uses: Vec<_> = next.uses.iter().filter(|id| !planned.uses.contains(id)).copied().collect();
+            planned.uses.extend(uses);
         }
+        planned.needs = needs.into();
         CachedPlan { planned: Arc::new(planned), following: following.to_vec(), ..self }
     }
 
@@ -241,6 +249,7 @@ impl CachedPlan {
             writes_by_calls: false,
             stride: Default::default(),
             is_costly: false,
+            reads_clock: false,
             cacheable: false,
             as_of: None,
             notices: Vec::new(),
@@ -311,12 +320,16 @@ impl CachedPlan {
         self.texts().map(|text| text.len()).sum()
     }
 
-    /// `true` if both plans have the same parameter and result types.
-    pub(crate) fn has_same_types(&self, other: &CachedPlan) -> bool {
+    /// `true` if both plans have the same parameter types, and result columns of the same names and types. Drivers
+    /// keep both from their first Describe.
+    pub(crate) fn has_same_result(&self, other: &CachedPlan) -> bool {
         let same_result = match (&self.rows, &other.rows) {
             (Some(a), Some(b)) => {
                 a.fields.len() == b.fields.len()
-                    && a.fields.iter().zip(&b.fields).all(|(x, y)| x.data_type == y.data_type)
+                    && a.fields
+                        .iter()
+                        .zip(&b.fields)
+                        .all(|(x, y)| x.data_type == y.data_type && x.name == y.name)
             }
             (None, None) => true,
             _ => false,

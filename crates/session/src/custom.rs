@@ -110,7 +110,7 @@ impl Session {
             let pays = plan.planned.uses.len() + PRUNED_MIN.get().max(tables / 2) <= tables;
             let mut custom = generic.custom.lock();
             custom.futile = if pays { 0 } else { custom.futile + 1 };
-            if plan.has_same_types(&generic) {
+            if plan.has_same_result(&generic) {
                 return Ok(Arc::new(plan));
             }
         }
@@ -140,7 +140,7 @@ impl Session {
         }
         let plan = Arc::new(self.plan_with(parsed, types, Values::Expected(values))?);
         // Settings may have changed what the text means since it was prepared.
-        if !plan.has_same_types(&generic) {
+        if !plan.has_same_result(&generic) {
             return Ok(generic.clone());
         }
         plans.push((magnitudes, plan.clone()));

@@ -129,7 +129,6 @@ impl SessionFactory {
         params.system_user.iter().for_each(|proven| settings.note_system_user(proven));
         let session =
             Session::new(self.clone(), self.shared.next_session(), params, settings, login.is_unlisted);
-        session.client.note_superuser();
         // A copy that has started alone does not know its site's role, but takes writes.
         let is_copy = self.shared.copies.serves(&session.client.database);
         session.client.settings.lock().note_standby(!self.shared.catalog.site().role.writes() && !is_copy);

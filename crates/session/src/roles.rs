@@ -190,13 +190,6 @@ impl Client {
             .is_superuser()
     }
 
-    /// Updates the setting `is_superuser`.
-    pub(crate) fn note_superuser(&self) {
-        let (role, catalog) = (self.role(), self.shared.known_catalog());
-        let who = Authority::of(&catalog, &role, "", self.identity.is_unlisted && role == self.identity.user);
-        self.settings.lock().note_superuser(who.is_superuser());
-    }
-
     /// Refuses schema changes by a dropped role. As an owner, its name would count as an unlisted user's.
     pub(crate) fn check_role_exists(&mut self, catalog: &Arc<CatalogSnapshot>) -> Result<(), SqlError> {
         let role = self.role();

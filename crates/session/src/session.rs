@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{Clock, DataType, SqlError, SqlState};
+use meridian_datum::{Clock, CodePage, DataType, SqlError, SqlState};
 use meridian_exec::admission::SessionAccount;
 use meridian_exec::copy::CopyIn;
 use meridian_exec::{CancelHandle, CompiledPoint, Supervisor};
@@ -413,7 +413,7 @@ impl Session {
             return Ok(plan.clone());
         }
         let Some(fresh) = crate::run::replan::plan_again(self, plan)? else { return Ok(plan.clone()) };
-        if !fresh.has_same_types(plan) {
+        if !fresh.has_same_result(plan) {
             return Err(crate::run::replan::changed_result_type());
         }
         Ok(Arc::new(fresh))
@@ -437,6 +437,12 @@ impl Session {
         self.client.settings.effective().network
     }
 
+    /// The encoding of the client's next message; `None` for UTF-8.
+    #[inline]
+    pub fn code_page(&self) -> Option<&'static CodePage> {
+        self.client.settings.effective().formats.page
+    }
+
     /// Ends a simple query: commits the implicit transaction, or fails the transaction after an error.
     pub(crate) async fn end_request(
         &mut self,
@@ -453,6 +459,7 @@ impl Session {
             self.fail().await;
         }
         self.client.report_settings(sink);
+        self.statements.note_ready(&self.txn);
         match result {
             // The session stays active while it streams, but a stream is not a slow statement.
             Ok(Flow::CopyBoth) => self.client.end_watch(),
@@ -465,9 +472,11 @@ impl Session {
         self.client.clock.count_latency(&self.client.shared.statistics.totals);
         self.note_held();
         crate::admission::leave(self);
-        if self.copy.is_none() {
-            self.client.end_watch();
+        // A COPY that awaits its data is still active.
+        if self.copy.is_some() {
+            return;
         }
+        self.client.end_watch();
         let state = match self.status() {
             TransactionStatus::Idle => "idle",
             TransactionStatus::InBlock => "idle in transaction",

@@ -293,6 +293,9 @@ impl Client {
             txn.attempt.kv_is_spent = false;
         }
         self.info.lock().txn = kv.id().filter(|_| !txn.available.is_at_base());
+        if !txn.attempt.kv_read_only {
+            self.settings.lock().limit_waits_of(&kv);
+        }
         let kv = match temporary {
             Some(temporary) => temporary.beside(kv),
             None => kv,

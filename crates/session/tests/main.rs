@@ -54,6 +54,7 @@ mod owners;
 mod parent_flags;
 mod partitions;
 mod past;
+mod pipelines;
 mod prepared_owners;
 mod priorities;
 mod protocol;

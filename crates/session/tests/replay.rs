@@ -416,16 +416,16 @@ async fn several_statements_of_one_message_are_run_again() {
     let out = simple(&mut block.session, "update t set b = 0; insert into t values (1, 1)").await;
     assert!(out.starts_with("UPDATE 11\nERROR 23505"), "{out}");
     assert_eq!(block.run("select b from t where a = 2").await, "[b]\n2\nSELECT 1\n");
-    // A schema change among them is one of them, unless it becomes a job.
+    // A schema change among them is one of them. It can't become a job, which no rollback would undo.
     block.fail_commit();
     block.run("update t set b = 2 where a = 2; create table w (a int)").await;
     assert_eq!(block.count("retried_blocks"), 5);
     block.hidden();
     block.run("set schema_change_mode = async").await;
-    block.begin_copy("update t set b = 0; create index on t (b); copy t from stdin").await;
-    block.wound("select 1").await;
-    let out = block.copy_done().await;
-    assert!(out.starts_with("ERROR 40001") && out.contains("a schema change of its own"), "{out}");
+    for string in ["update t set b = 0; create index on t (b)", "create index on t (b); update t set b = 0"] {
+        let out = simple(&mut block.session, string).await;
+        assert!(out.contains("ERROR 25001"), "{out}");
+    }
     block.fail_commit();
     let off = "set transparent_retries = off; update t set b = 0; select 1";
     let out = simple(&mut block.session, off).await;

@@ -101,6 +101,17 @@ fn bad_input_leaves_others_alone(cluster: &Cluster) {
         stream.write_all(&message(b'Q', b"SELECT 41 + 1\0")).unwrap();
         assert!(contains(&read_answer(&mut stream), b"42"), "{}", bad.escape_ascii());
     }
+    // Any error undoes the statements before it, also one that needs no session to be found.
+    let mut stream = open();
+    let set = [message(b'P', b"\0SET app.step = '1'\0\0\0"), message(b'B', &[0; 8]), message(b'E', &[0; 5])]
+        .concat();
+    for bad in [message(b'D', b"Sgone\0"), message(b'C', b"Z\0"), message(b'B', b"\0\0\0\0\0\0\0\x01\0\x07")]
+    {
+        stream.write_all(&[&set[..], &bad, &message(b'S', b"")].concat()).unwrap();
+        assert!(contains(&read_answer(&mut stream), b"SERROR\0"), "{}", bad.escape_ascii());
+        stream.write_all(&message(b'Q', b"SELECT 'step<' || current_setting('app.step') || '>'\0")).unwrap();
+        assert!(contains(&read_answer(&mut stream), b"step<>"), "{}", bad.escape_ascii());
+    }
     // A type that no client sends, and a length that can't be: the stream is out of step, and the connection ends.
     for bytes in [message(b'!', b"what"), message(b'p', b"late\0"), vec![b'Q', 0, 0, 0, 1]] {
         let mut stream = open();

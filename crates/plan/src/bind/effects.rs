@@ -26,6 +26,8 @@ pub(crate) struct Effects {
     states: std::collections::BTreeMap<usize, SqlState>,
     /// The statement calls a function that is slow by design.
     pub(crate) is_costly: bool,
+    /// The statement calls a built-in function that reads the running clock.
+    pub(crate) reads_clock: bool,
     /// A literal depends on the time of binding (`'now'::timestamptz`), so the plan must not be cached.
     pub(crate) time_dependent: bool,
     /// The statement calls a function on session-level advisory locks.
@@ -87,6 +89,7 @@ impl Effects {
         self.commit_timestamps_read.extend(inner.commit_timestamps_read);
         self.has_commit_timestamps |= inner.has_commit_timestamps;
         self.is_costly |= inner.is_costly;
+        self.reads_clock |= inner.reads_clock;
         self.time_dependent |= inner.time_dependent;
         self.locks_for_session |= inner.locks_for_session;
         self.locks_rows |= inner.locks_rows;

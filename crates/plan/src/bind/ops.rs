@@ -313,6 +313,11 @@ impl Binder<'_> {
     /// A call whose arguments have their types, or its value if they are constant.
     pub(super) fn folded(&mut self, function: ResolvedFunction, cast: Vec<Expr>) -> Expr {
         self.effects.is_costly |= function.def.is_costly();
+        self.effects.reads_clock |= function.def.volatility == Volatility::Volatile
+            && matches!(
+                function.def.name,
+                "clock_timestamp" | "timeofday" | "uuidv7" | "uuid_generate_v1" | "uuid_generate_v1mc"
+            );
         if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants

@@ -340,6 +340,25 @@ impl Ddl {
         }
     }
 
+    /// `true` if it drops indexes along with other things, and a foreign key may then need a new one. Only a transaction
+    /// makes that one change.
+    pub fn may_replace_key_index(&self, catalog: &CatalogSnapshot) -> bool {
+        match self {
+            Ddl::DropIndex { indexes } => {
+                let is_unique =
+                    |(table, id): &(TableRef, IndexId)| table.index(*id).is_some_and(|i| i.unique);
+                indexes.len() > 1
+                    && indexes.iter().any(is_unique)
+                    && indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty())
+            }
+            Ddl::Drop(dropped) => dropped.parts.iter().any(|(id, part)| {
+                let table = || catalog.table(meridian_catalog::TableId(id.0));
+                matches!(part, Part::Index(_)) && table().is_some_and(|table| !table.foreign_keys.is_empty())
+            }),
+            _ => false,
+        }
+    }
+
     /// The same change on a catalog in which those before it are made: its tables have other versions there, and nothing else that
     /// it speaks of.
     pub fn on(&self, catalog: &CatalogSnapshot) -> Ddl {

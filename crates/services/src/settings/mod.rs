@@ -8,6 +8,7 @@
 //! The few settings that statements consult are kept decoded in [`Effective`], recomputed when a layer changes.
 
 pub mod available;
+mod followers;
 mod handle;
 mod layers;
 mod listing;
@@ -44,6 +45,12 @@ use version::{version_at_login, version_in};
 
 type Layer = BTreeMap<String, Arc<str>>;
 
+/// The `session_user` of the client that a job works for. It gives no privileges. No client can set a name with a blank.
+const CLIENT_USER: &str = "session user";
+
+/// The names under which a job keeps who its client was.
+const OF_CLIENT: [&str; 2] = [CLIENT_USER, meridian_introspection::SYSTEM_USER];
+
 /// The values of a session.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -65,6 +72,7 @@ pub struct Settings {
     told: BTreeMap<&'static str, Arc<str>>,
     /// The generation at which it was told.
     told_generation: u64,
+    followers: followers::Followers,
 }
 
 /// A point to go back to.
@@ -205,14 +213,21 @@ impl Settings {
         startup: &[(String, String)],
     ) -> Result<Self, SqlError> {
         let mut defaults = Self::server_defaults(setter.login, server)?;
-        let startup = startup.iter().flat_map(|(name, value)| match name.eq_ignore_ascii_case("options") {
-            true => options::parse(value),
-            false => vec![(name.clone(), value.clone())],
-        });
-        let startup: Vec<(String, String)> = startup.collect();
+        // As in PostgreSQL, the packet's own parameters override its `options`.
+        let (options, own): (Vec<_>, Vec<_>) =
+            startup.iter().partition(|(name, _)| name.eq_ignore_ascii_case("options"));
+        let mut startup = Vec::new();
+        for (_, text) in options {
+            startup.extend(options::parse(text)?);
+        }
+        startup.extend(own.into_iter().cloned());
         // The version decides which of the others exist.
         let version = version_at_login(stored.iter().chain(&startup));
         for (name, value) in stored {
+            if OF_CLIENT.contains(&name.as_str()) {
+                defaults.insert(name.clone(), value.as_str().into());
+                continue;
+            }
             let allowed = setter.check_identity(name, Some(value));
             if let Err(error) = allowed.and_then(|()| Self::start_value(&mut defaults, version, name, value))
             {
@@ -252,6 +267,7 @@ impl Settings {
             told: BTreeMap::new(),
             told_generation: 0,
             results: None,
+            followers: Default::default(),
         };
         settings.recompute();
         settings.changed_reports();
@@ -436,6 +452,21 @@ impl Settings {
             .insert(meridian_introspection::SYSTEM_USER.to_owned(), proven.into());
     }
 
+    /// The value of `session_user` in SQL.
+    pub(crate) fn shown_session_user(&self) -> &str {
+        self.defaults.get(CLIENT_USER).unwrap_or(&self.effective.session_user)
+    }
+
+    /// The entries for a job's settings with which its statement sees this session's `session_user` and `SYSTEM_USER`.
+    pub fn client_for_job(&self) -> impl Iterator<Item = (String, String)> {
+        let user = Some(self.shown_session_user()).filter(|user| **user != *self.effective.role);
+        let proven = self.defaults.get(meridian_introspection::SYSTEM_USER).map(|proven| &**proven);
+        OF_CLIENT
+            .into_iter()
+            .zip([user, proven])
+            .filter_map(|(name, value)| Some((name.into(), value?.into())))
+    }
+
     /// Shows the limits of the session's role; `None` is the default.
     pub fn note_role_limits(&mut self, limits: &[(&'static str, Option<String>)]) {
         let defaults = Arc::make_mut(&mut self.defaults);
@@ -447,15 +478,6 @@ impl Settings {
             };
         }
         self.recompute();
-    }
-
-    /// Tells the client whether the current role is a superuser.
-    pub fn note_superuser(&mut self, is_superuser: bool) {
-        let value: Arc<str> = if is_superuser { "on" } else { "off" }.into();
-        if self.value("is_superuser") != value {
-            Arc::make_mut(&mut self.defaults).insert("is_superuser".to_owned(), value);
-            self.recompute();
-        }
     }
 
     /// Where a transaction or savepoint begins.
@@ -521,6 +543,7 @@ impl Settings {
             usize::try_from(kilobytes).unwrap_or(0).saturating_mul(1024)
         };
         let level = self.value("client_min_messages");
+        let lock_timeout = self.effective.lock_timeout;
         self.effective.is_outdated.store(true, Ordering::Release);
         self.effective = Arc::new(Effective {
             is_outdated: Arc::default(),
@@ -567,6 +590,10 @@ impl Settings {
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
         });
+        self.derive_superuser();
+        if self.effective.lock_timeout != lock_timeout {
+            self.pass_on_lock_timeout();
+        }
     }
 }
 

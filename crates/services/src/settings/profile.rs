@@ -13,13 +13,20 @@ use meridian_text::Config;
 use super::{Settings, table, value};
 
 /// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
-const OF_JOBS: [&str; 14] = [
+const OF_JOBS: [&str; 21] = [
     "IntervalStyle",
     "array_nulls",
     "bytea_output",
     "check_function_bodies",
     "default_text_search_config",
     "extra_float_digits",
+    "hnsw.ef_search",
+    "hnsw.iterative_scan",
+    "ivfflat.iterative_scan",
+    "ivfflat.probes",
+    "pg_trgm.similarity_threshold",
+    "pg_trgm.strict_word_similarity_threshold",
+    "pg_trgm.word_similarity_threshold",
     "postgres_version",
     "quote_all_identifiers",
     "row_security",
@@ -70,7 +77,7 @@ impl Settings {
             plan_methods: EnabledMethods::all_except(disabled.map(|(method, _)| *method)),
             has_custom_plans: Choice::named(&self.value("plan_cache_mode")) != Choice::Generic,
             conflict: Conflict::named(given("plpgsql.variable_conflict")).unwrap_or(Conflict::Error),
-            checks_asserts: !matches!(given("plpgsql.check_asserts"), "off" | "false"),
+            checks_asserts: value::parse_bool(given("plpgsql.check_asserts")) != Some(false),
             has_extra_checks: ["plpgsql.extra_errors", "plpgsql.extra_warnings"]
                 .iter()
                 .any(|name| !matches!(given(name), "" | "none")),

@@ -349,6 +349,14 @@ impl Kind {
                 let word = |v: &str| words.iter().find(|w| w.eq_ignore_ascii_case(v));
                 match word(value).or_else(|| synonym(value).and_then(word)) {
                     Some(w) => Ok((*w).to_owned()),
+                    // PostgreSQL takes these levels, and lists them nowhere.
+                    None if name == "client_min_messages"
+                        && ["info", "fatal", "panic"]
+                            .iter()
+                            .any(|level| level.eq_ignore_ascii_case(value)) =>
+                    {
+                        Ok(value.to_ascii_lowercase())
+                    }
                     None => {
                         Err(invalid(name, value)
                             .with_hint(format!("Available values: {}.", words.join(", "))))

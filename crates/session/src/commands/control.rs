@@ -89,7 +89,7 @@ impl Session {
             SessionStatement::Execute { name, args, types, calls, explain } => {
                 let named = (name.as_str(), explain.as_deref());
                 let args = (&args[..], &types[..], *calls);
-                return Box::pin(self.execute_prepared(named, args, describes, rows, sink)).await;
+                return Box::pin(self.execute_prepared(named, args, call, sink)).await;
             }
             SessionStatement::Subscription(statement) => {
                 Box::pin(self.client.run_subscription(&self.snapshot(), &self.txn, statement, sink)).await?;
@@ -314,7 +314,6 @@ impl Session {
                 self.discard_temporary();
                 self.client.settings.lock().discard_all();
                 self.client.info.lock().causes = Default::default();
-                self.client.note_superuser();
                 "DISCARD ALL"
             }
             Discard::Plans => {
@@ -326,7 +325,7 @@ impl Session {
                 "DISCARD SEQUENCES"
             }
             Discard::Temp => {
-                let in_block = self.txn.is_block();
+                let in_block = self.txn.is_block() || self.txn.has_more;
                 match self.temporary.as_mut().filter(|_| in_block) {
                     // The rows are kept, so that ROLLBACK can restore the tables.
                     Some(temporary) => temporary.restore(None),
@@ -525,7 +524,6 @@ impl Client {
                 self.change_modes(txn, &modes)?;
             }
         }
-        self.note_superuser();
         Ok("SET")
     }
 
@@ -541,7 +539,6 @@ impl Client {
                 self.settings.lock().set(name, None, false)?;
             }
         }
-        self.note_superuser();
         Ok("RESET")
     }
 }

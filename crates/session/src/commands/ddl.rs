@@ -48,6 +48,14 @@ impl Txn {
             {
                 true
             }
+            _ if self
+                .attempt
+                .lease
+                .as_ref()
+                .is_some_and(|lease| ddl.may_replace_key_index(lease.committed())) =>
+            {
+                true
+            }
             _ => is_never_alone(ddl) || self.is_explicit() || self.attempt.has_run || self.has_more,
         }
     }
@@ -94,7 +102,8 @@ fn is_never_alone(ddl: &Ddl) -> bool {
 impl CachedPlan {
     /// `true` for a statement that is refused in a transaction block, such as one with CONCURRENTLY.
     pub(crate) fn stands_alone(&self) -> bool {
-        self.source.as_ref().is_some_and(|(parsed, _)| parsed.stands_alone().is_some())
+        self.defer.is_some()
+            || self.source.as_ref().is_some_and(|(parsed, _)| parsed.stands_alone().is_some())
     }
 }
 
@@ -231,10 +240,10 @@ impl Session {
             {
                 break;
             }
-            more.push(index.clone());
+            more.push(found);
         }
         let taken = more.len();
-        if taken == 0 { (plan, 0) } else { (plan.with_indexes(more, &following[..taken]), taken) }
+        if taken == 0 { (plan, 0) } else { (plan.with_indexes(&more, &following[..taken]), taken) }
     }
 
     pub(super) async fn run_ddl_in_block(
@@ -467,7 +476,8 @@ impl Client {
         if txn.modes.read_only {
             return Err(read_only_violation(name));
         }
-        if txn.is_explicit() {
+        // The job is committed at once, so no rollback of other statements could take it back.
+        if txn.is_explicit() || txn.attempt.has_run || (txn.is_implicit_block && txn.has_more) {
             return Err(not_in_block("a schema change that becomes a job"));
         }
         let table = match &plan.planned.plan {

@@ -13,6 +13,7 @@ use crate::client::Client;
 use crate::protocol::statements::{Prepared, duplicate_statement};
 use crate::run::answer::command_tag;
 use crate::run::portal::{Portal, PortalState};
+use crate::run::replan::plan_again;
 use crate::session::Session;
 use crate::txn::journal::Request;
 use crate::txn::{Txn, in_failed_transaction};
@@ -107,7 +108,8 @@ impl Session {
         if plan.has_read_clock && self.txn.is_idle() {
             self.client.clock.told.get_or_insert(self.client.clock.started);
         }
-        let prepared = Prepared::new(text, parsed, plan, false, self.client.now());
+        let mut prepared = Prepared::new(text, parsed, plan, false, self.client.now());
+        prepared.round = Some(self.statements.round);
         self.statements.by_name.insert(name.to_owned(), Arc::new(prepared));
         if !name.is_empty() {
             self.client.note_prepared(&mut self.statements);
@@ -126,6 +128,31 @@ impl Session {
         Ok(plan.clone())
     }
 
+    /// `true` if the statement was parsed in this transaction, and the session has not changed what its text means.
+    /// PostgreSQL lets no other session change its result then.
+    fn is_just_parsed(&self, prepared: &Prepared) -> bool {
+        prepared.round == Some(self.statements.round)
+            && !self.txn.has_draft()
+            && prepared.plan.lock().is_on_path(&self.client.settings.effective().profile)
+    }
+
+    /// The current plan of a portal that is about to start. A statement that was just parsed keeps its columns.
+    fn plan_of_portal(&self, portal: &mut Portal) -> Result<Arc<CachedPlan>, SqlError> {
+        let error = match self.current_plan(&portal.prepared) {
+            Err(error) if self.is_just_parsed(&portal.prepared) => error,
+            current => return current,
+        };
+        let Some(fresh) = plan_again(self, &portal.plan)? else { return Err(error) };
+        let (told, new) = portal.rows.as_ref().zip(fresh.rows.as_ref()).ok_or(error)?;
+        portal.rows = Some(told.within(new)?);
+        Ok(Arc::new(fresh))
+    }
+
+    /// The columns for a Describe. As in PostgreSQL, a failed block describes only statements without rows.
+    fn described(&self, rows: Option<&Arc<RowDescription>>) -> Result<Option<Arc<RowDescription>>, SqlError> {
+        if rows.is_some() && self.txn.is_failed() { Err(in_failed_transaction()) } else { Ok(rows.cloned()) }
+    }
+
     /// Describe of a statement.
     ///
     /// # Errors
@@ -136,7 +163,7 @@ impl Session {
         let types = plan.planned.param_types.iter().enumerate();
         Ok(StatementDescription {
             parameters: types.map(|(at, ty)| plan.planned.wire_types.param(at, ty)).collect(),
-            rows: plan.rows.clone(),
+            rows: self.described(plan.rows.as_ref())?,
         })
     }
 
@@ -201,7 +228,7 @@ impl Session {
         }
         let plan = match known.filter(|_| self.past.current.is_none()) {
             Some(plan) => plan,
-            None if prepared.is_late() => prepared.plan.lock().clone(),
+            None if prepared.is_late() || self.is_just_parsed(&prepared) => prepared.plan.lock().clone(),
             None => self.current_plan(&prepared)?,
         };
         let types = &plan.planned.param_types;
@@ -239,7 +266,7 @@ impl Session {
     /// # Errors
     /// 34000 for an unknown name.
     pub fn describe_portal(&self, name: &str) -> Result<Option<Arc<RowDescription>>, SqlError> {
-        self.portals.get(name).map(|p| p.rows.clone()).ok_or_else(|| unknown_portal(name))
+        self.described(self.portals.get(name).ok_or_else(|| unknown_portal(name))?.rows.as_ref())
     }
 
     /// Closes a statement; an unknown name is not an error. Its portals stay open. PostgreSQL does the same, although
@@ -314,14 +341,17 @@ impl Session {
             self.client.open_txn(&mut self.txn, &self.temporary, &self.portals);
         }
         self.lease().await?;
-        self.txn.has_more = !self.sync_follows;
+        // As in PostgreSQL, a statement that no block may contain commits at once, also within a pipeline.
+        let commits = !self.sync_follows && portal.plan.stands_alone();
+        self.txn.has_more = !self.sync_follows && !commits;
         if let Some(parsed) = &portal.prepared.parsed {
             if !self.txn.is_failed() {
                 self.txn.check_alone(parsed)?;
             }
             self.load_past_catalog(parsed).await?;
         }
-        portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
+        let generic = self.plan_of_portal(&mut portal)?;
+        portal.plan = self.plan_for(generic, &portal.params)?;
         let call = portal.call(name, max_rows);
         let suspends = call.suspends.is_some();
         let result = self.submit(Request::Run(call), sink).await;
@@ -330,6 +360,9 @@ impl Session {
             Err(_) if suspends => PortalState::Failed,
             _ => return result,
         };
+        if commits && result.is_ok() {
+            Box::pin(self.end_implicit(sink)).await?;
+        }
         // A command may have ended the transaction, and all portals with it.
         if !self.txn.is_idle() && self.portals.get(name).is_none() {
             self.portals.insert(name, portal);
@@ -345,19 +378,27 @@ impl Session {
     pub async fn sync(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         self.client.clock.resume_watch();
         self.client.clock.told = None;
-        // The wait for the client's Sync does not count against the commit.
+        // Neither the wait for the client's Sync nor a cancel request during it counts against the commit.
+        if !self.sync_follows {
+            self.client.cancel.reset();
+        }
         self.client.start_timeout();
+        if self.txn.is_idle() {
+            // No Execute has begun a transaction whose end would close them.
+            self.client.close_portals(&self.txn, &mut self.portals, true);
+        }
         let result = self.end_implicit(sink).await;
         if let Err(e) = &result {
             self.note_error(e);
             Box::pin(self.fail()).await;
         }
         self.client.report_settings(sink);
+        self.statements.note_ready(&self.txn);
         self.note_idle();
         result.map_err(|e| self.client.for_client(e))
     }
 
-    /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
+    /// Fails the transaction because of an error that the caller reports, unless that has failed it already.
     #[boxed]
     pub async fn refuse(&mut self) {
         crate::audit::fail(self, &SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid message"));

@@ -85,7 +85,7 @@ fn text_fields(names: &[(&str, DataType)]) -> Arc<RowDescription> {
         data_type: data_type.clone(),
         format: Format::Text,
     };
-    Arc::new(RowDescription { fields: names.iter().map(field).collect() })
+    Arc::new(RowDescription { fields: names.iter().map(field).collect(), picked: None })
 }
 
 impl Session {

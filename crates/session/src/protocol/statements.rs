@@ -10,6 +10,7 @@ use meridian_services::activity::PreparedInfo;
 use parking_lot::Mutex;
 
 use crate::cache::CachedPlan;
+use crate::txn::Txn;
 use crate::txn::journal::PLAN_BYTES_PER_TEXT_BYTE;
 
 pub(crate) struct Prepared {
@@ -22,6 +23,8 @@ pub(crate) struct Prepared {
     pub(crate) from_sql: bool,
     /// Creation time, in microseconds of the PostgreSQL epoch.
     pub(crate) created: i64,
+    /// The [`PreparedStatements::round`] of its Parse.
+    pub(crate) round: Option<u64>,
 }
 
 impl Prepared {
@@ -32,7 +35,7 @@ impl Prepared {
         from_sql: bool,
         created: i64,
     ) -> Self {
-        Prepared { text, parsed, plan: Mutex::new(plan), from_sql, created }
+        Prepared { text, parsed, plan: Mutex::new(plan), from_sql, created, round: None }
     }
 
     /// `true` if the statement is planned at Execute, as schema changes are.
@@ -50,9 +53,17 @@ pub(crate) struct PreparedStatements {
     /// The unnamed statement has the empty name.
     pub(crate) by_name: HashMap<String, Arc<Prepared>>,
     bytes: usize,
+    /// Counts the times that the client was told that no transaction is open. Until then PostgreSQL keeps the locks that
+    /// a Parse has taken.
+    pub(crate) round: u64,
 }
 
 impl PreparedStatements {
+    /// Precedes a ReadyForQuery.
+    pub(crate) fn note_ready(&mut self, txn: &Txn) {
+        self.round += u64::from(txn.is_idle());
+    }
+
     pub(crate) fn find(&self, name: &str) -> Result<Arc<Prepared>, SqlError> {
         self.by_name.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }

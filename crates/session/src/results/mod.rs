@@ -54,8 +54,11 @@ impl Session {
         let Call { plan, rows, .. } = call;
         let is_query = plan.planned.tag == meridian_plan::planned::CommandTag::Select;
         let mut timed = None;
-        if let Some((shape, rows)) =
-            plan.shape.as_ref().zip(rows.as_ref()).filter(|_| is_query && sink.takes_encoded())
+        if let Some((shape, rows)) = plan
+            .shape
+            .as_ref()
+            .zip(rows.as_ref())
+            .filter(|(_, rows)| is_query && rows.picked.is_none() && sink.takes_encoded())
         {
             let habits = &shape.results;
             match self

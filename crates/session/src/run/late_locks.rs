@@ -46,7 +46,8 @@ impl Txn {
         let is_certain =
             || self.attempt.reads == Reads::Proved || self.journal.steps().iter().all(repeats_its_answer);
         let can_retry = effective.transparent_retries
-            && matches!(self.journal.lost(), None | Some(Lost::NoBlock))
+            // A block that began after other statements has no journal, and can't restart either.
+            && self.journal.lost().is_none_or(|why| why == Lost::NoBlock && !self.is_explicit())
             && !self.effects.has(Effect::Session)
             && !self.effects.has(Effect::Output)
             && is_certain();

@@ -6,6 +6,7 @@ use meridian_catalog::TableId;
 use meridian_datum::Datum;
 use meridian_exec::CursorPlace;
 use meridian_plan::StatementPlan;
+use meridian_plan::session::SessionStatement;
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;
@@ -73,7 +74,11 @@ impl Portal {
     pub(crate) fn call(&mut self, name: &str, max_rows: u32) -> Call {
         let mut call = Call::new(self.plan.clone(), std::mem::take(&mut self.params), self.rows.clone());
         // pgJDBC sends a limit of 1 with every write. It means nothing for a statement without rows.
-        if max_rows > 0 && self.rows.is_some() && matches!(self.plan.planned.plan, StatementPlan::Query(_)) {
+        let may_suspend = || match &self.plan.planned.plan {
+            StatementPlan::Session(command) => matches!(**command, SessionStatement::Execute { .. }),
+            other => matches!(other, StatementPlan::Query(_)),
+        };
+        if max_rows > 0 && self.rows.is_some() && may_suspend() {
             let (prepared, serial) = (self.prepared.clone(), self.serial);
             call.suspends = Some(Box::new(Suspension { name: name.to_owned(), max_rows, prepared, serial }));
         }

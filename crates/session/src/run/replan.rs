@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, SqlError, SqlState};
 
-use crate::api::{Field, Format};
+use crate::api::{Field, Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::session::Session;
 use crate::txn::journal::Call;
@@ -35,21 +35,38 @@ impl Call {
             return Ok(());
         }
         let Some(fresh) = plan_again(session, &self.plan)? else { return Ok(()) };
-        if !fresh.has_same_types(&self.plan) {
-            match (&self.rows, &fresh.rows) {
-                (Some(_), Some(new)) if self.describes => self.rows = Some(new.clone()),
-                (Some(told), Some(new))
-                    if told.fields.len() == new.fields.len()
-                        && told
-                            .fields
-                            .iter()
-                            .zip(&new.fields)
-                            .all(|(told, new)| is_sent_alike(told, new)) => {}
+        if !fresh.has_same_result(&self.plan) {
+            self.rows = Some(match (&self.rows, &fresh.rows) {
+                (Some(_), Some(new)) if self.describes => new.clone(),
+                (Some(told), Some(new)) => told.within(new)?,
                 _ => return Err(changed_result_type()),
-            }
+            });
         }
         self.plan = Arc::new(fresh);
         Ok(())
+    }
+}
+
+impl RowDescription {
+    /// The columns that the client was told, as they lie in the result of a `new` plan. In PostgreSQL the schema change
+    /// would have waited for the statement, so the client gets neither its new columns nor its new names.
+    ///
+    /// # Errors
+    /// 0A000 if one of them is gone, or has values that the client would misread.
+    pub(crate) fn within(&self, new: &RowDescription) -> Result<Arc<RowDescription>, SqlError> {
+        let has_more = new.fields.len() > self.fields.len();
+        let mut left = new.fields.iter().enumerate();
+        let places = self.fields.iter().map(|told| {
+            let is_it = |field: &Field| {
+                let has_origin =
+                    (told.table_oid, told.column_number) == (field.table_oid, field.column_number);
+                // An added column may have the name of another table's.
+                (has_origin && told.table_oid != 0) || (told.name == field.name && (has_origin || !has_more))
+            };
+            left.find(|(_, field)| is_it(field) && is_sent_alike(told, field)).map(|(at, _)| at)
+        });
+        let places: Box<[usize]> = places.collect::<Option<_>>().ok_or_else(changed_result_type)?;
+        Ok(Arc::new(RowDescription { fields: self.fields.clone(), picked: has_more.then_some(places) }))
     }
 }
 

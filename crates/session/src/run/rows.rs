@@ -58,7 +58,8 @@ impl Form<'_, '_> {
         match (self, batch) {
             (Form::Data { rows, fill, .. }, Some(batch)) => {
                 let start = sink.position();
-                sink.batch(rows, batch, statement.present_eval())?;
+                let picked = rows.picked.as_ref().map(|columns| batch.project(columns));
+                sink.batch(rows, picked.as_ref().unwrap_or(batch), statement.present_eval())?;
                 Ok(!fill.as_mut().is_some_and(|fill| fill.collect(sink.appended(start))))
             }
             (Form::Copy { writer, pending }, Some(batch)) => {

@@ -131,6 +131,5 @@ impl Client {
             self.settings.lock().restore(settings);
             self.note_modes(txn);
         }
-        self.note_superuser();
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
-use meridian_plan::PlannedStatement;
+use meridian_plan::planned::CommandTag;
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::cluster_settings::ClusterSettings;
 use meridian_services::receipts::Floors;
 use meridian_services::settings::Effective;
@@ -14,6 +15,7 @@ use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Span, Timestamp, TtInterval};
 
 use super::Txn;
+use super::journal::{Request, Step};
 
 shortcut! {
     /// A statement of one read lets the leader choose its timestamp.
@@ -84,7 +86,9 @@ impl Txn {
         let stays_read_only =
             self.modes.read_only && self.attempt.savepoints.iter().all(|(_, mark)| mark.modes.read_only);
         let stays_read_only = stays_read_only && self.modes.pinned.is_none();
-        let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
+        let is_read =
+            planned.is_read_only && !(staleness == Staleness::Strong && self.must_lock_ahead(planned));
+        let only_reads = as_of.is_some() || stays_read_only || (is_read && !self.may_write());
         let kv = if only_reads {
             let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
@@ -192,15 +196,37 @@ impl Txn {
         Err(reads_without_locks())
     }
 
+    /// `true` for a read of a pipeline that a later write could not validate, because no replay repeats its answer. It
+    /// begins the read-write transaction itself.
+    fn must_lock_ahead(&self, planned: &PlannedStatement) -> bool {
+        self.has_more
+            && self.outlook == Outlook::Unknown
+            && (planned.reads_clock
+                || matches!(&planned.plan, StatementPlan::Explain(explain) if explain.analyze))
+            && may_read_rows(planned)
+    }
+
     /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
     /// the write proceeds and those reads are not validated.
     fn check_write_after_snapshots(&mut self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let is_pipeline = !self.is_explicit() && self.outlook == Outlook::Unknown;
-        if !is_pipeline || self.journal.lost().is_some() || planned.is_read_only || self.modes.read_only {
+        let is_read = planned.is_read_only && !self.must_lock_ahead(planned);
+        if !is_pipeline || self.journal.lost().is_some() || is_read || self.modes.read_only {
             return Ok(());
         }
         self.outlook = Outlook::MayWrite;
-        Err(reads_without_locks())
+        let has_read =
+            |step: &Step| !matches!(&step.request, Request::Run(call) if !may_read_rows(&call.plan.planned));
+        if self.journal.steps().iter().any(has_read) { Err(reads_without_locks()) } else { Ok(()) }
+    }
+}
+
+/// `false` if the statement's answer depends on no stored row.
+fn may_read_rows(planned: &PlannedStatement) -> bool {
+    match &planned.plan {
+        StatementPlan::Query(_) => !planned.uses.is_empty() || planned.runs_routines || planned.has_effects,
+        StatementPlan::Session(_) => !matches!(planned.tag, CommandTag::Plain("SET" | "RESET" | "SHOW")),
+        _ => true,
     }
 }
 

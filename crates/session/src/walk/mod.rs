@@ -123,6 +123,7 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
         let (name, value) = session.client.settings.lock().show(name)?;
         services.job_session.settings.insert(name, value.to_string());
     }
+    services.job_session.settings.extend(session.client.settings.lock().client_for_job());
     if let Some(other) = services.walks().equal(write.table.id, &walk).await? {
         let refuses = &*session.client.settings.lock().show("partitioned_dml_duplicates")?.1 == "refuse";
         let state = if refuses { SqlState::OBJECT_IN_USE } else { SqlState::WARNING };

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{CastContext, DataType, SqlError, SqlState, can_cast, cast};
-use meridian_plan::PlannedStatement;
 use meridian_plan::session::ArgumentCalls;
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::{Flow, ResultSink, RowDescription};
@@ -38,8 +38,7 @@ impl Session {
         &mut self,
         (name, explain): (&str, Option<&meridian_plan::ParsedStatement>),
         (args, types, calls): (&[meridian_plan::Expr], &[DataType], ArgumentCalls),
-        describes: bool,
-        asked: Option<&Arc<RowDescription>>,
+        outer: &Call,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let prepared = self.statements.find(name)?;
@@ -109,7 +108,7 @@ impl Session {
                 |rows: &RowDescription| rows.fields.iter().map(|f| f.data_type.clone()).collect::<Vec<_>>();
             types(own) == types(asked)
         };
-        let rows = match (&plan.rows, asked) {
+        let rows = match (&plan.rows, &outer.rows) {
             (Some(own), Some(asked)) if is_asked(own, asked) => Some(asked.clone()),
             (own, _) => own.clone(),
         };
@@ -127,7 +126,10 @@ impl Session {
             crate::carry::end_work(self).await;
         }
         self.txn.calls.takes_late_locks = false;
-        Box::pin(self.submit(Request::Run(Call { describes, ..Call::new(plan, params, rows) }), sink)).await
+        let suspends =
+            outer.suspends.clone().filter(|_| matches!(plan.planned.plan, StatementPlan::Query(_)));
+        let call = Call { describes: outer.describes, suspends, ..Call::new(plan, params, rows) };
+        Box::pin(self.submit(Request::Run(call), sink)).await
     }
 }
 

@@ -164,7 +164,6 @@ impl Session {
         let done = self.run_for_routine(&command.planned, command.params.clone(), false, None).await;
         if let Some(caller) = caller {
             self.client.settings.lock().set_owner(caller);
-            self.client.note_superuser();
         }
         self.client.last_tag = last_tag;
         if let Some(t) = self.txn.open_mut() {

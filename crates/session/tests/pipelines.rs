@@ -1,0 +1,177 @@
+//! What holds between two Syncs, and settings that take effect within a statement.
+
+use meridian_session::{BindParams, Session, SessionParams};
+
+use super::{TextSink, World, error_text, run_block};
+
+const NO_PARAMS: BindParams<'static> =
+    BindParams { parameter_formats: &[], parameters: &[], result_formats: &[] };
+
+async fn shop(world: &World) -> Session {
+    let mut s = world.session().await;
+    let tables = "create table a (id int primary key, n int); create table b (id int primary key, m int);
+        insert into a values (1, 10); insert into b values (1, 20)";
+    run_block(&mut s, tables).await;
+    s
+}
+
+/// Bind and Execute of a statement, with more messages to follow.
+async fn execute(s: &mut Session, name: &str, max_rows: u32) -> String {
+    let mut sink = TextSink::default();
+    s.expect_sync(false);
+    let outcome = async {
+        s.bind("", name, NO_PARAMS).await?;
+        s.execute("", max_rows, &mut sink).await
+    };
+    match outcome.await {
+        Ok(_) => sink.out,
+        Err(e) => error_text(&e),
+    }
+}
+
+async fn sync(s: &mut Session) {
+    s.sync(&mut TextSink::default()).await.unwrap();
+}
+
+/// The answer of the last statement, or the first error.
+async fn pipeline(s: &mut Session, statements: &[&str]) -> String {
+    let mut out = String::new();
+    for sql in statements {
+        s.parse("", sql, &[]).await.unwrap();
+        out = execute(s, "", 0).await;
+        if out.starts_with("ERROR") {
+            break;
+        }
+    }
+    sync(s).await;
+    out
+}
+
+async fn value(s: &mut Session, sql: &str) -> String {
+    run_block(s, sql).await.lines().nth(1).unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_prepared_statement_never_sends_other_columns_under_its_names() {
+    for change in ["alter table a drop n, add k int default 3", "alter table a rename n to k"] {
+        let world = World::new().await;
+        let mut s = shop(&world).await;
+        s.parse("all", "select * from a", &[]).await.unwrap();
+        run_block(&mut s, change).await;
+        assert!(execute(&mut s, "all", 0).await.starts_with("ERROR 0A000"), "{change}");
+    }
+}
+
+#[tokio::test]
+async fn a_statement_keeps_its_columns_until_the_sync_after_its_parse() {
+    for (sql, change, answer) in [
+        ("select * from a, b", "alter table a add m int default 3", "1 | 10 | 1 | 20\nSELECT 1\n"),
+        ("select * from a where id = 1", "alter table a rename n to k", "1 | 10\nSELECT 1\n"),
+        ("update a set n = 11 returning *, 5", "alter table a add k int", "1 | 11 | 5\nUPDATE 1\n"),
+    ] {
+        let world = World::new().await;
+        let (mut s, mut other) = (shop(&world).await, world.session().await);
+        s.parse("q", sql, &[]).await.unwrap();
+        run_block(&mut other, change).await;
+        assert_eq!(execute(&mut s, "q", 0).await, answer);
+        sync(&mut s).await;
+        assert!(execute(&mut s, "q", 0).await.starts_with("ERROR 0A000"), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_statement_that_stands_alone_commits_at_once() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    run_block(&mut s, "set app.tenant = 'first'").await;
+    assert!(pipeline(&mut s, &["discard all", "select n / 0 from a"]).await.starts_with("ERROR 22012"));
+    assert_eq!(value(&mut s, "select current_setting('app.tenant') = ''").await, "t");
+    pipeline(&mut s, &["create index concurrently by_n on a (n)", "select n / 0 from a"]).await;
+    assert_eq!(value(&mut s, "select to_regclass('by_n')").await, "by_n");
+    // DISCARD TEMP is an ordinary statement.
+    run_block(&mut s, "create temp table notes as select 7").await;
+    pipeline(&mut s, &["discard temp", "select n / 0 from a"]).await;
+    assert_eq!(value(&mut s, "table notes").await, "7");
+}
+
+#[tokio::test]
+async fn a_pipeline_may_write_after_answers_that_no_replay_repeats() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    let write = "update a set n = n + 1";
+    for reads in [
+        &["select clock_timestamp()"][..],
+        &["select clock_timestamp(), n from a"],
+        &["select m from b", "select timeofday(), n from a", "select m from b"],
+        &["select m from b", "select clock_timestamp()"],
+        &["explain analyze select * from a"],
+    ] {
+        assert_eq!(pipeline(&mut s, &[reads, &[write]].concat()).await, "UPDATE 1\n", "{reads:?}");
+    }
+    assert_eq!(value(&mut s, "select n from a").await, "15");
+}
+
+#[tokio::test]
+async fn sync_closes_portals_and_ignores_a_cancel_request_before_it() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    s.parse("q", "insert into a values (2, 0)", &[]).await.unwrap();
+    s.bind("p", "q", NO_PARAMS).await.unwrap();
+    sync(&mut s).await;
+    assert_eq!(s.describe_portal("p").unwrap_err().state.code(), "34000");
+    assert_eq!(execute(&mut s, "q", 0).await, "INSERT 0 1\n");
+    s.cancel_handle().cancel();
+    sync(&mut s).await;
+    assert_eq!(value(&mut s, "select count(*) from a").await, "2");
+}
+
+#[tokio::test]
+async fn execute_heeds_a_row_limit() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "prepare three as select generate_series(1, 3)").await;
+    s.parse("", "execute three", &[]).await.unwrap();
+    let first = execute(&mut s, "", 2).await;
+    assert!(first.starts_with("1\n2\n") && !first.contains('3'), "{first}");
+    let mut sink = TextSink::default();
+    s.execute("", 2, &mut sink).await.unwrap();
+    assert_eq!(sink.out, "3\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_copy_that_awaits_data_is_active() {
+    let world = World::new().await;
+    let (mut s, mut other) = (shop(&world).await, world.session().await);
+    run_block(&mut s, "copy a from stdin").await;
+    assert_eq!(
+        value(&mut other, "select state from pg_stat_activity where query like 'copy%'").await,
+        "active"
+    );
+}
+
+#[tokio::test]
+async fn a_routine_sets_its_own_lock_timeout() {
+    let world = World::new().await;
+    let (mut s, mut holder) = (shop(&world).await, world.session().await);
+    let routine = "create function touch() returns void language sql set lock_timeout = 20
+        as 'update a set n = 0 where id = 1'";
+    run_block(&mut s, routine).await;
+    run_block(&mut s, "set statement_timeout = '20s'").await;
+    run_block(&mut holder, "begin; update a set n = 1 where id = 1").await;
+    assert!(run_block(&mut s, "select touch()").await.contains("ERROR 55P03"));
+}
+
+#[tokio::test]
+async fn options_are_checked_and_yield_to_the_packets_own_parameters() {
+    let world = World::new().await;
+    let open = async |options: &str| {
+        let settings = vec![("application_name".into(), "own".into()), ("options".into(), options.into())];
+        let (user, database) = ("root".into(), "defaultdb".into());
+        world.factory.open(SessionParams { user, database, settings, ..Default::default() }).await
+    };
+    let mut s = open("-c application_name=other").await.unwrap();
+    assert_eq!(value(&mut s, "show application_name").await, "own");
+    for (options, state) in [("search_path=app", "42601"), ("-c search_path", "42601"), ("-e", "0A000")] {
+        assert_eq!(open(options).await.err().unwrap().state.code(), state, "{options}");
+    }
+}
