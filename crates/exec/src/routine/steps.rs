@@ -158,7 +158,7 @@ impl<'h, 'b> Run<'h, 'b> {
             Ordering::Less => Err(of(mismatch("Final statement returns too few columns.".to_owned()))),
         };
         let whole = last.whole_row_type(routine);
-        let Rows { fields, mut rows, .. } = last;
+        let Rows { fields, mut rows, .. } = if whole.is_none() { last.with_region(routine) } else { last };
         if !routine.desc.returns_set {
             rows.truncate(1);
         }
