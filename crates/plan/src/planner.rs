@@ -128,9 +128,8 @@ fn reading(planned: PlannedStatement, as_of: Option<AsOf>) -> Result<PlannedStat
 /// Binds the text of a check over the columns of its table, by their ordinals. `who` must be allowed to call its
 /// functions, as in the three functions below.
 pub fn plan_check(ctx: &PlanContext<'_>, who: &Authority, table: &TableRef, text: &str) -> Result<Expr> {
-    let ast = crate::parse::parse_expression(text)?;
     let mut binder = Binder::new(ctx, text);
-    let condition = binder.table_condition(table, &ast)?;
+    let condition = binder.table_condition(table, text)?;
     binder.finish_for(who).map(|()| condition)
 }
 
@@ -209,6 +208,21 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
     })
     .ok()
     .flatten()
+}
+
+/// The WHEN condition of a trigger that fires for a table, over the columns of NEW and then those of OLD.
+pub fn plan_trigger_condition(
+    ctx: &PlanContext<'_>,
+    table: &TableRef,
+    trigger: &meridian_catalog::TriggerDesc,
+) -> Result<PlannedValue> {
+    contain(|| {
+        let mut binder = Binder::new(ctx, trigger.condition.as_deref().unwrap_or_default());
+        let expr = binder.trigger_condition(table, trigger).map_err(SqlError::without_position)?;
+        let mut effects = binder.finish().effects;
+        let needs = effects.take_needs().into();
+        Ok(PlannedValue { expr, domain: None, row: None, needs, uses: effects.uses })
+    })
 }
 
 pub(crate) fn parameters_to_columns(e: &mut Expr) {

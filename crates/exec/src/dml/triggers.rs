@@ -14,7 +14,7 @@ use meridian_catalog::{
 };
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_plan::routine::Routine;
-use meridian_plan::{Expr, PlannedValue, generated_columns, plan_value, trigger_rows};
+use meridian_plan::{Expr, NO_VARIABLES, PlannedValue, generated_columns, plan_trigger_condition};
 
 use super::TableRow;
 use crate::commit_timestamp::{check_rows, check_trigger};
@@ -344,15 +344,12 @@ impl Triggers {
         old: Option<&TableRow>,
         new: Option<&TableRow>,
     ) -> Result<bool> {
-        let Some(condition) = &trigger.desc.condition else { return Ok(true) };
+        if trigger.desc.condition.is_none() {
+            return Ok(true);
+        }
         let planned: Arc<PlannedValue> = trigger.desc.memo.get_or_make(|| {
-            let rows = trigger_rows(&self.table);
-            let statement = meridian_plan::parse(&format!("SELECT {condition}"))?.pop();
-            let statement =
-                statement.ok_or_else(|| SqlError::internal("a trigger has an empty condition"))?;
-            let planned = plan_context(stmt, &rows, |ctx| plan_value(ctx, &statement));
-            let gone = || SqlError::internal("the condition of a trigger can't be planned");
-            planned.map(Arc::new).ok_or_else(gone)
+            plan_context(stmt, &NO_VARIABLES, |ctx| plan_trigger_condition(ctx, &self.table, &trigger.desc))
+                .map(Arc::new)
         })?;
         // All roles share the plan, so each statement checks its own role's privileges.
         if !planned.needs.is_empty() {

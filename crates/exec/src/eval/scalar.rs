@@ -226,7 +226,10 @@ impl Scope<'_> {
             Expr::Array { elements, ty } => {
                 let values = elements.iter().map(|x| self.scalar(x, row)).collect::<Result<Vec<_>>>()?;
                 reserve_all(&values);
-                array_of(values, ty)
+                // Arrays that are all NULL make an empty array, and no elements that are NULL.
+                let are_missing =
+                    values.iter().all(Datum::is_null) && elements.iter().all(|x| x.ty().same_type(ty));
+                array_of(if are_missing { Vec::new() } else { values }, ty)
             }
             Expr::Subscript { array, subscripts, .. } => {
                 let array = self.scalar(array, row)?;

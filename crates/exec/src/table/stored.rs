@@ -24,12 +24,18 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    /// Bound once for each copy of the descriptor.
+    /// Bound once for each snapshot, since the expressions hold other objects' definitions, such as those of text
+    /// search. A descriptor that the snapshot lacks keeps its own.
     pub(super) fn of(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Stored> {
         if index.predicate.is_none() && index.expressions.is_empty() {
             return Ok(Stored::default());
         }
-        index.memo.get_or_make(|| Stored::bind(catalog, table, index))
+        let bind = || Stored::bind(catalog, table, index);
+        let known = catalog.table(table.id).and_then(|known| known.index(index.id));
+        if !known.is_some_and(|known| std::ptr::eq(known, index)) {
+            return index.memo.get_or_make(bind);
+        }
+        catalog.derived.get_or_make((table.id.0, index.id.0), bind).map(|stored| Stored::clone(&stored))
     }
 
     fn bind(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Stored> {

@@ -150,7 +150,7 @@ pub fn plan_merge(
     let mut binder = Binder::new(ctx, &text);
     let cols = binder.draft.new_cols(3);
     let scope = row_scope(&Definition { columns, ..Definition::default() }, &cols);
-    let value = binder.expr(&crate::parse::parse_expression(&text)?, &mut Cx::new(&scope, Clause::Check))?;
+    let value = binder.load(&text, None, |b, e| b.expr(e, &mut Cx::new(&scope, Clause::Check)))?;
     let value = binder.coerce(value, &column.ty, CastContext::Assignment, 0)?;
     binder.finish_for(who)?;
     Lowerer::new(ctx.snapshot).expr_over(&value, &cols)

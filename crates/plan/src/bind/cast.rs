@@ -39,6 +39,9 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Expr> {
         self.effects.note_use(cast.head.id);
+        if let Some(findings) = &mut self.findings {
+            findings.note_cast(cast);
+        }
         let value = match &cast.function {
             None => {
                 let text = self.built_in_cast(value, &DataType::Text, CastContext::Explicit, at)?;

@@ -93,7 +93,7 @@ impl Binder<'_> {
     /// Prepares an anonymous row for its text or JSON. Its values do not tell a `regclass` from a number.
     pub(super) fn with_object_names(&mut self, row: Expr, at: u32) -> Result<Expr> {
         match row {
-            _ if self.verbatim || row.ty() != DataType::Record => Ok(row),
+            _ if row.ty() != DataType::Record => Ok(row),
             Expr::Row(items) => {
                 let named = |item: Expr| match item.ty().names_objects() {
                     true => self.coerce(item, &DataType::Text, CastContext::Explicit, at),
@@ -166,7 +166,7 @@ impl Binder<'_> {
     fn field_at(&mut self, value: Expr, number: usize, at: u32) -> Result<Expr> {
         let ty = value.ty();
         self.declare_result(&ty.fields()[number].ty);
-        if let Some(items) = row::unpacked(&value).filter(|_| !self.verbatim) {
+        if let Some(items) = row::unpacked(&value) {
             return self.collated_field(items[number].clone(), &ty, number);
         }
         let result_type = ty.fields()[number].ty.of_values();

@@ -18,7 +18,7 @@ use crate::expr::Expr;
 use crate::logical::{ColId, UnplannedKind};
 
 /// The columns and expressions of a statement whose type is a domain or a rounded time, or an array over one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Domains {
     pub(super) columns: RefCell<BTreeMap<ColId, DataType>>,
     /// By the address of their syntax. Binding an expression replaces the entry of an earlier one at its address.
@@ -29,6 +29,18 @@ pub(super) struct Domains {
     aggregates: BTreeMap<usize, DataType>,
     /// The domain that the cast, the field or the call that is being bound gives its result.
     result: Option<DataType>,
+}
+
+impl Domains {
+    /// The declared type of an expression.
+    pub(super) fn of(&self, e: &ast::Expr) -> Option<&DataType> {
+        self.exprs.get(&address(e))
+    }
+
+    /// `true` if an operand passes its domain on, so that a definition must not cast it to the base type.
+    pub(super) fn is_kept(&self, e: &ast::Expr) -> bool {
+        self.kept.borrow().contains(&address(e))
+    }
 }
 
 fn address(e: &ast::Expr) -> usize {
@@ -115,7 +127,7 @@ impl Binder<'_> {
 
     /// The declared type of an expression that has just been bound.
     pub(super) fn declared_of(&self, e: &ast::Expr) -> Option<DataType> {
-        self.draft.domains.exprs.get(&address(e)).cloned()
+        self.draft.domains.of(e).cloned()
     }
 
     /// The domain of an expression that has just been bound.
@@ -137,11 +149,6 @@ impl Binder<'_> {
             self.draft.domains.kept.borrow_mut().extend(exprs.into_iter().map(address));
         }
         Some(domain)
-    }
-
-    /// `true` if an operand passes its domain on, so that a definition must not cast it to the base type.
-    pub(super) fn keeps_domain(&self, e: &ast::Expr) -> bool {
-        self.draft.domains.kept.borrow().contains(&address(e))
     }
 
     /// Notes the type that the cast, the field or the call that is being bound declares for its result.

@@ -117,6 +117,16 @@ impl Binder<'_> {
         Lowerer::new(self.ctx.snapshot).expr_alone(&bound)
     }
 
+    /// Like [`Self::default_value`], for a stored text.
+    pub(super) fn stored_default_value(&mut self, text: &str, column: &NewColumn) -> Result<Expr> {
+        self.load(text, None, |b, e| b.default_value(e, column))
+    }
+
+    /// Like [`Self::row_condition`], for a stored text.
+    pub(super) fn stored_check(&mut self, text: &str, d: &Definition) -> Result<(Expr, Vec<usize>)> {
+        self.load(text, None, |b, e| b.row_condition(e, d))
+    }
+
     /// Binds the default of a new column without lowering it.
     pub(super) fn default_bound(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Expr> {
         let desc = ColumnDesc {

@@ -9,10 +9,9 @@ use meridian_catalog::{DomainCheck, Object, ObjectId};
 use meridian_datum::{CastContext, DataType, Field, Result, SqlError, UserType};
 use sqlparser::ast;
 
-use super::collation::{marked_like, unmarked};
 use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
-use super::{Binder, Resolver, deparse};
+use super::{Binder, Resolver};
 use crate::expr::{DomainRules, Expr};
 use crate::lower::Lowerer;
 
@@ -55,8 +54,7 @@ impl Binder<'_> {
     /// A composite value, or an array of them, whose fields have to be what their domains ask. Values that come as text or
     /// as parameters have met no cast of their fields.
     pub(super) fn check_fields(&mut self, value: Expr, ty: &DataType) -> Result<Expr> {
-        let fields =
-            if self.verbatim || self.findings.is_some() { Vec::new() } else { self.field_rules(ty)? };
+        let fields = if self.findings.is_some() { Vec::new() } else { self.field_rules(ty)? };
         if fields.is_empty() {
             return Ok(value);
         }
@@ -123,10 +121,9 @@ impl Binder<'_> {
         let mut checks: Vec<&DomainCheck> = domain.checks.iter().collect();
         checks.sort_by(|a, b| a.name.cmp(&b.name));
         for check in checks {
-            let ast = crate::parse::parse_expression(&check.expr)?;
             // The check has its own mark, whichever definition casts to the domain.
-            let (condition, _) = self.with_mark(false, |b| {
-                b.in_definition(Some(&desc.head.owner), |b| b.value_condition(&ast, &domain.base))
+            let condition = self.with_mark(false, |b| {
+                b.load(&check.expr, Some(&desc.head.owner), |b, e| b.value_condition(e, &domain.base))
             })?;
             if self.enforces(&condition, check.validated) {
                 rules.checks.push((check.name.clone(), condition));
@@ -135,9 +132,10 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// A condition over VALUE alone, with its text.
-    pub(super) fn value_condition(&mut self, ast: &ast::Expr, ty: &DataType) -> Result<(Expr, String)> {
+    /// A condition over VALUE alone.
+    pub(super) fn value_condition(&mut self, ast: &ast::Expr, ty: &DataType) -> Result<Expr> {
         let col = self.draft.new_col();
+        self.note_declared(col, ty);
         // As in PostgreSQL, VALUE has the collation of the base type.
         self.note_collation(
             col,
@@ -159,24 +157,14 @@ impl Binder<'_> {
         };
         let scope = Scope { from: FromScope::of_table(table), ..Scope::default() };
         let condition = self.condition(ast, &mut Cx::new(&scope, Clause::Check))?;
-        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &[col])?;
-        let before = std::mem::replace(&mut self.verbatim, true);
-        let written = self.condition(ast, &mut Cx::new(&scope, Clause::Check));
-        self.verbatim = before;
-        let text = deparse::deparse(
-            &written?,
-            &[deparse::Named { col, name: deparse::VALUE.to_owned(), ty: ty.clone() }],
-            self.ctx.snapshot,
-        );
-        let text = text.map_or_else(|| self.pinned_text(unmarked(ast)), Ok)?;
-        Ok((lowered, marked_like(ast, text)))
+        Lowerer::new(self.ctx.snapshot).expr_over(&condition, &[col])
     }
 
     /// The value for existing rows of a new column without a default: that of its domain, or a NULL that the domain
     /// refuses. `None` where they simply get NULL.
     pub(super) fn value_of_domain(&mut self, column: &crate::ddl::NewColumn) -> Result<Option<Expr>> {
         if let Some(text) = self.resolver.domain_default(&column.ty) {
-            return self.default_value(&crate::parse::parse_expression(&text)?, column).map(Some);
+            return self.stored_default_value(&text, column).map(Some);
         }
         let null = self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0)?;
         Ok(null.is_refused_null().then_some(null))

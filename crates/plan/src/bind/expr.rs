@@ -123,15 +123,21 @@ impl Binder<'_> {
         let outer = std::mem::replace(&mut self.draft.collations.in_definition, cx.clause.is_definition());
         let is_filter = matches!(cx.clause, Clause::Where | Clause::JoinOn | Clause::Policy);
         let was_filter = std::mem::replace(&mut self.draft.collations.in_filter, is_filter);
+        let since = self.findings.as_ref().map(|findings| findings.begin());
         let bound = self.bind_expr(e, cx);
+        let choices = self.findings.as_mut().zip(since).map(|(findings, since)| findings.end(since));
         self.draft.collations.in_filter = was_filter;
         self.draft.collations.in_definition = outer;
         let bound = bound?;
         self.refuse_implied_operator(e)?;
         self.note_domain(e, &bound);
         let bound = self.with_collation(bound).map_err(|error| error.at(position(e)))?;
-        if let Some(findings) = &mut self.findings {
-            findings.note_expr(e, crate::collated::as_label(&bound).map_or(&bound, |(text, ..)| text));
+        if let (Some(findings), Some(choices)) = (&mut self.findings, choices) {
+            findings.note_expr(
+                e,
+                crate::collated::as_label(&bound).map_or(&bound, |(text, ..)| text),
+                choices,
+            );
         }
         Ok(bound)
     }
@@ -297,7 +303,7 @@ impl Binder<'_> {
             UnaryOperator::Not => {
                 let inner = self.expr(e, cx)?;
                 let inner = self.coerce_bool(inner, "NOT", position(e))?;
-                return Ok(if self.verbatim { Expr::Not(Box::new(inner)) } else { negate(inner) });
+                return Ok(negate(inner));
             }
             UnaryOperator::Minus => {
                 if let Some(literal) = self.negative_literal(e)? {
@@ -333,7 +339,7 @@ impl Binder<'_> {
             // A row IS NULL when all its fields are, and IS NOT NULL when none is.
             // A field that is a row itself counts as a value, whatever its own fields are.
             let test = |f: &Expr| match f.ty() {
-                ty if (ty.is_composite() || ty == DataType::Record) && !self.verbatim => Expr::IsDistinct {
+                ty if ty.is_composite() || ty == DataType::Record => Expr::IsDistinct {
                     left: Box::new(f.clone()),
                     right: Box::new(Expr::null(ty)),
                     negated: !negated,
@@ -343,7 +349,7 @@ impl Binder<'_> {
             let parts = fields.iter().map(test).collect();
             return Ok(conjunction(parts));
         }
-        if !self.verbatim && (input.ty().is_composite() || input.ty() == DataType::Record) {
+        if input.ty().is_composite() || input.ty() == DataType::Record {
             return self.row_is_null(input, negated);
         }
         if let Expr::Const(d, _) = &input {

@@ -139,8 +139,9 @@ impl Binder<'_> {
             return Ok(item);
         }
         let relation = self.resolver.relation(&parts, at)?;
-        if let Some(findings) = &mut self.findings {
-            findings.note_relation(name, &relation);
+        let shape = self.findings.is_some().then(|| self.system_shape(&parts));
+        if let (Some(findings), Some(shape)) = (&mut self.findings, shape) {
+            findings.note_relation(name, &relation, shape);
         }
         // Stored SQL qualifies columns with their relation's mark, so the mark serves as the alias.
         let mark =
@@ -315,7 +316,7 @@ impl Binder<'_> {
     }
 
     /// The version whose columns the system table of this name has. The body of a routine is stored SQL, too.
-    pub(super) fn system_shape(&self, name: &[String]) -> PostgresVersion {
+    fn system_shape(&self, name: &[String]) -> PostgresVersion {
         match self.resolver.shape_named(name) {
             (_, unmarked) if unmarked.len() == name.len() && self.source.contains('\0') => {
                 PostgresVersion::V15

@@ -12,6 +12,7 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
 use super::json::{JsonRows, makes_json};
+use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
 use crate::parse::VARIADIC;
@@ -128,6 +129,7 @@ impl Binder<'_> {
             return self.function(&plain, cx);
         }
         let mut call = self.call_of(f)?;
+        self.note_shadow(&call.written);
         self.refuse_pending_call(&call.name).at(at)?;
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
@@ -151,6 +153,7 @@ impl Binder<'_> {
             return self.grouping(&call, cx);
         }
         if self.names_aggregate(&call.written) {
+            self.chose(|| Choice::Aggregate);
             return self.aggregate(&call, cx);
         }
         if is_window_function(&call.name) {
@@ -337,6 +340,7 @@ impl Binder<'_> {
             return Ok(Expr::Session { function, args: cast });
         }
         if let Some(range) = self.constructed_range(name) {
+            self.chose(|| Choice::Range(range.clone()));
             return self.construct_range(&range, args, at);
         }
         if name == "unique_rowid" && types.is_empty() {
@@ -356,7 +360,14 @@ impl Binder<'_> {
             && let Some(to) = DataType::from_name(name)
                 .filter(|ty| ty.pg_name() == name && self.resolver.has_type(ty, None))
         {
+            self.chose(|| Choice::Cast(to.clone()));
             return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
+        }
+        // Otherwise `int4(2.5)` would be rounded as a float, to an even number.
+        if let ([value], [DataType::Numeric(_)]) = (args.as_slice(), types.as_slice())
+            && let Some(to) = DataType::from_name(name).filter(|ty| ty.is_integer() && ty.pg_name() == name)
+        {
+            return self.coerce(value.clone(), &to, CastContext::Explicit, at);
         }
         // Otherwise `date(day)` would go through the session's time zone, and could not be indexed.
         if name == "date" && types == [DataType::Date] {
@@ -383,6 +394,7 @@ impl Binder<'_> {
                 if let [row] = args.as_slice()
                     && row.ty().fields().iter().any(|field| field.name == name)
                 {
+                    self.chose(|| Choice::Field(row.ty()));
                     return self.field(row.clone(), name, at);
                 }
                 // `int4(x)` and `text(x)` are casts.
@@ -395,6 +407,10 @@ impl Binder<'_> {
                 let to = to.or_else(of_user);
                 if let ([_], Some(to)) = (args.as_slice(), to) {
                     let arg = args.into_iter().next().expect("one");
+                    // The name of a user's type may change, so it is stored as a cast.
+                    if to.user_type().is_some() {
+                        self.chose(|| Choice::Cast(to.clone()));
+                    }
                     let value = self.coerce(arg, &to.without_modifier(), CastContext::Explicit, at)?;
                     self.declare_result(&to);
                     return self.collated_as(value, &to);
@@ -430,7 +446,6 @@ impl Binder<'_> {
         let named = |t: &DataType| t.is_oid_like() && *t != DataType::Oid;
         if let (Expr::Const(Datum::Text(name), _), DataType::Plain(_)) = (expr, to)
             && to.names_objects()
-            && !self.verbatim
             && let Ok(value) = self.resolver.reg_literal(name, to)
         {
             return Ok(Some(Expr::Const(value, to.clone())));
@@ -465,6 +480,9 @@ impl Resolver<'_> {
         .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
         .inspect(|oid| self.note_named(meridian_catalog::ObjectId(*oid)))
         .map(|oid| meridian_datum::plain::text_search::naming(oid, to))
+        .inspect(|value| {
+            self.note_lookup(|known| known.objects.extend([((text.to_owned(), to.oid()), value.clone())]));
+        })
     }
 }
 
@@ -536,7 +554,11 @@ pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
     call_with_names(f, &|| false)
 }
 
-fn call_with_names<'f>(f: &'f ast::Function, is_users: &dyn Fn() -> bool) -> Result<CallSyntax<'f>> {
+/// Like [`call_syntax`]. The named arguments of a user's function stay in their written order.
+pub(super) fn call_with_names<'f>(
+    f: &'f ast::Function,
+    is_users: &dyn Fn() -> bool,
+) -> Result<CallSyntax<'f>> {
     let at = position_of(&f.name);
     let parts = function_names(&f.name)?;
     let name = match parts.as_slice() {

@@ -12,7 +12,6 @@ use super::func::CallSyntax;
 use super::order::ordinal;
 use super::scope::Scope;
 use super::select::{Item, OutputKey, Parts, SortItem};
-use super::set_functions::SetFunctions;
 use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
@@ -217,14 +216,16 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<(Expr, Option<usize>)> {
         if let Some(i) = ordinal(e, "GROUP BY", items.len())? {
-            return Ok((items[i].named.expr.clone(), Some(i)));
+            return Ok((self.output(e, items, i), Some(i)));
         }
-        if let ast::Expr::Identifier(i) = e {
+        if let ast::Expr::Identifier(i) = strip_nested(e) {
             let name = name_of(i);
+            let since = self.findings.as_ref().map_or(0, |findings| findings.begin());
             let here = Scope { parent: None, from: scope.from.clone(), ..Scope::default() };
             if let Some(found) = self.find_column(&here, &name, pos(i.span))? {
                 if let Some(findings) = &mut self.findings {
-                    findings.note_expr(e, &found);
+                    let choices = findings.end(since);
+                    findings.note_expr(strip_nested(e), &found, choices);
                 }
                 return Ok((found, None));
             }
@@ -234,17 +235,13 @@ impl Binder<'_> {
                     let message = format!("GROUP BY \"{name}\" is ambiguous");
                     return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(pos(i.span)));
                 }
-                return Ok((first.named.expr.clone(), Some(at)));
+                return Ok((self.output(e, items, at), Some(at)));
             }
         }
         if let Some(at) =
             items.iter().position(|item| item.yielding.as_ref().map(strip_nested) == Some(strip_nested(e)))
         {
-            // The key is that item. It is bound only so that a view can print it.
-            let (mut unused, mut cx) = (SetFunctions::default(), Cx::new(scope, Clause::GroupBy));
-            cx.functions = Some(&mut unused);
-            self.typed_expr(e, &mut cx)?;
-            return Ok((items[at].named.expr.clone(), Some(at)));
+            return Ok((self.output(e, items, at), Some(at)));
         }
         Ok((self.typed_expr(e, &mut Cx::new(scope, Clause::GroupBy))?, None))
     }

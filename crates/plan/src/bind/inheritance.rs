@@ -108,11 +108,6 @@ impl Binder<'_> {
 
     /// Converts a table's row to the row type of an ancestor, whose fields it has under the same names.
     pub(super) fn row_of_supertype(&mut self, row: Expr, to: &DataType, at: u32) -> Result<Expr> {
-        if self.verbatim {
-            // The expression is only printed.
-            let (from, context) = (row.ty(), CastContext::Implicit);
-            return Ok(Expr::Cast { input: Box::new(row), from, to: to.clone(), context });
-        }
         let row = self.shared(row);
         let items = to
             .fields()

@@ -88,7 +88,10 @@ impl Binder<'_> {
             && routine.result != DataType::Void
             && desc.settings.iter().all(|(name, _)| name == "search_path");
         let is_nested = !self.nesting.can_inline(desc.head.id);
-        if self.verbatim || !is_plain || is_nested || args.iter().any(|a| a.is_volatile() || a.has_subquery())
+        if self.keeps_calls
+            || !is_plain
+            || is_nested
+            || args.iter().any(|a| a.is_volatile() || a.has_subquery())
         {
             return None;
         }

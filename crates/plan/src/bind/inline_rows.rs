@@ -68,8 +68,7 @@ impl Binder<'_> {
     fn may_inline_rows(&self, routine: &Routine) -> bool {
         let desc = &routine.desc;
         // Stored SQL is bound without the search path and the role that the call will have.
-        let is_stored = self.verbatim
-            || self.only_defines
+        let is_stored = self.only_defines
             || self.findings.is_some()
             || self.ctx.callers_path().is_empty()
             || self.acting_as.is_some();

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use meridian_catalog::{Identity, IndexId, PolicyCommand, TableRef};
+use meridian_catalog::{Identity, IndexId, Part, PolicyCommand, Sql, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, TableObject};
 
@@ -344,7 +344,16 @@ impl Binder<'_> {
     fn arbiter_by_name(&self, table: &TableRef, name: &ast::ObjectName) -> Result<Vec<IndexId>> {
         let parts = names_of(name)?;
         let wanted = parts.last().map_or("", String::as_str);
-        match table.all_indexes().find(|i| i.constraint_oid.is_some() && i.name == wanted) {
+        let constraints = || table.all_indexes().filter(|i| i.constraint_oid.is_some());
+        // A body by number refers to its constraint, which may have been renamed.
+        let refs = self.resolver.own_body().and_then(|body| body.sql()).map_or(&[][..], |sql| &sql.refs);
+        let referred = constraints().filter(|i| {
+            let part =
+                if table.is_key(i) { Some(Sql::PRIMARY_KEY) } else { i.constraint_oid.map(Part::Constraint) };
+            part.is_some_and(|part| refs.contains(&(table.id.into(), part)))
+        });
+        let only = <[_; 1]>::try_from(referred.collect::<Vec<_>>()).ok().map(|[only]| only);
+        match only.or_else(|| constraints().find(|i| i.name == wanted)) {
             Some(i) => Ok(vec![i.id]),
             None => {
                 let message = format!("constraint \"{wanted}\" for table \"{}\" does not exist", table.name);

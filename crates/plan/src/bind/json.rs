@@ -173,11 +173,7 @@ impl Binder<'_> {
             json.push(self.json_of(a, at)?);
         }
         // Since PostgreSQL 16, a NULL as a key has another SQLSTATE in a `json` than in a `jsonb`.
-        if name == "jsonb_build_object"
-            && json.len() % 2 == 0
-            && self.postgres_version().is_18()
-            && !self.verbatim
-        {
+        if name == "jsonb_build_object" && json.len() % 2 == 0 && self.postgres_version().is_18() {
             let made = self.built_json(
                 true,
                 BuildOptions { skips_nulls: false, is_unique: false, is_binary },

@@ -58,20 +58,20 @@ impl Binder<'_> {
 
     /// `DATE '2020-01-01'`.
     pub(super) fn typed_string(&mut self, t: &ast::TypedString) -> Result<Expr> {
-        let ty = self.type_of_literal(t)?;
+        let ty = literal_type(t, self.resolver.data_type(&t.data_type)?);
         let value = self.literal(&t.value)?;
         let value = self.coerce(value, &ty, CastContext::Explicit, pos(t.value.span))?;
         self.declare_result(&ty);
         self.collated_as(value, &ty)
     }
+}
 
-    /// The type of `type 'text'`. Unlike in a cast, `char` and `bit` without a length take the whole text.
-    pub(super) fn type_of_literal(&self, t: &ast::TypedString) -> Result<DataType> {
-        use ast::DataType as A;
-        let ty = self.resolver.data_type(&t.data_type)?;
-        let is_bare = matches!(t.data_type, A::Char(None) | A::Character(None) | A::Bit(None));
-        Ok(if is_bare { ty.without_modifier() } else { ty })
-    }
+/// The type of `type 'text'`, whose name means `ty`. Unlike in a cast, `char` and `bit` without a length take the whole
+/// text.
+pub(super) fn literal_type(t: &ast::TypedString, ty: DataType) -> DataType {
+    use ast::DataType as A;
+    let is_bare = matches!(t.data_type, A::Char(None) | A::Character(None) | A::Bit(None));
+    if is_bare { ty.without_modifier() } else { ty }
 }
 
 /// A string literal, of no type yet.

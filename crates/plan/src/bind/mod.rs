@@ -16,7 +16,7 @@
 //! | [`partition`] | reads and writes of partitioned tables |
 //! | [`view_query`], [`view_write`] | reads and writes through views |
 //! | [`definition`], [`stored`], [`successor`] | stored expressions of tables and indexes |
-//! | [`text`], [`deparse`], [`pinned`] | printing SQL for the catalog |
+//! | [`text`], [`define`], [`load`] | printing SQL for the catalog, and binding it again |
 //! | [`command`], [`copy`], [`rebuild`] | session commands |
 //! | [`routine`], [`inline`] | calls of user-defined routines |
 //! | [`defined`], [`fold`], [`operator`], [`cast`] | uses of user-defined aggregates, operators and casts |
@@ -42,10 +42,10 @@ mod copy;
 mod current_of;
 mod ddl;
 mod declared;
+mod define;
 mod defined;
 mod defined_in_sql;
 mod definition;
-mod deparse;
 mod domain;
 mod draft;
 mod effects;
@@ -68,6 +68,7 @@ mod join;
 mod json;
 mod large_object;
 mod literal;
+mod load;
 mod locking;
 mod merge;
 mod moment;
@@ -83,7 +84,6 @@ mod part;
 mod partition;
 mod past_rights;
 mod permission;
-mod pinned;
 mod policy;
 mod polymorphic;
 mod program;
@@ -117,6 +117,7 @@ mod table_function;
 mod target;
 mod text;
 pub(crate) mod text_search;
+mod trigger_condition;
 mod types;
 mod update;
 mod update_mark;
@@ -156,7 +157,6 @@ pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use moment::check_past_queries;
 pub(crate) use policy::is_leakproof;
 pub(crate) use query::{BoundQuery, Consumer, OutCol};
-pub use routine::trigger_rows;
 pub(crate) use routine::variables_scope;
 pub(crate) use row::{is_expanded, of_columns as row_of_columns};
 pub(crate) use scope::Scope;
@@ -191,8 +191,8 @@ pub(crate) struct Binder<'a> {
     invoker: Option<String>,
     /// All column references in binding order, for errors about ungrouped columns.
     col_refs: Vec<ColRef>,
-    /// Disables folding, flattening and inlining, so that an expression can be printed as it was written.
-    verbatim: bool,
+    /// No function is inlined, so that the bound expression shows which ones it calls.
+    keeps_calls: bool,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,
     /// The query is stored and not run, so it may name unpopulated materialized views, and need indexes and triggers
@@ -237,8 +237,7 @@ impl<'a> Binder<'a> {
             acting_as: None,
             invoker: None,
             col_refs: Vec::new(),
-
-            verbatim: false,
+            keeps_calls: false,
             findings: None,
             only_defines: false,
             partitioned: Vec::new(),

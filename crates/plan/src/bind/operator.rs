@@ -9,6 +9,7 @@ use meridian_datum::{
 use sqlparser::ast::{self, BinaryOperator};
 
 use super::expr::position;
+use super::text::Choice;
 use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 
@@ -63,11 +64,17 @@ impl Resolver<'_> {
             let is_found = snapshot.database(self.ctx.database).is_some_and(|d| d.id == own.database)
                 && schema.map_or_else(|| self.ctx.search_path.iter().any(|s| is_own(s)), is_own);
             match self.own_body() {
-                Some(body) => (is_found || schema.is_none()) && body.may_mean(self.ctx, operator, is_found),
+                // The schema in a body by number may have been renamed.
+                Some(body) => {
+                    (is_found || schema.is_none() || body.sql().is_some())
+                        && body.may_mean(self.ctx, operator, is_found)
+                }
                 None => is_found,
             }
         };
-        snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect()
+        let found =
+            snapshot.operators().filter(|o| o.head.name == symbol && is_visible(o)).cloned().collect();
+        if schema.is_some() { found } else { self.unless_hidden(found) }
     }
 }
 
@@ -209,12 +216,13 @@ impl Binder<'_> {
     /// A use of a user's operator, which is a call of its function.
     pub(super) fn apply_operator(
         &mut self,
-        operator: &OperatorDesc,
+        operator: &Arc<OperatorDesc>,
         operands: Vec<Expr>,
         domains: &[Option<DataType>],
         at: u32,
     ) -> Result<Expr> {
         self.effects.note_use(operator.head.id);
+        self.chose(|| Choice::Operator(operator.clone(), operands.iter().map(Expr::ty).collect()));
         let cast = |(operand, ty): (Expr, &DataType)| match ty.polymorphic() {
             Some(_) => Ok(operand),
             None => self.coerce(operand, ty, CastContext::Implicit, at),

@@ -17,7 +17,7 @@ use crate::parse::SYMMETRIC;
 
 /// The type of the elements of an untyped array in `left symbol ANY (array)`: that of the left side, unless the operator
 /// takes another, as in `jsonb ? text`.
-pub(super) fn untyped_element(symbol: &str, left: &DataType) -> DataType {
+fn untyped_element(symbol: &str, left: &DataType) -> DataType {
     if *left == DataType::Unknown {
         return DataType::Text;
     }
@@ -28,6 +28,16 @@ pub(super) fn untyped_element(symbol: &str, left: &DataType) -> DataType {
         return function.arg_types[1].clone();
     }
     left.clone()
+}
+
+/// `true` if `left = ANY (array)` compares as a list of its elements would. A list casts them to their common type with
+/// the left side, which may drop digits or blanks.
+fn compares_like_list(left: &DataType, element: &DataType) -> bool {
+    let taken =
+        |left: &DataType, right: &DataType| Some(lookup_operator("=", Some(left), right).ok()?.arg_types);
+    let Ok(common) = super::types::common_type("IN", &[left.clone(), element.clone()]) else { return false };
+    common.is_integer()
+        || taken(left, element).zip(taken(&common, &common)).is_some_and(|(a, b)| a[1].same_type(&b[1]))
 }
 
 /// `true` if the select list of a query is a single expression.
@@ -100,7 +110,10 @@ impl Binder<'_> {
         if symbol == "#=" {
             return self.populated(&l, r, at);
         }
-        let compared = self.compare(&symbol, l, r, at)?;
+        let compared = match schema.as_deref() {
+            Some("pg_catalog") => self.among_built_ins(|b| b.compare(&symbol, l, r, at))?,
+            _ => self.compare(&symbol, l, r, at)?,
+        };
         self.with_key_of_ctid(compared, at)
     }
 
@@ -143,16 +156,7 @@ impl Binder<'_> {
             let bound = self.expr(o, cx)?;
             parts.push(self.coerce_bool(bound, name, position(o))?);
         }
-        Ok(self.connected(name == "AND", parts))
-    }
-
-    fn connected(&self, is_and: bool, parts: Vec<Expr>) -> Expr {
-        match (self.verbatim, is_and) {
-            (true, true) => Expr::And(parts),
-            (true, false) => Expr::Or(parts),
-            (false, true) => conjunction(parts),
-            (false, false) => disjunction(parts),
-        }
+        Ok(if name == "AND" { conjunction(parts) } else { disjunction(parts) })
     }
 
     /// A comparison or other operator; rows are compared field by field.
@@ -272,6 +276,7 @@ impl Binder<'_> {
             let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
             return Err(undefined(function.def.name, &types).at(at));
         }
+        self.chose_built_in(&function, || args.iter().map(Expr::ty).collect());
         let mut cast = Vec::with_capacity(args.len());
         let is_text = function.result_type == DataType::Text;
         let row_type = args.iter().map(Expr::ty).find(|ty| ty.is_composite() || *ty == DataType::Record);
@@ -313,7 +318,7 @@ impl Binder<'_> {
     /// A call whose arguments have their types, or its value if they are constant.
     pub(super) fn folded(&mut self, function: ResolvedFunction, cast: Vec<Expr>) -> Expr {
         self.effects.is_costly |= function.def.is_costly();
-        if function.def.volatility == Volatility::Immutable && !self.verbatim && !function.def.is_costly() {
+        if function.def.volatility == Volatility::Immutable && !function.def.is_costly() {
             let constants: Option<Vec<Datum>> = cast.iter().map(|a| a.as_const().cloned()).collect();
             if let Some(values) = constants
                 && let Ok(v) = meridian_datum::fold(|| function.call(self.ctx.eval, &values))
@@ -348,10 +353,6 @@ impl Binder<'_> {
             items.push((self.expr(i, cx)?, position(i)));
         }
         let is_constant = |(i, _): &(Expr, u32)| i.cols().is_empty();
-        if self.verbatim && items.len() > 1 && items.iter().all(is_constant) && !matches!(left, Expr::Row(_))
-        {
-            return self.in_array(left, items, negated, at);
-        }
         if !matches!(left, Expr::Row(_))
             && let Some(set) = self.in_set(&left, &items, negated, at)?
         {
@@ -363,29 +364,8 @@ impl Binder<'_> {
             .zip(items)
             .map(|(left, (i, _))| self.compare("=", left, i, at))
             .collect::<Result<Vec<_>>>()?;
-        if self.verbatim {
-            let found = if let [_] = parts.as_slice() {
-                parts.into_iter().next().expect("one")
-            } else {
-                Expr::Or(parts)
-            };
-            return Ok(if negated { Expr::Not(Box::new(found)) } else { found });
-        }
         let found = disjunction(parts);
         Ok(if negated { negate(found) } else { found })
-    }
-
-    /// `x = ANY (ARRAY[...])`, which PostgreSQL makes of a list.
-    fn in_array(&mut self, left: Expr, mut items: Vec<(Expr, u32)>, negated: bool, at: u32) -> Result<Expr> {
-        let mut types = vec![left.ty()];
-        types.extend(items.iter().map(|(i, _)| i.ty()));
-        let element = super::types::common_type("IN", &types).at(at)?.without_modifier();
-        let mut elements = Vec::with_capacity(items.len());
-        for (item, at) in items.drain(..) {
-            elements.push(self.coerce(item, &element, CastContext::Implicit, at)?);
-        }
-        let array = Expr::Array { elements, ty: DataType::array(element.clone()) };
-        self.with_elements(negated, if negated { "<>" } else { "=" }, left, array, element, at)
     }
 
     /// A list of constants as a set: all are cast to the left side's common type with them first.
@@ -401,7 +381,8 @@ impl Binder<'_> {
         }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;
         // `regclass` and its kin compare as oids, but their literals are names.
-        let named = Some(ty).filter(DataType::is_oid_like);
+        let named = Some(ty.clone()).filter(DataType::is_oid_like);
+        let common = ty;
         let ty = function.arg_types[0].clone();
         let input = self.coerce(left.clone(), &ty, CastContext::Implicit, at)?;
         let mut set = Vec::with_capacity(items.len());
@@ -413,6 +394,7 @@ impl Binder<'_> {
                 _ => return Ok(None),
             }
         }
+        self.chose_built_in(&function, || vec![left.ty(), common.without_modifier()]);
         set.sort();
         set.dedup();
         Ok(Some(Expr::InSet { input: Box::new(input), set: set.into(), has_null, negated }))
@@ -438,7 +420,7 @@ impl Binder<'_> {
         let high = self.expr(high, cx)?;
         let (a, b) = if negated { ("<", ">") } else { (">=", "<=") };
         let parts = vec![self.compare(a, value.clone(), low, at)?, self.compare(b, value, high, at)?];
-        Ok(self.connected(!negated, parts))
+        Ok(if negated { disjunction(parts) } else { conjunction(parts) })
     }
 
     /// As PostgreSQL has it: between the bounds in either order. Its operands are evaluated more than once.
@@ -531,16 +513,20 @@ impl Binder<'_> {
         // The text of a stored condition has arrays where lists were written.
         let is_list = symbol == if all { "<>" } else { "=" };
         if is_list
-            && !self.verbatim
             && (self.resolver.stored.is_some()
                 || matches!(
                     cx.clause,
                     Clause::Check | Clause::IndexPredicate | Clause::IndexExpression | Clause::Generated
                 ))
             && let Expr::Array { elements, .. } = &array
+            && compares_like_list(&l.ty(), &element)
         {
             let items: Vec<(Expr, u32)> = elements.iter().map(|e| (e.clone(), at)).collect();
             if let Some(set) = self.in_set(&l, &items, all, at)? {
+                if self.findings.is_some() {
+                    let function = lookup_operator(&symbol, Some(&l.ty()), &element).at(at)?;
+                    self.chose_built_in(&function, || vec![l.ty(), element.without_modifier()]);
+                }
                 return Ok(set);
             }
         }
@@ -567,6 +553,7 @@ impl Binder<'_> {
             let message = "op ANY/ALL (array) requires operator to yield boolean";
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
+        self.chose_built_in(&function, || vec![l.ty(), element.without_modifier()]);
         let left = self.coerce(l, &function.arg_types[0], CastContext::Implicit, at)?;
         if !function.arg_types[1].same_type(&element) {
             let to = DataType::array(function.arg_types[1].clone());

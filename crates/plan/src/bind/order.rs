@@ -3,7 +3,7 @@
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast::{self, NonBlock};
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx, position, strip_nested};
 use super::scope::Scope;
 use super::{At, Binder, COUNT};
 use crate::expr::Expr;
@@ -53,6 +53,43 @@ pub(super) fn order_keys(order: Option<&ast::OrderBy>) -> Result<&[ast::OrderByE
     }
 }
 
+/// `(SELECT ... LIMIT 1) OFFSET 1` as one query with all the clauses, since parentheses do not part them. `None` unless
+/// a count stands inside, and an order or a count outside.
+pub(super) fn with_inner_limit(q: &ast::Query) -> Result<Option<ast::Query>> {
+    let has_count = |q: &ast::Query| q.limit_clause.is_some() || q.fetch.is_some();
+    let mut inner = q;
+    while let ast::SetExpr::Query(below) = &*inner.body
+        && (std::ptr::eq(inner, q) || !super::query::has_clauses(inner))
+    {
+        inner = below;
+    }
+    if std::ptr::eq(inner, q) || !has_count(inner) || !(has_count(q) || q.order_by.is_some()) {
+        return Ok(None);
+    }
+    let counts = |q: &ast::Query| match q.limit_clause.clone() {
+        Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => (limit, offset),
+        _ => (None, None),
+    };
+    let ((limit, offset), (inner_limit, inner_offset)) = (counts(q), counts(inner));
+    let twice = [
+        ("ORDER BY", q.order_by.is_some() && inner.order_by.is_some()),
+        ("OFFSET", offset.is_some() && inner_offset.is_some()),
+        ("LIMIT", (limit.is_some() || q.fetch.is_some()) && (inner_limit.is_some() || inner.fetch.is_some())),
+        ("WITH", q.with.is_some() && inner.with.is_some()),
+    ];
+    if let Some((clause, _)) = twice.into_iter().find(|(_, is_twice)| *is_twice) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("multiple {clause} clauses not allowed")));
+    }
+    let (limit, offset) = (limit.or(inner_limit), offset.or(inner_offset));
+    let mut merged = inner.clone();
+    merged.with = merged.with.or_else(|| q.with.clone());
+    merged.order_by = merged.order_by.or_else(|| q.order_by.clone());
+    merged.fetch = merged.fetch.or_else(|| q.fetch.clone());
+    merged.locks.extend(q.locks.iter().cloned());
+    merged.limit_clause = Some(ast::LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
+    Ok(Some(merged))
+}
+
 /// `ORDER BY 2`: the ordinal, if the expression is an integer constant. Other constants are an error.
 pub(super) fn ordinal(e: &ast::Expr, clause: &str, columns: usize) -> Result<Option<usize>> {
     if let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = e
@@ -64,7 +101,7 @@ pub(super) fn ordinal(e: &ast::Expr, clause: &str, columns: usize) -> Result<Opt
         let state = SqlState::INVALID_COLUMN_REFERENCE;
         return Err(SqlError::new(state, message).at(super::expr::position(e)));
     }
-    let ast::Expr::Value(v) = e else { return Ok(None) };
+    let ast::Expr::Value(v) = strip_nested(e) else { return Ok(None) };
     match &v.value {
         ast::Value::Number(n, _) => {
             let Ok(i) = n.parse::<usize>() else {

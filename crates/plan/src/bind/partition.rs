@@ -221,10 +221,9 @@ impl Binder<'_> {
         let Some(text) = self.ctx.snapshot.partition_condition(table, Reader::Planner)? else {
             return Ok(Vec::new());
         };
-        let ast = crate::parse::parse_expression(&text)?;
         let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
-        let condition =
-            self.without_column_privileges(|b| b.condition(&ast, &mut Cx::new(&scope, Clause::Check)))?;
+        let bind = |b: &mut Self, e: &ast::Expr| b.condition(e, &mut Cx::new(&scope, Clause::Check));
+        let condition = self.without_column_privileges(|b| b.load(&text, Some(&table.owner), bind))?;
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
 }

@@ -13,7 +13,7 @@ use super::expr::{Clause, Cx, conjunction, disjunction};
 use super::from::conjuncts;
 use super::past_rights::may_read_rows;
 use super::scope::Scope;
-use super::{At, Binder};
+use super::{At, Binder, Findings};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 use crate::modify::POLICY_CHECK;
@@ -24,14 +24,26 @@ pub(super) fn policy_error(state: SqlState, name: &str, table: &str, what: &str)
 }
 
 impl Binder<'_> {
+    /// The names in a stored expression over a row of its table, which is called by its mark there.
+    fn kept_scope(&self, sql: &Sql, table: &TableRef, cols: &[ColId]) -> Scope<'static> {
+        let own = sql.refs.iter().position(|r| *r == (table.id.into(), Part::Whole));
+        let from = self.target_scope(table, own.map(|number| format!("\0 {number}")), cols);
+        Scope { from, ..Scope::default() }
+    }
+
+    /// What the parts of such an expression resolve to.
+    pub(super) fn kept_findings(&mut self, sql: &Sql, table: &TableRef) -> Result<Box<Findings>> {
+        let cols = self.draft.new_cols(table.columns.len());
+        let scope = self.kept_scope(sql, table, &cols);
+        let bound = self.defining().within_expression(sql, |b, e| {
+            b.with_findings(|b| b.expr(e, &mut Cx::new(&scope, Clause::Policy)))
+        });
+        Ok(bound.map_err(SqlError::without_position)?.1)
+    }
+
     /// A stored condition over a row of its table.
     pub(super) fn kept_condition(&mut self, sql: &Sql, table: &TableRef, cols: &[ColId]) -> Result<Expr> {
-        // Within the text the table is called by its mark.
-        let own = sql.refs.iter().position(|r| *r == (table.id.into(), Part::Whole));
-        let scope = Scope {
-            from: self.target_scope(table, own.map(|number| format!("\0 {number}")), cols),
-            ..Scope::default()
-        };
+        let scope = self.kept_scope(sql, table, cols);
         let condition =
             self.within_expression(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))?;
         let virtual_columns = super::virtual_column::VirtualColumns::of(self.ctx.snapshot, table)?;

@@ -1,6 +1,6 @@
 //! Makes a [`Program`] of the body of an immutable function. `None` stands for anything that a program cannot do.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, Returns, RoutineDesc, quote_ident};
@@ -146,6 +146,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
         has_unicode_cases: routine.has_unicode_cases,
         depends_on_mark: Cell::new(false),
         reads: Cell::default(),
+        uses: RefCell::default(),
         may_query,
     };
     let op = match desc.language {
@@ -157,6 +158,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
         variables: compiler.variables.0[0].values.len(),
         ops: vec![op],
         reads: compiler.reads.get(),
+        uses: compiler.uses.take(),
     };
     Some((program, compiler.depends_on_mark.get()))
 }
@@ -192,6 +194,7 @@ struct Compiler<'a> {
     has_unicode_cases: bool,
     depends_on_mark: Cell<bool>,
     reads: Cell<ContextReads>,
+    uses: RefCell<Vec<meridian_catalog::ObjectId>>,
     /// `false` while older nodes, which run no queries in programs, may write rows.
     may_query: bool,
 }
@@ -243,12 +246,16 @@ impl Compiler<'_> {
                     *e = Expr::column(cols[*index], ty.clone())
                 }
                 Expr::Param { .. } | Expr::Session { .. } => needs_more = true,
-                Expr::Routine { routine, .. } => needs_more |= routine.program.is_none(),
+                Expr::Routine { routine, .. } => {
+                    needs_more |= routine.program.is_none();
+                    self.uses.borrow_mut().extend(routine.program.iter().flat_map(|program| &program.uses));
+                }
                 Expr::Unplanned(u) => needs_more |= !is_computed(&u.rel),
                 _ => {}
             }
         });
         self.reads.set(reads);
+        self.uses.borrow_mut().extend(&binder.effects.uses);
         if needs_more { None } else { Lowerer::new(ctx.snapshot).expr_over(&value, &cols).ok() }
     }
 

@@ -57,7 +57,6 @@ impl Binder<'_> {
     pub(super) fn prunes_early(&self, table: &TableRef) -> bool {
         self.ctx.steering.enabled.has(crate::PlanMethod::EarlyPruning)
             && table.partitioning.is_some()
-            && !self.verbatim
             && self.findings.is_none()
     }
 

@@ -85,6 +85,10 @@ impl Binder<'_> {
         if let Some(bound) = self.past_query(consumer, q, parent)? {
             return Ok(bound);
         }
+        if let Some(merged) = super::order::with_inner_limit(q)? {
+            let merged = self.expansion(q, merged);
+            return self.query_for(consumer, &merged, parent);
+        }
         if matches!(consumer, Consumer::Cursor) && !matches!(&*q.body, SetExpr::Select(_)) {
             consumer = Consumer::Plain;
         }
@@ -330,7 +334,7 @@ impl Binder<'_> {
         for k in keys {
             let index = match ordinal(&k.expr, "ORDER BY", columns.len())? {
                 Some(i) => Some(i),
-                None => match &k.expr {
+                None => match super::expr::strip_nested(&k.expr) {
                     ast::Expr::Identifier(i) => {
                         let name = name_of(i);
                         let found = columns.iter().position(|c| c.name == name);

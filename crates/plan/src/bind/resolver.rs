@@ -12,6 +12,8 @@ use meridian_catalog::{
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use super::load::Hidden;
+use super::text::Lookups;
 use super::undefined_table;
 use crate::PlanContext;
 use crate::routine::BodyNames;
@@ -25,6 +27,11 @@ pub(crate) struct Resolver<'a> {
     pub(super) is_in_definition: bool,
     /// The owner of that check or default, if it is known and a body without quotes uses it.
     pub(super) definition_owner: Option<String>,
+    /// Bare names and symbols mean no functions or operators of users.
+    pub(super) hides_users: bool,
+    pub(super) hidden: RefCell<Hidden>,
+    /// Records what names of types and other objects resolve to. Set only for SQL that will be printed and stored.
+    pub(super) lookups: Option<Box<RefCell<Lookups>>>,
     /// The user-defined types that were resolved. The plan depends on them.
     pub(super) types_used: RefCell<Vec<ObjectId>>,
     /// A name was resolved to a temporary object, so it would mean something else in another session.
@@ -38,6 +45,9 @@ impl<'a> Resolver<'a> {
             stored: None,
             is_in_definition: false,
             definition_owner: None,
+            hides_users: false,
+            hidden: RefCell::default(),
+            lookups: None,
             types_used: RefCell::default(),
             names_temporary: Cell::new(false),
         }
@@ -123,7 +133,17 @@ impl<'a> Resolver<'a> {
             Some(Relation::Object(object)) => self.note_named(object.id()),
             Some(Relation::Virtual(_)) | None => {}
         }
-        Ok(found.filter(|found| found.exists_in(version)))
+        let found = found.filter(|found| found.exists_in(version));
+        self.note_lookup(|known| known.relations.extend(found.clone().map(|found| (name.to_vec(), found))));
+        Ok(found)
+    }
+
+    /// Records the answer to a lookup if the SQL will be stored.
+    #[inline]
+    pub(super) fn note_lookup(&self, note: impl FnOnce(&mut Lookups)) {
+        if let Some(lookups) = &self.lookups {
+            note(&mut lookups.borrow_mut());
+        }
     }
 
     /// Records the object that a name has resolved to, for `names_temporary`.

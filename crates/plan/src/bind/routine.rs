@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Callee, Mode, Object, Parameter, Privileges, Returns, RoutineDesc, RoutineVolatility, SchemaId, TableRef,
+    Callee, Mode, Object, Parameter, Privileges, Returns, RoutineDesc, RoutineVolatility, SchemaId,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_aggregate, lookup_function};
 use sqlparser::ast;
@@ -13,12 +13,13 @@ use super::func::CallSyntax;
 use super::overload::{Fit, fit, prefer_for_literals};
 use super::polymorphic::is_polymorphic;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::text::Choice;
 use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 use crate::needs::Need;
 use crate::parse::dotted;
 use crate::physical::SetFunction;
-use crate::routine::{Routine, Variable, VariableRow, Variables};
+use crate::routine::{Routine, Variables};
 use crate::session::SessionStatement;
 
 /// The names of a routine's variables, as if they were columns around the statement.
@@ -103,7 +104,7 @@ impl Binder<'_> {
     fn with_row_type(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let ty = self.fields_of_row(&value)?.unwrap_or_else(|| value.ty());
         let value = self.coerce(value, &DataType::Record, CastContext::Implicit, at)?;
-        Ok(if ty.is_composite() && !self.verbatim { super::row::described(value, ty) } else { value })
+        Ok(if ty.is_composite() { super::row::described(value, ty) } else { value })
     }
 
     /// Whether a user's function of this name yields rows.
@@ -148,6 +149,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         self.effects.note_use(desc.head.id);
+        self.chose(|| Choice::Routine(desc.clone()));
         self.effects.needs.push(Need::On(desc.head.id, Privileges::EXECUTE));
         if desc.is_definer {
             self.effects.needs.push(Need::Lookup);
@@ -235,9 +237,8 @@ impl Binder<'_> {
             let value = match (value, &parameter.default) {
                 (Some(value), _) => value,
                 (None, Some(text)) => {
-                    let ast = crate::parse::parse_expression(text)?;
-                    let default = self.in_definition(Some(&routine.desc.head.owner), |b| {
-                        b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default))
+                    let default = self.load(text, Some(&routine.desc.head.owner), |b, e| {
+                        b.expr(e, &mut Cx::new(&Scope::default(), Clause::Default))
                     })?;
                     let to = wanted(parameter, &parameter.ty, &default).of_values();
                     self.coerce(default, &to, CastContext::Assignment, at)?
@@ -262,6 +263,7 @@ impl Binder<'_> {
         args: &[(Expr, u32)],
     ) -> Result<Option<Expr>> {
         if self.resolver.routines_named(&call.written).is_empty() {
+            self.resolver.note_better_overload(&call.written, args.iter().map(|(a, _)| a.ty()));
             return Ok(None);
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
@@ -432,6 +434,10 @@ impl Resolver<'_> {
                 self.gives_way(name, &routine.inputs().map(|p| p.ty.clone()).collect::<Vec<_>>())
             };
             found.retain(|r| !super::builtin::has_signature_of(r) || is_earlier(r) || is_older(r));
+            return self.unless_hidden(found);
+        }
+        if super::spanner_dialect::has_function(name) {
+            found.retain(|routine| self.may_replace_built_in(&routine.head.owner));
         }
         found
     }
@@ -574,22 +580,4 @@ fn refuse_aggregate(routine: &Routine, at: u32) -> Result<()> {
     }
     let message = format!("aggregate function {} is not allowed here", routine.desc.head.name);
     Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at))
-}
-
-/// What the conditions of a table's triggers see: the rows `new` and `old`.
-pub fn trigger_rows(table: &TableRef) -> Variables {
-    let column = |c: &meridian_catalog::ColumnDesc| Variable {
-        name: Arc::from(c.name.as_str()),
-        ty: c.ty.clone(),
-        is_bare: false,
-        collation: table.notes.collation(meridian_catalog::Part::Column(c.id)),
-    };
-    let row = |name: &str| VariableRow {
-        name: name.into(),
-        values: table.columns.iter().map(column).collect(),
-        is_absent: false,
-        record: None,
-        hidden: (0..table.columns.len()).filter(|at| table.columns[*at].hidden).collect(),
-    };
-    Variables(vec![row("new"), row("old")], crate::routine::Conflict::Column)
 }

@@ -193,8 +193,7 @@ impl Binder<'_> {
         }
         let mut checks = Vec::with_capacity(texts.len());
         for (name, text) in texts {
-            let ast = crate::parse::parse_expression(&text)?;
-            let condition = self.without_column_privileges(|b| b.table_condition(table, &ast))?;
+            let condition = self.without_column_privileges(|b| b.table_condition(table, &text))?;
             checks.push(Check { name, condition, of_view: false });
         }
         let mut concerned: Vec<_> = table.enforced_keys().map(|k| k.parent).collect();

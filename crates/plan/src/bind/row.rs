@@ -11,6 +11,7 @@ use super::Binder;
 use super::expr::disjunction;
 use super::from::FromItem;
 use super::scope::{ScopeColumn, ScopeTable};
+use super::text::{Choice, TableColumn, TableName};
 use crate::expr::Expr;
 use crate::parse::markers::is_whole_row;
 
@@ -154,6 +155,9 @@ impl Binder<'_> {
             return Expr::null(DataType::Record);
         }
         let visible = || table.columns.iter().filter(|c| !c.hidden);
+        self.chose(|| {
+            Choice::WholeRow((TableName::of(table), visible().map(|c| TableColumn::of(table, c)).collect()))
+        });
         let items: Vec<Expr> = visible().map(|c| c.expr.clone()).collect();
         visible().for_each(|column| self.note_read(column));
         // Only tables have `tableoid`, which is NULL where an outer join has found no row.

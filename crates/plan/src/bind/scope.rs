@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meridian_catalog::{Mark, Side};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
+use super::text::{Choice, TableColumn};
 use super::{At, Binder, ColRef};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
@@ -113,6 +114,15 @@ impl FromScope {
         cols
     }
 
+    /// `true` if a join computes the column of this name from its sides.
+    fn merges(&self, name: &str) -> bool {
+        self.columns.iter().any(|(c, t)| {
+            *c.name == *name
+                && !self.tables[*t].invisible
+                && matches!(c.expr, Expr::Coalesce { .. } | Expr::Cast { .. })
+        })
+    }
+
     /// Combines two scopes. Fails with 42712 if they share a table alias.
     pub(crate) fn join(self, other: FromScope) -> Result<FromScope> {
         for t in &other.tables {
@@ -145,9 +155,14 @@ impl Binder<'_> {
         position: u32,
     ) -> Result<Option<Expr>> {
         // Stored SQL has a name without its table only for a value that a join computes from both sides.
-        let is_merged = matches!(Mark::of(name), Some(Mark::Merged(..)));
+        let is_merged = match Mark::of(name) {
+            Some(mark) => matches!(mark, Mark::Merged(..)),
+            None => self.resolver.reads_stored_text() && !self.resolver.is_in_definition,
+        };
         let name = &*self.resolver.unmarked(name);
-        let mut level = Some(scope);
+        // A table of a subquery may have got a column of that name since.
+        let mut joins = std::iter::successors(Some(scope).filter(|_| is_merged), |s| s.parent);
+        let mut level = joins.find(|s| s.from.merges(name)).or(Some(scope));
         while let Some(s) = level {
             let mut found: Option<&(ScopeColumn, usize)> = None;
             for c in s.from.columns.iter().filter(|(c, t)| *c.name == *name && !s.from.tables[*t].invisible) {
@@ -184,6 +199,10 @@ impl Binder<'_> {
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &ScopeTable, position: u32) {
         self.note_read(column);
+        self.chose(|| match column.expr {
+            Expr::Param { index, .. } => Choice::Parameter(index),
+            _ => Choice::Column(TableColumn::of(table, column)),
+        });
         if column.hidden && super::system_column::is_system_column(&column.name) {
             self.effects.accesses.note_system_read(table);
         }
@@ -249,13 +268,23 @@ impl Binder<'_> {
             let label = schema.filter(|label| self.ctx.variables.0.iter().any(|row| *row.name == **label))?;
             find_table(scope, None, &labelled_row(label, table)).or_else(|| find_table(scope, None, table))
         };
-        let Some(t) = find_table(scope, schema, table).or_else(of_block) else {
+        // A check names the whole row by its table, which may have been renamed or copied since.
+        let own_row = || match scope.from.tables.as_slice() {
+            [only] if self.resolver.is_in_definition && is_whole_row(name) => Some(only),
+            _ => None,
+        };
+        let Some(t) = find_table(scope, schema, table).or_else(of_block).or_else(own_row) else {
             // `parameter.field` in a function's body.
             if let Some(row @ Expr::Param { .. }) = self.find_column(scope, table, position)? {
+                self.chose(|| Choice::Field(row.ty()));
                 return self.field(row, name, position);
             }
             // A column of the parameter's name does not hide it here.
-            if let Some(row) = scope.variable(table).filter(|row| row.ty().is_composite()) {
+            if let Some(row @ Expr::Param { index, .. }) =
+                scope.variable(table).filter(|row| row.ty().is_composite())
+            {
+                self.chose(|| Choice::Parameter(*index));
+                self.chose(|| Choice::Field(row.ty()));
                 return self.field(row.clone(), name, position);
             }
             return Err(missing_table(scope, table).at(position));
@@ -298,6 +327,7 @@ impl Binder<'_> {
             }
             if let Some(column) = self.system_column(t, name)? {
                 column.collect_cols(&mut self.effects.accesses.read);
+                self.chose(|| Choice::Column(TableColumn::system(t, name, &column)));
                 return Ok(column);
             }
             if !self.resolver.routines_named(name).is_empty() {

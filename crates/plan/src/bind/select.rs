@@ -11,7 +11,7 @@ use sqlparser::ast::{self, Distinct, GroupByExpr, SelectItem, SelectItemQualifie
 
 use super::agg::Aggregates;
 use super::column_name::column_name;
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::{FromItem, conjuncts};
 use super::group::Grouping;
 use super::order::{direction, ordinal};
@@ -246,6 +246,9 @@ impl Binder<'_> {
                     let at = position_of(name);
                     let t =
                         find_table(scope, schema, table).ok_or_else(|| missing_table(scope, table).at(at))?;
+                    if let Some(findings) = &mut self.findings {
+                        findings.note_starred(item, t);
+                    }
                     let snapshot = self.ctx.snapshot;
                     for c in t.columns.iter().filter(|c| t.lists(c, snapshot)) {
                         self.note_star(c, &t.alias, at);
@@ -355,6 +358,17 @@ impl Binder<'_> {
         Ok(out)
     }
 
+    /// The item of the select list that a key names by its place or its alias.
+    pub(super) fn output(&mut self, key: &ast::Expr, items: &[Item], place: usize) -> Expr {
+        let value = &items[place].named.expr;
+        if let Some(findings) = &mut self.findings {
+            let is_repeated = (value.as_const().is_some() || value.is_volatile())
+                && items[..place].iter().any(|item| crate::same::same_form(&item.named.expr, value));
+            findings.note_key(key, place, is_repeated);
+        }
+        value.clone()
+    }
+
     /// An ORDER BY or DISTINCT ON key: an ordinal, an output column's name, or an expression.
     fn output_or_expr(
         &mut self,
@@ -364,11 +378,10 @@ impl Binder<'_> {
         parts: &mut Parts,
         clause: &str,
     ) -> Result<OutputKey> {
-        let output = |i: usize| Ok(OutputKey::Item(i, items[i].named.expr.clone()));
         if let Some(i) = ordinal(e, clause, items.len())? {
-            return output(i);
+            return Ok(OutputKey::Item(i, self.output(e, items, i)));
         }
-        if let ast::Expr::Identifier(i) = e {
+        if let ast::Expr::Identifier(i) = strip_nested(e) {
             let name = name_of(i);
             let mut found: Option<usize> = None;
             for (at, item) in items.iter().enumerate().filter(|(_, item)| item.named.name == name) {
@@ -381,7 +394,7 @@ impl Binder<'_> {
                 found = found.or(Some(at));
             }
             if let Some(f) = found {
-                return output(f);
+                return Ok(OutputKey::Item(f, self.output(e, items, f)));
             }
         }
         let mut cx = Cx::new(scope, Clause::OrderBy);

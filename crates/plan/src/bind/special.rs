@@ -55,7 +55,7 @@ impl Binder<'_> {
     /// An operand that may be copied without being evaluated again.
     pub(super) fn shared(&mut self, operand: Expr) -> Expr {
         match operand {
-            _ if self.verbatim || !operand.is_volatile() => operand,
+            _ if !operand.is_volatile() => operand,
             Expr::Row(items) => Expr::Row(items.into_iter().map(|item| self.shared(item)).collect()),
             _ => Expr::Shared { input: Box::new(operand), id: self.draft.new_col() },
         }
@@ -127,6 +127,7 @@ impl Binder<'_> {
         // The names before the first subscript are a column's.
         let names = chain.iter().take_while(|a| matches!(a, ast::AccessExpr::Dot(_))).count();
         let column = qualified(root, &chain[..names]);
+        let last_name = chain[..names].last();
         let (root, chain) = match &column {
             Some(column) => (column, &chain[names..]),
             None => (root, chain),
@@ -143,16 +144,24 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(self.behind(root)));
         }
         let mut rest = chain;
+        let since = self.findings.as_ref().map_or(0, |findings| findings.begin());
         let mut value = match self.column_of_row(root, chain, cx)? {
             Some(column) => {
                 if let (Some(findings), ast::AccessExpr::Dot(name)) = (&mut self.findings, &rest[0]) {
-                    findings.note_expr(name, &column);
+                    let choices = findings.end(since);
+                    findings.note_expr(name, &column, choices);
                 }
                 rest = &rest[1..];
                 column
             }
             None => self.typed_expr(root, cx)?,
         };
+        // The qualified name is no part of the tree, so its last name stands for it.
+        if let (Some(findings), Some(column), Some(ast::AccessExpr::Dot(name))) =
+            (&mut self.findings, &column, last_name)
+        {
+            findings.copy_expr(column, name);
+        }
         if rest.len() == chain.len() {
             self.declare_result(&self.declared_of(root).unwrap_or(DataType::Unknown));
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::Result;
-use sqlparser::ast;
+use sqlparser::ast::{self, VisitMut};
 
 use super::Binder;
 use super::expr::{Clause, Cx};
@@ -37,6 +37,22 @@ pub(super) fn for_star(e: &ast::Expr, name: ast::Ident) -> ast::Expr {
         _ => {}
     }
     named
+}
+
+/// A copy in which the `t.*` of `f(t.*)` is an expression. The binder would make a copy of its own, and its findings
+/// would then be about that.
+pub(super) fn with_marked_rows<T: VisitMut + Clone>(tree: &T) -> T {
+    let mut copy = tree.clone();
+    crate::walk::rewrite_exprs(&mut copy, |e| {
+        if let ast::Expr::Function(f) = e
+            && let Some(marked) = super::func::marked_rows(f)
+        {
+            *f = marked;
+        } else if matches!(e, ast::Expr::QualifiedWildcard(..)) {
+            *e = for_star(e, whole_row());
+        }
+    });
+    copy
 }
 
 impl Binder<'_> {

@@ -7,7 +7,7 @@
 //! The text is brought into one form: columns without their table's name, which may change, and parentheses where
 //! PostgreSQL prints them.
 
-use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, Sql, TableDesc, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, ObjectId, Sql, TableDesc, TableRef};
 use meridian_datum::{EvalContext, Result, SqlError, SqlState, TimeZone};
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -50,13 +50,12 @@ impl Binder<'_> {
         }
     }
 
-    /// The value of a generated column over the row, of the column's type.
-    pub(super) fn generated_value(
-        &mut self,
-        e: &ast::Expr,
-        column: &NewColumn,
-        d: &Definition,
-    ) -> Result<Expr> {
+    /// The value of a generated column over the row, of the column's type. `text` is its stored expression.
+    pub(super) fn generated_value(&mut self, text: &str, column: &NewColumn, d: &Definition) -> Result<Expr> {
+        self.load(text, None, |b, e| b.generated_by(e, column, d))
+    }
+
+    fn generated_by(&mut self, e: &ast::Expr, column: &NewColumn, d: &Definition) -> Result<Expr> {
         let cols = self.draft.new_cols(d.columns.len());
         let scope = self.collated_row(d, &cols);
         let bound = self.expr(e, &mut Cx::new(&scope, Clause::Generated))?;
@@ -98,10 +97,39 @@ pub(super) fn bind_text(
     text: &str,
     clause: Clause,
 ) -> Result<Expr> {
-    let ast = crate::parse::parse_expression(text)?;
     let eval = EvalContext::new(TimeZone::Utc, 0, 0);
     let ctx = PlanContext::fixed(snapshot, &eval);
-    Binder::new(&ctx, text).bind_stored(&ast, d, clause)
+    Binder::new(&ctx, text).load(text, None, |b, e| b.bind_stored(e, d, clause))
+}
+
+/// The objects that the value of an index expression or a generated column depends on, also through the bodies of its
+/// functions. A text that can't be bound reaches none.
+pub(super) fn reached_by(snapshot: &CatalogSnapshot, d: &Definition, text: &str) -> Vec<ObjectId> {
+    let eval = EvalContext::new(TimeZone::Utc, 0, 0);
+    let ctx = PlanContext::fixed(snapshot, &eval);
+    let mut binder = Binder::new(&ctx, text);
+    let bound = binder.load(text, None, |b, e| b.bind_stored(e, d, Clause::IndexExpression));
+    let Ok(bound) = bound else { return Vec::new() };
+    let mut reached = binder.finish().effects.uses;
+    bound.any(&mut |e| {
+        if let Expr::Routine { routine, .. } = e {
+            reached.extend(routine.program.iter().flat_map(|program| &program.uses));
+        }
+        false
+    });
+    reached
+}
+
+/// `true` if two checks over a table's row are the same. Releases have printed some in different ways.
+pub(super) fn is_same_check(snapshot: &CatalogSnapshot, table: &TableDesc, texts: [&str; 2]) -> bool {
+    if texts[0] == texts[1] {
+        return true;
+    }
+    let d = definition_of(snapshot, table);
+    match texts.map(|text| bind_text(snapshot, &d, text, Clause::Check)) {
+        [Ok(one), Ok(other)] => crate::same::same_form(&one, &other),
+        _ => false,
+    }
 }
 
 /// Like [`bind_text`]. The literals in the bodies of functions are read under the index's settings.
@@ -216,8 +244,7 @@ pub(super) fn generation_expressions(
     let ctx = PlanContext::fixed(snapshot, &eval);
     let value = |(ordinal, column): (usize, &NewColumn)| {
         let text = column.default.as_deref().unwrap_or("NULL");
-        let ast = crate::parse::parse_expression(text)?;
-        let mut value = Binder::new(&ctx, text).generated_value(&ast, column, d)?;
+        let mut value = Binder::new(&ctx, text).generated_value(text, column, d)?;
         if column.is_virtual {
             drop_domain_checks(&mut value);
         }

@@ -131,6 +131,7 @@ impl Binder<'_> {
                     format!("operator {symbol} must return type boolean, not type {}", function.result_type);
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
             }
+            self.chose_built_in(&function, || vec![l.ty(), c.ty.clone()]);
             let to = function.arg_types[0].clone();
             let mut l = self.coerce(l, &to, CastContext::Implicit, at)?;
             is_equality &= function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty);

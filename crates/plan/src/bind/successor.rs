@@ -44,16 +44,13 @@ pub fn plan_successor(
                 Expr::null(column.ty.clone())
             }
             Source::Generated => Expr::null(column.ty.clone()),
-            Source::Using(text) => {
-                let ast = crate::parse::parse_expression(text)?;
-                binder.transformed(table, &ast, &column.ty)?
-            }
+            Source::Using(text) => binder.load(text, None, |b, e| b.transformed(table, e, &column.ty))?,
             Source::Fields(text) => {
-                let (ast, before) = (crate::parse::parse_expression(text)?, definition_of(snapshot, table));
-                binder.bind_stored(&ast, &before, Clause::IndexExpression)?
+                let before = definition_of(snapshot, table);
+                binder.load(text, None, |b, e| b.bind_stored(e, &before, Clause::IndexExpression))?
             }
             Source::Default => match &new.default {
-                Some(text) => binder.default_value(&crate::parse::parse_expression(text)?, new)?,
+                Some(text) => binder.stored_default_value(text, new)?,
                 None => binder.value_of_domain(new)?.unwrap_or_else(|| Expr::null(column.ty.clone())),
             },
             Source::Value(value) => Expr::Const(value.clone(), column.ty.clone()),
@@ -64,15 +61,13 @@ pub fn plan_successor(
         let is_new = table.columns.iter().all(|old| old.id != successor.table.columns[*at].id);
         c.generated && !c.is_virtual && (is_new || successor.sources[*at] == Source::Generated)
     }) {
-        let ast = crate::parse::parse_expression(new.default.as_deref().unwrap_or("NULL"))?;
-        let mut value = binder.generated_value(&ast, new, &after)?;
+        let mut value = binder.generated_value(new.default.as_deref().unwrap_or("NULL"), new, &after)?;
         put_values(&mut value, &values);
         values[at] = value;
     }
     let mut checks = Vec::with_capacity(successor.checks.len());
     for check in successor.table.checks.iter().filter(|c| successor.checks.contains(&c.name)) {
-        let ast = crate::parse::parse_expression(&check.expr)?;
-        let (condition, _) = binder.row_condition(&ast, &after)?;
+        let (condition, _) = binder.stored_check(&check.expr, &after)?;
         checks.push((check.name.clone(), condition));
     }
     Ok(SuccessorExprs { values, checks })

@@ -19,6 +19,7 @@ use meridian_types::Gate;
 
 use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::text::{Choice, TableColumn};
 use super::update_mark::mark_of;
 use crate::expr::Expr;
 
@@ -108,7 +109,6 @@ impl Binder<'_> {
             && let Some(inverse) = inverse_of_ctid(left.def.name)
             && let [key] = key.as_slice()
             && key.ty().is_integer()
-            && !self.verbatim
         {
             let sought = self.call_named(inverse, vec![value.clone()], at)?;
             return Ok(Expr::And(vec![self.operator("=", key.clone(), sought, at)?, condition]));
@@ -124,7 +124,6 @@ impl Binder<'_> {
             && matches!(function.def.name, "<" | "<=" | ">" | ">=")
             && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
             && !args.iter().all(is_ctid)
-            && !self.verbatim
         {
             let order = self.call_named("meridian_tid_order", args.clone(), at)?;
             return self.operator(function.def.name, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
@@ -196,6 +195,7 @@ impl Binder<'_> {
             let mut found = None;
             for table in scope.from.tables.iter().filter(|t| !t.invisible) {
                 let Some(expr) = self.system_column(table, name)? else { continue };
+                self.chose(|| Choice::Column(TableColumn::system(table, name, &expr)));
                 if found.replace(expr).is_some() {
                     return Err(super::scope::ambiguous(name, position));
                 }

@@ -17,6 +17,7 @@ use super::from::{FromItem, named};
 use super::json::JsonRows;
 use super::rows_from::first_name;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::text::Choice;
 use super::{At, Binder, name_of, names_of, position_of};
 use crate::ddl::events::Report;
 use crate::expr::Expr;
@@ -307,9 +308,7 @@ impl Binder<'_> {
             None if is_variadic => self.variadic_rows(name, args.into_iter().map(|(a, _)| a).collect(), at),
             None => {
                 let (mut function, mut args, outputs) = self.set_function(name, args, is_stored_by_15, at)?;
-                if let ("string_to_table", SetFunction::UnnestCall(split)) = (name, &mut function)
-                    && !self.verbatim
-                {
+                if let ("string_to_table", SetFunction::UnnestCall(split)) = (name, &mut function) {
                     let derived = self.common_collation(&args)?;
                     self.collate_search(Arc::make_mut(split), &mut args, derived)?;
                 }
@@ -331,6 +330,24 @@ impl Binder<'_> {
         cx: &mut Cx<'_, '_>,
         at: u32,
     ) -> Result<Rows> {
+        let since = self.findings.as_ref().map_or(0, |findings| findings.begin());
+        self.note_shadow(name);
+        let rows = self.columns_of_call(name, (args, names), alias, cx, at);
+        if let Some(findings) = &mut self.findings {
+            let choices = findings.end(since);
+            findings.note_call(at, args, choices);
+        }
+        rows
+    }
+
+    fn columns_of_call(
+        &mut self,
+        name: &str,
+        (args, names): (&[&ast::Expr], &[Option<String>]),
+        alias: Option<&ast::TableAlias>,
+        cx: &mut Cx<'_, '_>,
+        at: u32,
+    ) -> Result<Rows> {
         let (args, is_variadic) = super::arguments::without_variadic(args.to_vec());
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (mut function, mut args, mut outputs) =
@@ -342,6 +359,7 @@ impl Binder<'_> {
             return Ok(rows);
         }
         if matches!(function, SetFunction::Unnest) && self.unnests_apart(args.iter().map(Expr::ty)) {
+            self.chose(|| Choice::UnnestEach);
             return Ok(self.unnested_apart(args, outputs));
         }
         if let SetFunction::Routine(routine) = &function
@@ -625,6 +643,7 @@ impl Binder<'_> {
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
         let temporal =
             |t: &DataType| matches!(t, DataType::Date | DataType::Timestamp | DataType::TimestampTz);
+        let is_timestamp = |t: &DataType| t.same_type(&DataType::Timestamp);
         let missing = || {
             let names: Vec<String> = types.iter().map(ToString::to_string).collect();
             let message = format!("function generate_series({}) does not exist", names.join(", "));
@@ -634,24 +653,25 @@ impl Binder<'_> {
         if types.len() == 4 && !types[..2].iter().all(|t| temporal(t) || *t == DataType::Unknown) {
             return Err(missing());
         }
-        let (ty, step_ty) =
-            if types.len() == 4 || types == [DataType::Unknown, DataType::Unknown, DataType::Interval] {
-                (DataType::TimestampTz, DataType::Interval)
-            } else if types[..2].iter().any(temporal) {
-                let zoned = types[..2].iter().any(|t| matches!(t, DataType::TimestampTz | DataType::Date));
-                if types.len() != 3 {
-                    return Err(missing());
-                }
-                (if zoned { DataType::TimestampTz } else { DataType::Timestamp }, DataType::Interval)
-            } else if types.iter().any(|t| matches!(t, DataType::Numeric(_))) {
-                (DataType::Numeric(None), DataType::Numeric(None))
-            } else if types.contains(&DataType::Int8) {
-                (DataType::Int8, DataType::Int8)
-            } else if types.iter().all(|t| matches!(t, DataType::Int4 | DataType::Int2 | DataType::Unknown)) {
-                (DataType::Int4, DataType::Int4)
-            } else {
+        let (ty, step_ty) = if types.len() == 4
+            || types == [DataType::Unknown, DataType::Unknown, DataType::Interval]
+        {
+            (DataType::TimestampTz, DataType::Interval)
+        } else if types[..2].iter().any(temporal) {
+            let zoned = types[..2].contains(&DataType::TimestampTz) || !types[..2].iter().any(is_timestamp);
+            if types.len() != 3 {
                 return Err(missing());
-            };
+            }
+            (if zoned { DataType::TimestampTz } else { DataType::Timestamp }, DataType::Interval)
+        } else if types.iter().any(|t| matches!(t, DataType::Numeric(_))) {
+            (DataType::Numeric(None), DataType::Numeric(None))
+        } else if types.contains(&DataType::Int8) {
+            (DataType::Int8, DataType::Int8)
+        } else if types.iter().all(|t| matches!(t, DataType::Int4 | DataType::Int2 | DataType::Unknown)) {
+            (DataType::Int4, DataType::Int4)
+        } else {
+            return Err(missing());
+        };
         let mut out = Vec::with_capacity(3);
         for (i, (a, p)) in args.into_iter().enumerate() {
             let to = [&ty, &ty, &step_ty, &DataType::Text][i];

@@ -119,26 +119,18 @@ impl Binder<'_> {
         if column.hidden && text == super::definition::ROW_ID {
             return Ok(super::func::next_row_id());
         }
-        let ast = crate::parse::parse_expression(&text)?;
-        self.default_expr(&ast, column)
+        self.stored_default(&text, column)
     }
 
-    /// Binds the stored text of a check or a default.
-    pub(super) fn in_definition<T>(&mut self, owner: Option<&str>, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let owner = self.ctx.unquoted_body.and(owner).map(str::to_owned);
-        let outer_owner = std::mem::replace(&mut self.resolver.definition_owner, owner);
-        let before = std::mem::replace(&mut self.resolver.is_in_definition, true);
-        let bound = bind(self);
-        (self.resolver.is_in_definition, self.resolver.definition_owner) = (before, outer_owner);
-        bound
+    /// The stored text of a default, coerced to the column's type.
+    pub(super) fn stored_default(&mut self, text: &str, column: &ColumnDesc) -> Result<Expr> {
+        self.load(text, None, |b, e| b.default_expr(e, column))
     }
 
     /// A default as written, coerced to the column's type.
     pub(super) fn default_expr(&mut self, ast: &ast::Expr, column: &ColumnDesc) -> Result<Expr> {
         let scope = Scope::default();
-        let mut bound = self.in_definition(None, |b| {
-            b.column_value(ast, &column.ty, &mut Cx::new(&scope, Clause::Default))
-        })?;
+        let mut bound = self.column_value(ast, &column.ty, &mut Cx::new(&scope, Clause::Default))?;
         if column.default.is_some() && column.ty.user_type().is_some() {
             bound = self.with_added_fields(bound, &column.ty);
         }
@@ -179,11 +171,10 @@ impl Binder<'_> {
         let mut out = Vec::with_capacity(table.checks.len());
         let virtual_columns = VirtualColumns::of(self.ctx.snapshot, table)?.in_rows(&[cols]);
         for (name, text) in table.write_checks() {
-            let ast = crate::parse::parse_expression(&text)?;
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| {
-                binder.in_definition(Some(&table.owner), |b| {
-                    b.condition(&ast, &mut Cx::new(&scope, Clause::Check))
+                binder.load(&text, Some(&table.owner), |b, e| {
+                    b.condition(e, &mut Cx::new(&scope, Clause::Check))
                 })
             };
             let condition = virtual_columns.expanded(self.without_column_privileges(bind)?);
@@ -208,11 +199,12 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds and lowers a condition over a table's row. Columns are referenced by ordinal.
-    pub(crate) fn table_condition(&mut self, table: &TableRef, ast: &ast::Expr) -> Result<Expr> {
+    /// Loads and lowers a stored condition over a table's row. Columns are referenced by ordinal.
+    pub(crate) fn table_condition(&mut self, table: &TableRef, text: &str) -> Result<Expr> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = Scope { from: self.target_scope(table, None, &cols), ..Scope::default() };
-        let bound = self.condition(ast, &mut Cx::new(&scope, Clause::Check))?;
+        let bound =
+            self.load(text, Some(&table.owner), |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Check)))?;
         let lowered = crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)?;
         Ok(VirtualColumns::of(self.ctx.snapshot, table)?.expanded(lowered))
     }

@@ -34,7 +34,7 @@ impl Binder<'_> {
             return Ok(());
         };
         let (ty, snapshot) = (first.ty(), self.ctx.snapshot);
-        let Some(kind) = SearchKind::of_type(&ty).filter(|_| !self.verbatim) else { return Ok(()) };
+        let Some(kind) = SearchKind::of_type(&ty) else { return Ok(()) };
         let definition = |oid: u32| {
             snapshot.search_object(kind, oid).and_then(|_| Some((oid, snapshot.search_steps(kind, oid)?)))
         };

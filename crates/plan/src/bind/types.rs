@@ -52,10 +52,15 @@ impl Binder<'_> {
         context: CastContext,
         position: u32,
     ) -> Result<Expr> {
-        if let Some(cast) = self.resolver.user_cast(&expr.ty(), to, context) {
-            return self.apply_cast(&cast, expr, to, position);
+        let (from, since) = (expr.ty(), self.findings.as_ref().map(|findings| findings.begin()));
+        let value = match self.resolver.user_cast(&from, to, context) {
+            Some(cast) => self.apply_cast(&cast, expr, to, position),
+            None => self.built_in_cast(expr, to, context, position),
+        };
+        if let (Some(findings), Some(since)) = (&mut self.findings, since) {
+            findings.note_coercion(since, (from, to), context);
         }
-        self.built_in_cast(expr, to, context, position)
+        value
     }
 
     /// The same by the casts that every database has.
@@ -127,7 +132,6 @@ impl Binder<'_> {
         }
         let immutable = is_immutable_cast(&from, to);
         if immutable
-            && !self.verbatim
             && let Expr::Const(value, _) = &expr
             && let Ok(v) = meridian_datum::fold(|| cast(self.ctx.eval, value.clone(), &from, to, context))
         {
@@ -193,7 +197,8 @@ impl Binder<'_> {
         let base = to.without_modifier();
         // The fields of an interval tell what its numbers count.
         let read_as = if matches!(to, DataType::Rounded(..)) { to } else { &base };
-        let value = match parse_text(self.ctx.eval, text, read_as) {
+        let settings = self.resolver.printers_settings(&base);
+        let value = match parse_text(settings.as_ref().unwrap_or(self.ctx.eval), text, read_as) {
             // The names within an array or a row are looked up when the statement runs.
             Err(e) if base.holds_names() && e.state != SqlState::INVALID_TEXT_REPRESENTATION => {
                 let input = Box::new(Expr::Const(Datum::text(text), DataType::Text));
@@ -206,6 +211,9 @@ impl Binder<'_> {
             }
             value => value.at(position)?,
         };
+        if let Some(findings) = &mut self.findings {
+            findings.note_literal(&value, read_as);
+        }
         if depends_on_time(&base, text) {
             self.effects.time_dependent = true;
         }
@@ -303,6 +311,12 @@ impl Binder<'_> {
 impl Resolver<'_> {
     /// The type that the text names.
     pub(super) fn data_type(&self, ty: &ast::DataType) -> Result<DataType> {
+        let found = self.written_type(ty)?;
+        self.note_lookup(|known| known.types.extend([(ty.clone(), found.clone())]));
+        Ok(found)
+    }
+
+    fn written_type(&self, ty: &ast::DataType) -> Result<DataType> {
         use ast::DataType as A;
         Ok(match ty {
             A::Char(l) | A::Character(l) => DataType::Char(Some(length("char", l.as_ref())?.unwrap_or(1))),

@@ -39,6 +39,9 @@ impl Resolver<'_> {
             self.note_type_use(ObjectId(oid));
             return Ok(self.ctx.snapshot.user_type(oid));
         }
+        if self.means_spanners_type(parts) {
+            return self.commit_timestamp_type(parts);
+        }
         // The name of a table or a view is a type, too: that of its rows.
         let is_temporary_first = !self.ctx.search_path.iter().skip(1).any(|schema| schema == "pg_temp");
         let id = match (self.find_type(parts)?, self.find_relation(parts).ok().flatten()) {

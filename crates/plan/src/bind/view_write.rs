@@ -338,7 +338,7 @@ impl Binder<'_> {
                 if column.generated {
                     super::insert::check_insertable(column, None)?;
                 }
-                self.default_expr(&crate::parse::parse_expression(text)?, column)
+                self.stored_default(text, column)
             }
             None => self.default_of(column),
         }
@@ -350,7 +350,7 @@ impl Binder<'_> {
         let Some(written) = written else { return self.default_of(column) };
         let of_view = written.layers[0].default(written.table.ordinal(column.id)).map(str::to_owned);
         match of_view.or_else(|| self.resolver.domain_default(&column.ty)) {
-            Some(text) => self.default_expr(&crate::parse::parse_expression(&text)?, column),
+            Some(text) => self.stored_default(&text, column),
             None => self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0),
         }
     }

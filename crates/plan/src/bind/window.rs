@@ -257,6 +257,15 @@ impl Binder<'_> {
             cx.aggregates = Some(&mut aggregates);
             self.expr(e, &mut cx)?;
         }
+        let bounds =
+            spec.window_frame.iter().flat_map(|f| std::iter::once(&f.start_bound).chain(&f.end_bound));
+        for bound in bounds {
+            if let ast::WindowFrameBound::Preceding(Some(e)) | ast::WindowFrameBound::Following(Some(e)) =
+                bound
+            {
+                self.expr(e, &mut Cx::new(scope, Clause::WindowDefinition))?;
+            }
+        }
         Ok(())
     }
 

@@ -338,12 +338,18 @@ pub(crate) fn parse_stored(sql: &str) -> Result<ParsedStatement> {
     }
 }
 
-/// Parses an expression stored in the catalog, such as a default or a check.
+/// Parses an expression for its syntax alone. A stored one is bound only by `Binder::load`.
 pub(crate) fn parse_expression(sql: &str) -> Result<sqlparser::ast::Expr> {
+    parse_definition(sql).map(|(tree, _)| tree)
+}
+
+/// Parses an expression stored in the catalog, such as a default or a check. `true` if binding it needs a large stack.
+pub(crate) fn parse_definition(sql: &str) -> Result<(sqlparser::ast::Expr, bool)> {
     let tokens = lexer::tokens(sql)?;
-    limits::check(&tokens)?;
+    let is_deep = limits::check(&tokens)?;
     let mut parser = parser_of(&STORED, tokens);
-    parser.parse_expr().map_err(|e| error::syntax(e, sql, &parser))
+    let tree = parser.parse_expr().map_err(|e| error::syntax(e, sql, &parser))?;
+    Ok((tree, is_deep))
 }
 
 /// Refuses a client's text unless it is one expression and nothing more.

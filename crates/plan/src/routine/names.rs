@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, Head, Object, OperatorDesc, RoutineDesc, SchemaId, TableId,
+    Authority, CatalogSnapshot, Head, Object, OperatorDesc, RoutineDesc, SchemaId, Sql, TableId,
 };
 
 use crate::PlanContext;
@@ -40,6 +40,11 @@ impl<'a> BodyNames<'a> {
             Some(_) => PlanContext { search_path: &self.path, unquoted_body: Some(self), ..ctx },
             None => PlanContext { search_path: self.callers_path, unquoted_body: None, ..ctx },
         }
+    }
+
+    /// The body, if it is stored by number.
+    pub(crate) fn sql(&self) -> Option<&'a Sql> {
+        self.routine.bound_body()
     }
 
     /// The routines that a bare name may mean. A body that is stored by number names none in this way.
@@ -80,9 +85,9 @@ impl<'a> BodyNames<'a> {
     pub(crate) fn may_mean(&self, ctx: &PlanContext<'_>, operator: &OperatorDesc, is_visible: bool) -> bool {
         let id = operator.head.id;
         let Some(sql) = self.routine.bound_body() else { return self.routine.named_in_text().contains(&id) };
-        // The stored form has no reference for the operator that IN or CASE implies, but that is older than the routine.
+        // Earlier releases stored no reference for the operator that IN or CASE implies. It is older than the routine.
         let may_be_implied = || id.0 < self.routine.head.id.0 && self.trusts(ctx, &operator.head);
-        is_visible && (sql.refs.iter().any(|(other, _)| *other == id) || may_be_implied())
+        sql.refs.iter().any(|(other, _)| *other == id) || is_visible && may_be_implied()
     }
 
     /// `true` if running an object's code within this body gives its owner no further privileges.

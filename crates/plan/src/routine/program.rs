@@ -17,6 +17,8 @@ pub struct Program {
     pub ops: Vec<Op>,
     /// The inputs of the steps, besides the arguments.
     pub reads: crate::ContextReads,
+    /// The objects that the steps depend on, also through the programs that they call.
+    pub uses: Vec<meridian_catalog::ObjectId>,
 }
 
 /// A program follows from its routine's descriptor, so it adds nothing to a comparison of routines.

@@ -63,7 +63,7 @@ impl Binder<'_> {
     /// Finishes an expression whose operands are bound: lowers the comparisons that are no calls, and moves labels up.
     pub(in crate::bind) fn with_collation(&mut self, mut e: Expr) -> Result<Expr> {
         // The fields of a row keep their own collations.
-        if self.verbatim || matches!(e, Expr::Row(_)) || as_label(&e).is_some() {
+        if matches!(e, Expr::Row(_)) || as_label(&e).is_some() {
             return Ok(e);
         }
         match &mut e {
@@ -115,7 +115,7 @@ impl Binder<'_> {
         // The type `name` has the collation "C".
         let has_name = || args.iter().any(|a| a.any(&mut |e| e.ty() == DataType::Name));
         let may_collate = function.arg_types.iter().any(has_rows) || self.has_collations();
-        if self.verbatim || !(may_collate || (has_cases(name) && has_name())) {
+        if !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }
         let keying = match args.as_slice() {

@@ -181,7 +181,7 @@ impl Binder<'_> {
     /// A value that enters or leaves a routine. If its type is `record`, it takes the collations of its fields along.
     pub(crate) fn with_own_collations(&self, value: Expr) -> Result<Expr> {
         let ty = value.ty();
-        if self.verbatim || ty.element().as_ref().unwrap_or(&ty) != &DataType::Record {
+        if ty.element().as_ref().unwrap_or(&ty) != &DataType::Record {
             return Ok(value);
         }
         Ok(match collations_of(&self.shape(&value)?) {

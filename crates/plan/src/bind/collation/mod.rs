@@ -149,6 +149,7 @@ impl Resolver<'_> {
         if ctx.snapshot.object(ObjectId(oid)).is_some() {
             self.note_type_use(ObjectId(oid));
         }
+        self.note_lookup(|known| known.collations.extend([(name.to_vec(), oid)]));
         Ok(oid)
     }
 
@@ -395,7 +396,7 @@ impl Binder<'_> {
     /// Gives an expression a collation, in place of those of its operands.
     pub(super) fn labelled(&mut self, mut e: Expr, derived: Derived) -> Result<Expr> {
         // The fields of rows keep their labels, from which the shape is derived.
-        if self.draft.collations.has_labels && !self.verbatim && !has_rows(&e.ty()) {
+        if self.draft.collations.has_labels && !has_rows(&e.ty()) {
             unlabel(&mut e);
         }
         let (ty, is_explicit) = (e.ty(), matches!(derived, Derived::Explicit(_)));
@@ -442,7 +443,7 @@ impl Binder<'_> {
     pub(super) fn collated_field(&mut self, value: Expr, row: &DataType, number: usize) -> Result<Expr> {
         let field = &row.fields()[number];
         // The value may be an operand of `ROW(...)`, whose own collation does not count.
-        let is_relabelled = is_collatable(&field.ty) && !self.verbatim && self.has_collations();
+        let is_relabelled = is_collatable(&field.ty) && self.has_collations();
         if field.collation.is_some() || is_relabelled {
             return self.labelled(value, Derived::Implicit(self.field_collation(field)));
         }

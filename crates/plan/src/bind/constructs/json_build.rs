@@ -4,7 +4,7 @@ use meridian_datum::sql_json::{self, BuildOptions, JsonKind};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, TypeCategory};
 use sqlparser::ast::{self, JsonKeyUniqueness, JsonPredicateType};
 
-use super::{Spelled, Spelling, mismatch, operands, syntax_error};
+use super::{mismatch, operands, syntax_error};
 use crate::bind::expr::{Cx, position};
 use crate::bind::func::call_syntax;
 use crate::bind::{At, Binder};
@@ -323,14 +323,7 @@ impl Binder<'_> {
         };
         let wanted = Expr::Const(Datum::Int(kind_of(*kind) as i64), DataType::Int4);
         let is_unique = Expr::bool(*unique_keys == Some(JsonKeyUniqueness::WithUniqueKeys));
-        let mut test =
-            self.call_internal(&sql_json::IS_JSON, vec![value, wanted, is_unique], DataType::Bool)?;
-        if self.verbatim {
-            let words = format!(" {})", predicate_words(*kind, *unique_keys));
-            let pieces =
-                vec![Spelled::Text("(".into()), Spelled::Operand(expr, DataType::Text), Spelled::Text(words)];
-            test = self.with_text(&test, Spelling { pieces }, cx)?;
-        }
+        let test = self.call_internal(&sql_json::IS_JSON, vec![value, wanted, is_unique], DataType::Bool)?;
         Ok(if *negated { Expr::Not(Box::new(test)) } else { test })
     }
 }

@@ -383,9 +383,6 @@ impl Binder<'_> {
         if !declared.base().is_composite() {
             return Err(mismatch(format!("first argument of {name} must be a row type"), at));
         }
-        if self.verbatim {
-            return Err(SqlError::unsupported(format!("{name} in a constraint or an index")).at(at));
-        }
         let document = self.coerce(document.clone(), &DataType::Jsonb, CastContext::Implicit, at)?;
         let document = self.shared(document);
         let clauses = PathQuery {

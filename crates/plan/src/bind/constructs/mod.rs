@@ -10,48 +10,21 @@ mod spelling;
 mod xml;
 mod xml_table;
 
-use std::sync::Arc;
-
-use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility,
-};
+use meridian_datum::{DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 pub(super) use json_build::predicate_words;
-pub(super) use spelling::{IS_DOCUMENT, Spelled, Spelling};
+pub(super) use spelling::{Spelled, Spelling};
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx};
 use super::from::{FromItem, named};
 use super::scope::{FromScope, Scope, ScopeColumn};
+use super::text::Choice;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 use crate::parse::constructs::{Construct, Phrase};
 use crate::physical::SetFunction;
-
-const fn text_holder(volatility: Volatility) -> FunctionDef {
-    FunctionDef {
-        name: "construct",
-        args: &[],
-        variadic: false,
-        result: Ty::Any,
-        strict: false,
-        volatility,
-        eval: |_, _| Err(SqlError::internal("an expression that is bound for its text is not evaluated")),
-        kernel: None,
-        extension: "",
-    }
-}
-
-/// A construct in an expression that is bound verbatim: an immutable one, and another. The arguments are pieces of its
-/// text and its operands in turn.
-static TEXT_HOLDERS: [FunctionDef; 2] = [text_holder(Volatility::Immutable), text_holder(Volatility::Stable)];
-
-/// `true` if the arguments of a call are pieces of text and operands in turn.
-pub(super) fn holds_text(function: &ResolvedFunction) -> bool {
-    TEXT_HOLDERS.iter().any(|def| std::ptr::eq(def, function.def))
-}
 
 /// `JSON_TABLE` or `XMLTABLE`: a function that gives rows, and the columns that are computed from their fields.
 #[derive(Default)]
@@ -144,39 +117,10 @@ impl Binder<'_> {
             C::JsonExists | C::JsonValue | C::JsonQuery => self.json_path_call(construct, &phrase, cx)?,
             _ => self.xml_construct(construct, &phrase, cx)?,
         };
-        let value = if self.verbatim {
-            let spelling = Spelling::of_construct(self, construct, &phrase, Some(&value.ty()))?;
-            self.with_text(&value, spelling, cx)?
-        } else {
-            value
-        };
+        self.chose(|| Choice::Construct);
         let declared = declared.unwrap_or_else(|| value.ty());
         self.declare_result(&declared);
         self.collated_as(value, &declared).map(Some)
-    }
-
-    /// Stands for `value` in an expression that is bound verbatim.
-    fn with_text(&mut self, value: &Expr, spelling: Spelling<'_>, cx: &mut Cx<'_, '_>) -> Result<Expr> {
-        let (mut args, mut piece) = (Vec::new(), String::new());
-        for spelled in spelling.pieces {
-            match spelled {
-                Spelled::Text(words) => piece.push_str(&words),
-                Spelled::Type(ty) => piece.push_str(&ty.stored_name()),
-                Spelled::Operand(e, of_literal) => {
-                    let mut operand = self.expr(e, cx)?;
-                    if operand.ty() == DataType::Unknown {
-                        operand = self.coerce(operand, &of_literal, CastContext::Implicit, position(e))?;
-                    }
-                    args.extend([text(&std::mem::take(&mut piece)), operand]);
-                }
-                Spelled::Line(..) | Spelled::OrderBy => {}
-            }
-        }
-        args.push(text(&piece));
-        let def = &TEXT_HOLDERS[usize::from(!super::ddl::is_immutable(value))];
-        let function =
-            ResolvedFunction { def, arg_types: args.iter().map(Expr::ty).collect(), result_type: value.ty() };
-        Ok(Expr::Call { function: Arc::new(function), args })
     }
 
     /// A call of a function that takes its arguments as they are.

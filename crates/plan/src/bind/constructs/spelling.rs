@@ -1,11 +1,9 @@
 //! The text of a construct as PostgreSQL prints it, with holes for its operands and types.
-//!
-//! Views, constraints and the other stored expressions each have a printer of their own, which fills the holes.
 
 use meridian_catalog::quote_ident;
 use meridian_datum::sql_json::{self, PathFunction};
 use meridian_datum::xml::xml_name;
-use meridian_datum::{DataType, Result};
+use meridian_datum::{DataType, PostgresVersion, Result};
 use sqlparser::ast;
 
 use super::json_build::{is_string, is_unique, skips_nulls};
@@ -13,8 +11,8 @@ use super::json_query::{function_of, usual_behaviour, usual_type};
 use super::json_table::{function_of_column, path_of};
 use super::operands;
 use super::xml::item_name;
-use crate::bind::Binder;
 use crate::bind::expr::strip_nested;
+use crate::bind::text::Lookups;
 use crate::parse::constructs::{Construct, Phrase};
 
 /// The step of indentation within `JSON_TABLE`.
@@ -40,12 +38,12 @@ pub(in crate::bind) struct Spelling<'q> {
 impl<'q> Spelling<'q> {
     /// `result` is the type of the construct, where it is known.
     pub(in crate::bind) fn of_construct(
-        binder: &Binder<'_>,
+        (lookups, version): (&Lookups, PostgresVersion),
         construct: Construct,
         phrase: &Phrase<'q>,
         result: Option<&DataType>,
     ) -> Result<Spelling<'q>> {
-        let mut speller = Speller { binder, pieces: Vec::new(), unnamed_paths: 0 };
+        let mut speller = Speller { lookups, version, pieces: Vec::new(), unnamed_paths: 0 };
         if construct.is_xml() {
             speller.xml(construct, phrase)?;
         } else {
@@ -54,8 +52,11 @@ impl<'q> Spelling<'q> {
         Ok(Spelling { pieces: speller.pieces })
     }
 
-    pub(in crate::bind) fn of_table(binder: &Binder<'_>, table: &Phrase<'q>) -> Result<Spelling<'q>> {
-        let mut speller = Speller { binder, pieces: Vec::new(), unnamed_paths: 0 };
+    pub(in crate::bind) fn of_table(
+        (lookups, version): (&Lookups, PostgresVersion),
+        table: &Phrase<'q>,
+    ) -> Result<Spelling<'q>> {
+        let mut speller = Speller { lookups, version, pieces: Vec::new(), unnamed_paths: 0 };
         if table.key == "json_table" {
             speller.json_table(table)?;
         } else {
@@ -63,27 +64,14 @@ impl<'q> Spelling<'q> {
         }
         Ok(Spelling { pieces: speller.pieces })
     }
-
-    /// The text with the operands as they were written.
-    pub(in crate::bind) fn written(&self) -> String {
-        let piece = |piece: &Spelled<'_>| match piece {
-            Spelled::Text(text) => text.clone(),
-            Spelled::Type(ty) => ty.stored_name(),
-            Spelled::Operand(e, _) => e.to_string(),
-            Spelled::Line(..) | Spelled::OrderBy => String::new(),
-        };
-        self.pieces.iter().map(piece).collect()
-    }
 }
 
-struct Speller<'s, 'b, 'q> {
-    binder: &'s Binder<'b>,
+struct Speller<'s, 'q> {
+    lookups: &'s Lookups,
+    version: PostgresVersion,
     pieces: Vec<Spelled<'q>>,
     unnamed_paths: usize,
 }
-
-/// The end of the only construct whose text has no parentheses around it.
-pub(in crate::bind) const IS_DOCUMENT: &str = " IS DOCUMENT";
 
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
@@ -101,7 +89,7 @@ fn constant_path(e: &ast::Expr) -> Option<&str> {
     if let ast::Value::SingleQuotedString(text) = &value.value { Some(text) } else { None }
 }
 
-impl<'q> Speller<'_, '_, 'q> {
+impl<'q> Speller<'_, 'q> {
     fn text(&mut self, texts: &[&str]) {
         self.pieces.push(Spelled::Text(texts.concat()));
     }
@@ -123,7 +111,8 @@ impl<'q> Speller<'_, '_, 'q> {
     }
 
     fn declared(&self, phrase: &Phrase<'_>) -> Result<Option<DataType>> {
-        phrase.get("returning").map(|returning| self.binder.type_of(&returning)).transpose()
+        let written = phrase.get("returning").and_then(|returning| returning.data_type());
+        written.map(|ty| self.lookups.data_type(ty)).transpose()
     }
 
     fn json(&mut self, construct: Construct, phrase: &Phrase<'q>, result: Option<&DataType>) -> Result<()> {
@@ -291,7 +280,7 @@ impl<'q> Speller<'_, '_, 'q> {
         let (xml, values) = (meridian_datum::xml::data_type(), phrase.operands());
         if construct == C::IsDocument {
             self.list(values, &xml);
-            self.text(&[IS_DOCUMENT]);
+            self.text(&[" IS DOCUMENT"]);
             return Ok(());
         }
         self.text(&[construct.name(), "("]);
@@ -328,7 +317,7 @@ impl<'q> Speller<'_, '_, 'q> {
                 let ty = self.declared(phrase)?;
                 self.pieces.extend(ty.map(Spelled::Type));
                 // PostgreSQL 15 does not know these words.
-                let usual = if self.binder.postgres_version().is_18() { " NO INDENT" } else { "" };
+                let usual = if self.version.is_18() { " NO INDENT" } else { "" };
                 self.text(&[if phrase.word_of("indent") == "INDENT" { " INDENT" } else { usual }]);
             }
             _ => self.list(values, &xml),

@@ -12,12 +12,11 @@ use super::parameters::check_parameter;
 use super::stored::{plain_ident, reads_column};
 use super::table::hidden_key;
 use crate::bind::definition::{Definition, definition_of};
-use crate::bind::expr::Clause;
 use crate::bind::resolver::undefined_schema;
 use crate::bind::system_column::is_system_column;
 use crate::bind::target::no_column;
 use crate::bind::{At, name_of, undefined_table};
-use crate::ddl::{AlterAction, Ddl, RenamedText};
+use crate::ddl::{AlterAction, Ddl};
 use crate::parse::ddl::{
     AlterTable, ColumnChange, ColumnDef, ColumnOption, Constraint, ConstraintKind, TableAction,
 };
@@ -218,20 +217,11 @@ impl DdlBinder<'_> {
                 let Some(from) = table.columns.get(column).map(|c| &c.name) else {
                     return Err(SqlError::unsupported("renaming a column that the same statement adds"));
                 };
-                let (mut checks, mut indexes) =
+                let (checks, indexes) =
                     (renamed_checks(table, from, &name)?, renamed_texts(table, from, &name)?);
-                let mut generated = renamed_generated(table, from, &name)?;
+                let generated = renamed_generated(table, from, &name)?;
                 let triggers = super::alter_rename::renamed_conditions(table, from, &name)?;
                 d.columns[column].name.clone_from(&name);
-                // Print the changed expressions in PostgreSQL's form again.
-                checks.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Check));
-                generated.iter_mut().for_each(|(_, text)| self.rewrite(text, d, Clause::Generated));
-                for renamed in &mut indexes {
-                    match renamed {
-                        RenamedText::Predicate(_, text) => self.rewrite(text, d, Clause::IndexPredicate),
-                        RenamedText::Expression(_, text) => self.rewrite(text, d, Clause::IndexExpression),
-                    }
-                }
                 out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
                 Ok(())
             }
@@ -299,8 +289,7 @@ impl DdlBinder<'_> {
                     .iter()
                     .find(|c| c.name == name)
                     .ok_or_else(|| no_constraint(table, &name))?;
-                let ast = crate::parse::parse_expression(&check.expr)?;
-                let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
+                let (condition, _) = self.with_binder(|b| b.stored_check(&check.expr, d))?;
                 out.push(AlterAction::ValidateCheck { name, condition });
                 Ok(())
             }
@@ -394,14 +383,9 @@ impl DdlBinder<'_> {
         let default = match &column.default {
             _ if column.is_virtual => None,
             Some(text) if column.generated => {
-                let value = self
-                    .with_binder(|b| b.generated_value(&crate::parse::parse_expression(text)?, &column, d))?;
-                Some(value)
+                Some(self.with_binder(|b| b.generated_value(text, &column, d))?)
             }
-            Some(text) => {
-                let ast = crate::parse::parse_expression(text)?;
-                Some(self.with_binder(|b| b.default_value(&ast, &column))?)
-            }
+            Some(text) => Some(self.with_binder(|b| b.stored_default_value(text, &column))?),
             None => self.with_binder(|b| b.value_of_domain(&column))?,
         };
         let default = match default {
@@ -514,8 +498,7 @@ impl DdlBinder<'_> {
         let mut checks = Vec::new();
         let before = definition_of(self.ctx.snapshot, table);
         for k in &table.checks {
-            let ast = crate::parse::parse_expression(&k.expr)?;
-            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
+            let (_, used) = self.with_binder(|b| b.stored_check(&k.expr, &before))?;
             if used.contains(&ordinal) {
                 checks.push(k);
             }
@@ -554,8 +537,7 @@ impl DdlBinder<'_> {
             let index = hidden_key(d);
             let row_id = d.columns.last().expect("hidden_key has added it").clone();
             let text = row_id.default.as_deref().expect("row ids are made by default");
-            let default =
-                self.with_binder(|b| b.default_value(&crate::parse::parse_expression(text)?, &row_id))?;
+            let default = self.with_binder(|b| b.stored_default_value(text, &row_id))?;
             return Ok(Some(AlterAction::DropPrimaryKey { row_id, default, index }));
         }
         if if_exists {

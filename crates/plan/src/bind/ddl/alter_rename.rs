@@ -83,8 +83,8 @@ pub fn with_columns_replaced(
         places.extend(ident.map(|i| (place(i), name_of(i))));
         false
     });
-    // `(value).name` is a field, and no column.
-    places.retain(|([start, _], _)| !text[..*start].ends_with(")."));
+    // `(value).name` is a field, and `name => value` names a parameter.
+    places.retain(|([start, end], _)| !text[..*start].ends_with(").") && !text[*end..].starts_with(" =>"));
     places.sort_unstable();
     places.dedup();
     // Only the names are replaced: printing the tree would lose PostgreSQL's layout and the marks of operators.

@@ -12,7 +12,7 @@ use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::Clause;
 use crate::ddl::{AlterAction, NewIndex, behave_alike, keeps_values};
 use crate::expr::Expr;
-use crate::parse::parse_expression;
+
 use crate::same::same_when_widened;
 
 impl DdlBinder<'_> {
@@ -125,9 +125,8 @@ impl DdlBinder<'_> {
             if actions.iter().any(|action| action.drops_check(&check.name)) {
                 continue;
             }
-            let ast = parse_expression(&check.expr)?;
-            let (old, _) = self.with_binder(|b| b.row_condition(&ast, &before))?;
-            let (new, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
+            let (old, _) = self.with_binder(|b| b.stored_check(&check.expr, &before))?;
+            let (new, _) = self.with_binder(|b| b.stored_check(&check.expr, d))?;
             if !stays(&old, &new) {
                 return Ok(false);
             }
@@ -142,9 +141,9 @@ impl DdlBinder<'_> {
             for (text, clause) in
                 expressions.chain(index.predicate.iter().map(|p| (p, Clause::IndexPredicate)))
             {
-                let ast = parse_expression(text)?;
-                let old = self.with_binder(|b| b.bind_stored(&ast, &before, clause))?;
-                let new = self.with_binder(|b| b.bind_stored(&ast, d, clause))?;
+                let old =
+                    self.with_binder(|b| b.load(text, None, |b, e| b.bind_stored(e, &before, clause)))?;
+                let new = self.with_binder(|b| b.load(text, None, |b, e| b.bind_stored(e, d, clause)))?;
                 let is_stored_alike = keeps_values(&old.ty(), &new.ty(), false)
                     && (!has_tokens || behave_alike(&old.ty(), &new.ty()));
                 if !stays(&old, &new) || !is_stored_alike {
@@ -163,8 +162,7 @@ impl DdlBinder<'_> {
         }
         let before = definition_of(self.ctx.snapshot, table);
         for check in table.checks.iter().filter(|c| c.validated) {
-            let ast = parse_expression(&check.expr)?;
-            let (condition, _) = self.with_binder(|b| b.row_condition(&ast, &before))?;
+            let (condition, _) = self.with_binder(|b| b.stored_check(&check.expr, &before))?;
             if is_given_by_null(&condition, column, false) {
                 return Ok(true);
             }

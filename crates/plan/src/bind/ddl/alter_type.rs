@@ -1,6 +1,6 @@
 //! `ALTER TABLE ... ALTER COLUMN ... TYPE`.
 
-use meridian_catalog::TableRef;
+use meridian_catalog::{ROUTINE_MARK, TableRef};
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -8,7 +8,7 @@ use sqlparser::ast;
 use super::DdlBinder;
 use super::access_method::check_retyped;
 use super::alter_rename::generated_over;
-use super::stored::{plain_ident, reads_column, unqualified};
+use super::stored::{plain_ident, reads_column};
 use crate::PlanContext;
 use crate::bind::Binder;
 use crate::bind::collation::{below_mark, marked_like};
@@ -16,8 +16,8 @@ use crate::bind::commit_timestamp::refuse_commit_timestamps;
 use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::{Clause, Cx};
 use crate::bind::scope::Scope;
+use crate::bind::text::Rows;
 use crate::ddl::{AlterAction, NewColumn, RenamedText};
-use crate::expr::Expr;
 use crate::same::same_form;
 
 impl DdlBinder<'_> {
@@ -76,27 +76,22 @@ impl DdlBinder<'_> {
         })?;
         self.check_default_as(&d.columns[column], &ty)?;
         (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
-        let text = self.text_for_writers(table, &unqualified(value), &bound, &ty);
+        let text = self.text_for_writers(table, value, &ty);
         Ok(AlterAction::SetType { column, ty, using: bound, text, is_relabel })
     }
 
-    /// A text of USING that means `bound` without the session's search path, if there is one.
-    fn text_for_writers(
-        &mut self,
-        table: &TableRef,
-        value: &ast::Expr,
-        bound: &Expr,
-        ty: &DataType,
-    ) -> Option<String> {
-        // A function is not pinned, because its body could be replaced while the job runs.
-        let may_pin = self.ctx.snapshot.has(Gate::Catalog3) && !self.effects.calls_routine;
-        let pinned = self.with_binder(|b| b.pinned_text(value)).ok().filter(|_| may_pin);
+    /// A text of USING that means the same without a session, if there is one.
+    fn text_for_writers(&mut self, table: &TableRef, value: &ast::Expr, ty: &DataType) -> Option<String> {
+        let bind = |b: &mut Binder<'_>, e: &ast::Expr| b.transformed(table, e, ty);
+        let text = self.with_binder(|b| b.define(value, (Rows::Columns, ty), bind)).ok()?;
+        // The body of a function could be replaced while the job runs. Nodes of release 0.2 read no marks here.
+        if text.contains(if self.ctx.snapshot.has(Gate::Catalog3) { ROUTINE_MARK } else { "\0" }) {
+            return None;
+        }
         let ctx = PlanContext::fixed(self.ctx.snapshot, self.ctx.eval);
-        std::iter::once(value.to_string()).chain(pinned).find(|text| {
-            let again = crate::parse::parse_expression(text)
-                .and_then(|ast| Binder::new(&ctx, text).transformed(table, &ast, ty));
-            again.is_ok_and(|again| same_form(&again, bound))
-        })
+        let fixed = Binder::new(&ctx, &text).load(&text, None, bind).ok()?;
+        let here = self.with_binder(|b| b.load(&text, None, bind)).ok()?;
+        same_form(&fixed, &here).then_some(text)
     }
 
     /// Rebinds the stored expressions that read a column whose type changes. Checks must hold for the new values,
@@ -120,15 +115,14 @@ impl DdlBinder<'_> {
             if out.iter().any(|a| a.drops_check(&check.name)) {
                 continue;
             }
-            let ast = crate::parse::parse_expression(&check.expr)?;
-            let (_, used) = self.with_binder(|b| b.row_condition(&ast, &before))?;
+            let (_, used) = self.with_binder(|b| b.stored_check(&check.expr, &before))?;
             if !used.iter().any(|o| retyped.contains(o)) {
                 continue;
             }
             let marked = self.newly_marked(&check.expr, [&before, d], Clause::Check)?;
-            let ast = marked.as_deref().map_or(Ok(ast), crate::parse::parse_expression)?;
+            let (condition, _) =
+                self.with_binder(|b| b.stored_check(marked.as_ref().unwrap_or(&check.expr), d))?;
             checks.extend(marked.map(|text| (check.name.clone(), text)));
-            let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
             refuse_commit_timestamps(&condition, d, "a check constraint")?;
             if check.validated {
                 out.push(AlterAction::ValidateCheck { name: check.name.clone(), condition });
@@ -155,13 +149,12 @@ impl DdlBinder<'_> {
                 continue;
             }
             if let Some(text) = &index.predicate {
-                self.stored_text(&crate::parse::parse_expression(text)?, d, Clause::IndexPredicate)?;
+                self.load(text, |b, e| b.stored_text(e, d, Clause::IndexPredicate))?;
                 let marked = self.newly_marked(text, [&before, d], Clause::IndexPredicate)?;
                 indexes.extend(marked.map(|text| RenamedText::Predicate(index.id, text)));
             }
             for e in &index.expressions {
-                let ast = crate::parse::parse_expression(&e.text)?;
-                let (_, ty) = self.stored_text(&ast, d, Clause::IndexExpression)?;
+                let (_, ty) = self.load(&e.text, |b, e| b.stored_text(e, d, Clause::IndexExpression))?;
                 let marked = self.newly_marked(&e.text, [&before, d], Clause::IndexExpression)?;
                 indexes.extend(marked.map(|text| RenamedText::Expression(e.id, text)));
                 let at = index.columns.iter().position(|c| c.column == e.id);
@@ -189,12 +182,12 @@ impl DdlBinder<'_> {
         [before, after]: [&Definition; 2],
         clause: Clause,
     ) -> Result<Option<String>> {
-        let ast = crate::parse::parse_expression(text)?;
-        let old = self.with_cases(&ast, |b| b.bind_stored(&ast, before, clause))?;
+        let mut marked = |d| self.load(text, |ddl, e| ddl.with_cases(e, |b| b.bind_stored(e, d, clause)));
+        let old = marked(before)?;
         if below_mark(&old).is_some() {
             return Ok(None);
         }
-        let new = self.with_cases(&ast, |b| b.bind_stored(&ast, after, clause))?;
+        let new = marked(after)?;
         Ok(below_mark(&new).map(|_| marked_like(&new, text.to_owned())))
     }
 
@@ -204,11 +197,12 @@ impl DdlBinder<'_> {
         let Some(text) = column.default.as_deref().filter(|_| is_plain) else {
             return Ok(());
         };
-        let ast = crate::parse::parse_expression(text)?;
         // The cast to the old type is ignored, except that an untyped literal keeps that type.
-        let own = self.with_binder(|b| b.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default)))?;
+        let own = self.with_binder(|b| {
+            b.load(text, None, |b, e| b.expr(e, &mut Cx::new(&Scope::default(), Clause::Default)))
+        })?;
         let bound = if own.ty() == DataType::Unknown {
-            self.with_binder(|b| b.default_bound(&ast, column))?
+            self.with_binder(|b| b.load(text, None, |b, e| b.default_bound(e, column)))?
         } else {
             own
         };

@@ -229,7 +229,7 @@ impl DdlBinder<'_> {
         for index in kept.into_iter().filter(|index| !index.is_internal) {
             for (part, key) in index.columns.iter().enumerate() {
                 let (ty, own) = match index.expressions.iter().find(|e| e.id == key.column) {
-                    Some(e) => self.own_collation(&crate::parse::parse_expression(&e.text)?, d)?,
+                    Some(e) => self.load(&e.text, |b, e| b.own_collation(e, d))?,
                     None => {
                         let column = &d.columns[table.ordinal(key.column)];
                         (column.ty.clone(), Some(self.resolver.column_collation(column)))

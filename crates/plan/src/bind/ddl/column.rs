@@ -1,7 +1,7 @@
 //! Column definitions of CREATE TABLE and ADD COLUMN.
 
 use meridian_catalog::Bond;
-use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, TimeZone, to_text};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
 
@@ -13,12 +13,12 @@ use crate::bind::definition::{Definition, ROW_ID};
 use crate::bind::row::is_record;
 use crate::bind::spanner_dialect::hidden;
 use crate::bind::system_column::is_system_column;
+use crate::bind::text::Rows;
 use crate::bind::{At, name_of, names_of, pos};
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
 use crate::parse::ddl::{ColumnDef, ColumnOption};
 use crate::parse::{Category, SequenceOptions};
-use crate::same::same_form;
 
 /// PostgreSQL's limit.
 const TABLE_COLUMNS_MAX: usize = 1_600;
@@ -210,45 +210,15 @@ impl DdlBinder<'_> {
     /// time zone of this session.
     pub(super) fn default_text(&mut self, e: &ast::Expr, column: &NewColumn) -> Result<Option<String>> {
         let value = self.with_binder(|b| b.default_value(e, column))?;
-        let e = &self.resolver.with_oids(e)?;
         match &value {
             value if is_pending(value) => return Ok(Some(PENDING_DEFAULT.to_owned())),
             // An explicit NULL overrides the domain's default, so it is stored.
             Expr::Const(Datum::Null, _) if column.ty.is_domain() => return Ok(Some("NULL".to_owned())),
             Expr::Const(Datum::Null, _) => return Ok(None),
-            Expr::Const(value, ty) if ty.user_type().is_some() => {
-                return Ok(Some(crate::bind::deparse::constant(value, ty, self.ctx.snapshot)));
-            }
             _ => {}
         }
-        if let Some(text) = self.printed_default(e, column) {
-            return Ok(Some(text));
-        }
-        Ok(match &value {
-            Expr::Const(value, ty) if matches!(crate::bind::expr::strip_nested(e), ast::Expr::Value(_)) => {
-                match ty.without_modifier() {
-                    ty @ (DataType::Date
-                    | DataType::Timestamp
-                    | DataType::TimestampTz
-                    | DataType::Interval) => {
-                        let eval = EvalContext::new(TimeZone::Utc, 0, 0);
-                        Some(format!("'{}'::{ty}", to_text(&eval, value, &ty)))
-                    }
-                    _ => Some(e.to_string()),
-                }
-            }
-            _ => Some(self.with_binder(|b| b.pinned_text(e))?),
-        })
-    }
-
-    /// The default as PostgreSQL prints it, if that text binds to the same expression.
-    fn printed_default(&mut self, e: &ast::Expr, column: &NewColumn) -> Option<String> {
-        // Binding with findings omits the checks of fields, so both expressions are bound that way.
-        let (bound, findings) = self.with_findings(|b| b.default_bound(e, column)).ok()?;
-        let text = self.with_binder(|b| b.default_sql(e, &findings, &column.ty)).ok()?;
-        let reparsed = crate::parse::parse_expression(&text).ok()?;
-        let (again, _) = self.with_findings(|b| b.default_bound(&reparsed, column)).ok()?;
-        same_form(&bound, &again).then_some(text)
+        self.with_binder(|b| b.define(e, (Rows::None, &column.ty), |b, e| b.default_bound(e, column)))
+            .map(Some)
     }
 
     /// Refuses a type that a column or field cannot store.

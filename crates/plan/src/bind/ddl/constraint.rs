@@ -1,6 +1,6 @@
 //! Primary keys, unique constraints and checks of CREATE TABLE and ALTER TABLE.
 
-use meridian_catalog::{AccessMethod, Direction, Excluded, Hint, NamedPart, Timing};
+use meridian_catalog::{AccessMethod, CheckDesc, Direction, Excluded, Hint, NamedPart, Timing};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -9,13 +9,13 @@ use super::DdlBinder;
 use super::name::choose_name;
 use super::not_null::{declare_not_null, imply_not_null, not_null_column};
 use super::parameters::index_parameters;
-use crate::bind::collation::{marked_like, unmarked};
 use crate::bind::commit_timestamp::refuse_commit_timestamps;
 use crate::bind::definition::Definition;
-use crate::bind::expr::Clause;
 use crate::bind::stored::not_on_virtual;
+use crate::bind::text::Rows;
 use crate::bind::{At, name_of, pos};
 use crate::ddl::{NewCheck, NewIndex};
+use crate::expr::Expr;
 use crate::parse::ddl::{Constraint, ConstraintKind, UniqueKey};
 
 impl DdlBinder<'_> {
@@ -204,7 +204,25 @@ impl DdlBinder<'_> {
         enforced: bool,
         d: &mut Definition,
     ) -> Result<()> {
-        let (condition, used) = self.with_binder(|b| b.row_condition(e, d))?;
+        let bound = self.with_binder(|b| b.row_condition(e, d))?;
+        let expr =
+            self.with_binder(|b| b.define(e, (Rows::Table, &DataType::Bool), |b, e| b.row_condition(e, d)))?;
+        Self::add_check(name, (expr, bound), not_valid, enforced, d)
+    }
+
+    /// Gives a new table the check of another one.
+    pub(super) fn copy_check(&mut self, check: &CheckDesc, d: &mut Definition) -> Result<()> {
+        let bound = self.with_binder(|b| b.stored_check(&check.expr, d))?;
+        Self::add_check(Some(check.name.clone()), (check.expr.clone(), bound), false, check.enforced, d)
+    }
+
+    fn add_check(
+        name: Option<String>,
+        (expr, (condition, used)): (String, (Expr, Vec<usize>)),
+        not_valid: bool,
+        enforced: bool,
+        d: &mut Definition,
+    ) -> Result<()> {
         refuse_commit_timestamps(&condition, d, "a check constraint")?;
         let name = match name {
             Some(n) => {
@@ -223,12 +241,6 @@ impl DdlBinder<'_> {
             }
         };
         d.constraints.push(name.clone());
-        let expr = match self.verbatim_text(e, d, Clause::Check) {
-            Some(text) => text,
-            None => {
-                marked_like(e, self.with_binder(|b| b.pinned_text(&super::stored::unqualified(unmarked(e))))?)
-            }
-        };
         d.checks.push(NewCheck { name, expr, condition, enforced, not_valid: not_valid || !enforced });
         Ok(())
     }

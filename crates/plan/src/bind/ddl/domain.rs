@@ -13,6 +13,7 @@ use super::name::choose_name;
 use super::user_type::{new_type, undefined_type};
 use crate::bind::At;
 use crate::bind::expr::position;
+use crate::bind::text::Rows;
 use crate::ddl::{AlterAction, AlteredDomain, Ddl, DomainColumn};
 use crate::expr::Expr;
 use crate::parse::{DomainChange, DomainRule, DomainSyntax, TableName};
@@ -110,7 +111,9 @@ impl DdlBinder<'_> {
         condition: &ast::Expr,
     ) -> Result<DomainCheck> {
         let marked = self.with_cases(condition, |b| b.value_condition(condition, &domain.base))?;
-        let (_, expr) = self.with_binder(|b| b.value_condition(&marked, &domain.base))?;
+        let expr = self.with_binder(|b| {
+            b.define(&marked, (Rows::Domain, &DataType::Bool), |b, e| b.value_condition(e, &domain.base))
+        })?;
         let is_taken = |n: &str| domain.has_constraint(n);
         let name = match name {
             Some(name) if is_taken(name) => {
@@ -121,6 +124,10 @@ impl DdlBinder<'_> {
             None => choose_name(of, &[], "check", &is_taken),
         };
         Ok(DomainCheck { name, expr, validated: true })
+    }
+
+    fn stored_value_condition(&mut self, text: &str, base: &DataType) -> Result<Expr> {
+        self.with_binder(|b| b.load(text, None, |b, e| b.value_condition(e, base)))
     }
 
     fn alter_domain(&mut self, name: &TableName, change: &DomainChange) -> Result<Ddl> {
@@ -174,8 +181,7 @@ impl DdlBinder<'_> {
                 let mut check = self.domain_check(own, domain, name.as_deref(), condition)?;
                 check.validated = !not_valid;
                 if !not_valid {
-                    let stored = crate::parse::parse_expression(&check.expr)?;
-                    let bound = self.with_binder(|b| b.value_condition(&stored, &domain.base))?.0;
+                    let bound = self.stored_value_condition(&check.expr, &domain.base)?;
                     proven = Some((bound, check.expr.clone()));
                 }
                 domain.checks.push(check);
@@ -217,8 +223,7 @@ impl DdlBinder<'_> {
                 let (base, checks) = (&domain.base, &mut domain.checks);
                 let check = checks.iter_mut().find(|c| c.name == *name).ok_or_else(|| missing(name))?;
                 check.validated = true;
-                let ast = crate::parse::parse_expression(&check.expr)?;
-                proven = Some((self.with_binder(|b| b.value_condition(&ast, base))?.0, check.expr.clone()));
+                proven = Some((self.stored_value_condition(&check.expr, base)?, check.expr.clone()));
             }
         }
         let after = Object::Type(Arc::new(desc));

@@ -159,7 +159,7 @@ impl DdlBinder<'_> {
                 let text =
                     format!("CASE WHEN pg_catalog.num_nulls({name}) = 0 THEN ROW({}) END", kept.join(", "));
                 let using = self.with_binder(|b| {
-                    b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
+                    b.load(&text, None, |b, e| b.bind_stored(e, &d, Clause::IndexExpression))
                 })?;
                 // The value stays a record, because the column's type still has all its fields.
                 let (ty, text) = (desc.ty.clone(), Some(text));

@@ -11,7 +11,7 @@ use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, position, strip_nested};
 use crate::ddl::{AlterAction, NewColumn};
 use crate::expr::Expr;
-use crate::parse::parse_expression;
+use crate::parse::parse_type;
 
 impl DdlBinder<'_> {
     /// Binds `GENERATED ALWAYS AS (e)` over the columns defined so far.
@@ -47,7 +47,12 @@ impl DdlBinder<'_> {
         // A literal has the type of its column.
         let is_untyped = matches!(strip_nested(e), ast::Expr::Value(v) if matches!(v.value, ast::Value::Null | ast::Value::SingleQuotedString(_)));
         let typed = match is_untyped && !column.ty.is_string() && column.ty.user_type().is_none() {
-            true => Some(parse_expression(&format!("CAST({e} AS {})", column.ty.name_in_cast()))?),
+            true => Some(ast::Expr::Cast {
+                kind: ast::CastKind::DoubleColon,
+                expr: Box::new(e.clone()),
+                data_type: parse_type(&column.ty.stored_name())?,
+                format: None,
+            }),
             false => None,
         };
         let e = typed.as_ref().unwrap_or(e);
@@ -70,16 +75,21 @@ impl DdlBinder<'_> {
 
     /// The expression of a virtual column runs with the rights of each reader, so it may use no code of users.
     fn refuse_users_objects(&mut self, e: &ast::Expr, d: &Definition) -> Result<()> {
-        let bound = self.with_verbatim_binder(|b| b.bind_stored(e, d, Clause::Generated))?;
+        let (bound, findings) = self.with_findings(|b| {
+            b.keeps_calls = true;
+            b.bind_stored(e, d, Clause::Generated)
+        })?;
         let kind = if bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
             "function"
-        } else if bound.any(&mut |e| match e {
-            // An expression has a column's values, and not its domain.
-            Expr::Column { index, .. } => d.columns[*index].ty.user_type().is_some(),
-            Expr::Domain { .. } => true,
-            Expr::Cast { to, .. } => to.user_type().is_some(),
-            _ => e.ty().user_type().is_some(),
-        }) {
+        } else if findings.names_user_type()
+            || bound.any(&mut |e| match e {
+                // An expression has a column's values, and not its domain.
+                Expr::Column { index, .. } => d.columns[*index].ty.user_type().is_some(),
+                Expr::Domain { .. } => true,
+                Expr::Cast { to, .. } => to.user_type().is_some(),
+                _ => e.ty().user_type().is_some(),
+            })
+        {
             "type"
         } else {
             return Ok(());
@@ -93,8 +103,7 @@ impl DdlBinder<'_> {
     /// The value of a generated column of the definition, over its row.
     fn generation(&mut self, column: usize, d: &Definition) -> Result<Expr> {
         let column = &d.columns[column];
-        let ast = parse_expression(column.default.as_deref().unwrap_or("NULL"))?;
-        self.with_binder(|b| b.generated_value(&ast, column, d))
+        self.with_binder(|b| b.generated_value(column.default.as_deref().unwrap_or("NULL"), column, d))
     }
 
     /// `ALTER COLUMN ... SET EXPRESSION`
@@ -192,8 +201,7 @@ impl DdlBinder<'_> {
                 continue;
             }
             let (name, text) = (check.name.clone(), check.expr.clone());
-            let ast = parse_expression(&text)?;
-            let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
+            let (condition, _) = self.with_binder(|b| b.stored_check(&text, d))?;
             out.push(match is_virtual {
                 true => AlterAction::LookAtRows { name, condition, text },
                 false => AlterAction::ValidateCheck { name, condition },

@@ -163,8 +163,7 @@ impl DdlBinder<'_> {
                 .extend(comment(Part::Constraint(own.oid)).map(|text| (NamedPart::Check(own.name), text)));
         }
         for check in table.checks.iter().filter(|_| clause.constraints) {
-            let ast = crate::parse::parse_expression(&check.expr)?;
-            self.check(Some(check.name.clone()), &ast, false, check.enforced, d)?;
+            self.copy_check(check, d)?;
             let part = NamedPart::Check(check.name.clone());
             d.comments.extend(comment(Part::Constraint(check.oid)).map(|text| (part.clone(), text)));
             d.set_hint(&part, Hint::NoInherit, table.hint(&part, Hint::NoInherit).cloned());

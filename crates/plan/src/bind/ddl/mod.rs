@@ -93,6 +93,7 @@ use std::mem::swap;
 
 use meridian_datum::Result;
 use meridian_types::Gate;
+use sqlparser::ast;
 
 use super::{Binder, Byproducts, Effects, Findings, Params, PlanDraft, Resolver};
 use crate::PlanContext;
@@ -184,12 +185,9 @@ impl<'a> DdlBinder<'a> {
         swap(&mut self.draft, &mut binder.draft);
     }
 
-    /// Like [`Self::with_binder`], but nothing is folded or inlined, so the result can be printed as it was written.
-    fn with_verbatim_binder<T>(&mut self, bind: impl FnOnce(&mut Binder<'a>) -> T) -> T {
-        self.with_binder(|binder| {
-            binder.verbatim = true;
-            bind(binder)
-        })
+    /// See [`super::load::load`].
+    fn load<T>(&mut self, text: &str, bind: impl FnMut(&mut Self, &ast::Expr) -> Result<T>) -> Result<T> {
+        super::load::load(self, |binder| &mut binder.resolver, (text, None), bind)
     }
 
     /// Like [`Self::with_binder`], and also returns what each syntax node resolved to, for printing stored SQL.
@@ -197,10 +195,6 @@ impl<'a> DdlBinder<'a> {
         &mut self,
         bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
     ) -> Result<(T, Box<Findings>)> {
-        self.with_binder(|binder| {
-            binder.findings = Some(Box::default());
-            let bound = bind(binder)?;
-            Ok((bound, binder.findings.take().expect("set above")))
-        })
+        self.with_binder(|binder| binder.with_findings(bind))
     }
 }

@@ -136,7 +136,7 @@ impl DdlBinder<'_> {
     ) -> Result<(Sql, Expr)> {
         let cols = self.draft.new_cols(table.columns.len());
         let row = self.with_binder(|b| b.target_scope(table, None, &cols));
-        let e = &crate::bind::pinned::with_marked_rows(e);
+        let e = &crate::bind::stars::with_marked_rows(e);
         let scope = Scope { from: row.clone(), ..Scope::default() };
         let (bound, findings) =
             self.with_findings(|b| b.defining().condition(e, &mut Cx::new(&scope, clause)))?;
@@ -144,8 +144,7 @@ impl DdlBinder<'_> {
             b.text_over_row((e, &meridian_datum::DataType::Bool), &findings, table.id.into(), &row.tables[0])
         })?;
         // It has to read back before anything depends on it.
-        self.with_binder(|b| b.defining().kept_condition(&sql, table, &cols))
-            .map_err(SqlError::without_position)?;
+        findings.check_read_back(&*self.with_binder(|b| b.kept_findings(&sql, table))?)?;
         Ok((sql, bound))
     }
 }

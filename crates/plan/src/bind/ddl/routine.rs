@@ -20,7 +20,7 @@ use crate::parse::{
 use crate::routine::syntax::TypeName;
 
 impl DdlBinder<'_> {
-    /// Refuses another body for a function whose values an index holds: its entries would not be found again.
+    /// Refuses another body for a function that an index reaches: its entries would not be found again.
     pub(super) fn check_replaceable(&self, old: &Arc<RoutineDesc>, new: &RoutineDesc) -> Result<()> {
         let snapshot = self.ctx.snapshot;
         // A stored column keeps its values until its row is written. Keys, regions and related tables compute them again.
@@ -49,21 +49,22 @@ impl DdlBinder<'_> {
             false => r.body.split_whitespace().collect::<Vec<_>>().join(" "),
         };
         let meaning = |r: &RoutineDesc| (words(r), r.language, r.is_strict, r.is_definer);
-        let is_same = || {
-            meaning(old) == meaning(new)
-                && [old.volatility, meridian_catalog::RoutineVolatility::Immutable].contains(&new.volatility)
-                && (old.settings == new.settings
-                    || crate::bind::program::is_same_under(snapshot, old, &new.settings))
-        };
-        match snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept) {
-            Some(user) if !is_same() => {
-                let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));
-                let message = format!("cannot change {function} because {user} holds its values");
-                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint("Make a function of another name, and an index or a column with that."))
-            }
-            _ => Ok(()),
+        let is_same = meaning(old) == meaning(new)
+            && old.inputs().zip(new.inputs()).all(|(a, b)| a.default.is_none() || a.default == b.default)
+            && [old.volatility, meridian_catalog::RoutineVolatility::Immutable].contains(&new.volatility)
+            && (old.settings == new.settings
+                || crate::bind::program::is_same_under(snapshot, old, &new.settings));
+        if is_same {
+            return Ok(());
         }
+        let direct = snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept);
+        let Some(user) = direct.or_else(|| self.reaching(old).find(is_kept)) else {
+            return Ok(());
+        };
+        let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));
+        let message = format!("cannot change {function} because {user} holds its values");
+        Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint("Make a function of another name, and an index or a column with that."))
     }
 
     /// The type of a parameter or a result, which may be polymorphic.

@@ -25,8 +25,7 @@ impl DdlBinder<'_> {
             return Err(crate::bind::stored::not_on_virtual("regions"));
         }
         if let Some(text) = column.default.as_deref().filter(|_| column.generated) {
-            let ast = crate::parse::parse_expression(text)?;
-            let value = self.with_binder(|b| b.generated_value(&ast, column, d))?;
+            let value = self.with_binder(|b| b.generated_value(text, column, d))?;
             let is_read =
                 |at: &usize| value.any(&mut |e| matches!(e, Expr::Column { index, .. } if index == at));
             inputs = (0..d.columns.len()).filter(is_read).collect();

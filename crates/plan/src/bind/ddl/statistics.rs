@@ -87,6 +87,7 @@ impl DdlBinder<'_> {
         let cols = self.draft.new_cols(table.columns.len());
         let row = self.with_binder(|b| b.target_scope(table, None, &cols));
         let scope = Scope { from: row.clone(), ..Scope::default() };
+        let e = &crate::bind::stars::with_marked_rows(e);
         let (bound, findings) = self
             .with_findings(|b| b.defining().typed_expr(e, &mut Cx::new(&scope, Clause::IndexExpression)))?;
         for col in bound.cols().iter() {
@@ -97,7 +98,10 @@ impl DdlBinder<'_> {
             }
         }
         let ty = bound.ty();
-        self.with_binder(|b| b.text_over_row((e, &ty), &findings, table.id.into(), &row.tables[0]))
+        let sql =
+            self.with_binder(|b| b.text_over_row((e, &ty), &findings, table.id.into(), &row.tables[0]))?;
+        findings.check_read_back(&*self.with_binder(|b| b.kept_findings(&sql, table))?)?;
+        Ok(sql)
     }
 
     pub(super) fn create_statistics(

@@ -1,24 +1,26 @@
 //! Validates the expressions of indexes and generated columns, and produces the text that the catalog stores.
 
 use meridian_catalog::collation::ASCII_CASES;
-use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexSettings, TableDesc, quote_ident};
+use meridian_catalog::{
+    CatalogSnapshot, IndexDesc, IndexSettings, Language, ObjectId, Part, ROUTINE_MARK, Returns, RoutineDesc,
+    RoutineVolatility, TableDesc, quote_ident,
+};
 use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
 use meridian_types::Gate;
-use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+use sqlparser::ast;
 
 use super::DdlBinder;
-use crate::bind::collation::{marked_like, unmarked};
+use crate::bind::collation::unmarked;
 use crate::bind::commit_timestamp::refuse_commit_timestamps;
-use crate::bind::definition::Definition;
-use crate::bind::deparse::Named;
-use crate::bind::expr::{Clause, Cx, position};
-use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun};
+use crate::bind::definition::{Definition, definition_of};
+use crate::bind::expr::{Clause, position};
+use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun, reached_by};
+use crate::bind::text::Rows;
 use crate::bind::types::is_immutable_cast;
-use crate::bind::{At, Binder, name_of};
+use crate::bind::{At, Binder};
 use crate::ddl::{NewColumn, NewExpression};
 use crate::expr::Expr;
 use crate::same::same_expr;
-use crate::walk::{rewrite_exprs, try_rewrite_exprs};
 
 impl<'a> DdlBinder<'a> {
     /// A new definition, with the mark for ASCII's cases if that changes what `bind` makes of it.
@@ -84,7 +86,7 @@ impl<'a> DdlBinder<'a> {
         refuse_commit_timestamps(&bound, d, &format!("this {}", crate::bind::stored::noun(clause))).at(at)?;
         // A function counts as what it declares, whatever its body calls.
         let declared = self.with_binder(|b| {
-            b.verbatim = b.effects.calls_routine;
+            b.keeps_calls = b.effects.calls_routine;
             b.bind_stored(e, d, clause)
         });
         // As in PostgreSQL, a function in SQL needs no label if it is replaced by an immutable body.
@@ -104,19 +106,17 @@ impl<'a> DdlBinder<'a> {
                 .with_hint("Its body may have variables, branches, loops, handlers and simple queries, but may read no table.")
                 .at(at));
         }
-        let text = match self.verbatim_text(e, d, clause) {
-            Some(text) => text,
-            None => marked_like(
-                e,
-                self.with_binder(|b| b.pinned_text(&canonical(unmarked(e), &d.columns).at(at)?))?,
-            ),
-        };
+        let ty = if clause == Clause::IndexPredicate { DataType::Bool } else { DataType::Text };
+        let text = self
+            .with_binder(|b| b.define(e, (Rows::Columns, &ty), |b, e| b.bind_stored(e, d, clause)))
+            .at(at)?;
         // Such texts are bound wherever rows are written, on stacks of ordinary size.
         if crate::parse::is_deep_expression(&text)? {
             return Err(SqlError::unsupported(format!("a deeply nested {}", noun(clause))).at(at));
         }
         let fixed = bind_text(self.ctx.snapshot, d, &text, clause)?;
-        if self.effects.time_dependent || !same_expr(&bound, &fixed) {
+        let here = self.with_binder(|b| b.load(&text, None, |b, e| b.bind_stored(e, d, clause)))?;
+        if self.effects.time_dependent || !same_expr(&here, &fixed) {
             let what = format!(
                 "a constant in {} {} that is read by the time zone or date style of the session",
                 super::drop::article(noun(clause)),
@@ -127,26 +127,28 @@ impl<'a> DdlBinder<'a> {
         Ok((text, bound.ty()))
     }
 
-    /// Brings a stored text into the form of [`Self::verbatim_text`].
-    pub(super) fn rewrite(&mut self, text: &mut String, d: &Definition, clause: Clause) {
-        let ast = crate::parse::parse_expression(text);
-        if let Some(written) = ast.ok().and_then(|ast| self.verbatim_text(&ast, d, clause)) {
-            *text = written;
-        }
-    }
-
-    /// The text that PostgreSQL would print, if it reads back as the same expression.
-    pub(super) fn verbatim_text(&mut self, e: &ast::Expr, d: &Definition, clause: Clause) -> Option<String> {
-        let cols = self.draft.new_cols(d.columns.len());
-        let scope = self.with_binder(|b| b.collated_row(d, &cols));
-        let bound = self.with_verbatim_binder(|b| b.typed_expr(e, &mut Cx::new(&scope, clause)));
-        let named =
-            |(col, c): (&usize, &'_ NewColumn)| Named { col: *col, name: c.name.clone(), ty: c.ty.clone() };
-        let names: Vec<_> = cols.iter().zip(&d.columns).map(named).collect();
-        let text = marked_like(e, crate::bind::deparse::deparse(&bound.ok()?, &names, self.ctx.snapshot)?);
-        let again = crate::parse::parse_expression(&text).ok()?;
-        let read = |b: &mut Binder<'_>, e: &ast::Expr| b.typed_expr(e, &mut Cx::new(&scope, clause)).ok();
-        self.with_binder(|b| same_expr(&read(b, e)?, &read(b, &again)?).then_some(text))
+    /// The indexes and generated columns that call a function through the body of another. No reference tells of
+    /// the calls in a quoted body, so the expressions are bound.
+    pub(super) fn reaching(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
+        let (snapshot, id) = (self.ctx.snapshot, function.head.id);
+        // Writers of rows run a volatile function only if it is inlined.
+        let may_be_reached = !matches!(function.returns, Returns::Trigger | Returns::EventTrigger)
+            && (function.volatility != RoutineVolatility::Volatile || function.language == Language::Sql);
+        let tables = may_be_reached.then(|| snapshot.tables()).into_iter().flatten();
+        tables.flat_map(move |table| {
+            let indexed = table.indexes.iter().flat_map(|index| {
+                let texts = index.expressions.iter().map(|e| &e.text).chain(&index.predicate);
+                texts.map(move |text| (Part::Index(index.id), text))
+            });
+            let generated = table.columns.iter().filter(|c| c.generated);
+            let texts =
+                indexed.chain(generated.filter_map(|c| Some((Part::Default(c.id), c.default.as_ref()?))));
+            let reaches = move |text: &str| {
+                text.contains(ROUTINE_MARK)
+                    && reached_by(snapshot, &definition_of(snapshot, table), text).contains(&id)
+            };
+            texts.filter(move |(_, text)| reaches(text)).map(move |(part, _)| (table.id.into(), part))
+        })
     }
 
     /// The text of a column's generation expression, and the ordinals that it reads.
@@ -157,8 +159,7 @@ impl<'a> DdlBinder<'a> {
         d: &Definition,
     ) -> Result<(String, Vec<usize>)> {
         let (text, _) = self.new_text(e, d, Clause::Generated)?;
-        let value =
-            self.with_binder(|b| b.generated_value(&crate::parse::parse_expression(&text)?, column, d))?;
+        let value = self.with_binder(|b| b.generated_value(&text, column, d))?;
         let reads =
             |ordinal: &usize| value.any(&mut |e| matches!(e, Expr::Column { index, .. } if index == ordinal));
         Ok((text, (0..d.columns.len()).filter(reads).collect()))
@@ -210,9 +211,7 @@ pub(in crate::bind) fn is_immutable(e: &Expr) -> bool {
             function.def.volatility != Volatility::Immutable
         }
         Expr::Session { .. } => true,
-        Expr::Routine { routine, .. } => {
-            routine.desc.volatility != meridian_catalog::RoutineVolatility::Immutable
-        }
+        Expr::Routine { routine, .. } => routine.desc.volatility != RoutineVolatility::Immutable,
         Expr::Cast { from, to, .. } => {
             !is_immutable_cast(from, to)
                 || to.is_string() && prints_by_style(from)
@@ -232,26 +231,6 @@ fn prints_by_style(ty: &DataType) -> bool {
         || ty.fields().iter().any(|field| varies(&field.ty))
 }
 
-/// An expression over one table without the table's name, which may change.
-pub(super) fn unqualified(e: &ast::Expr) -> ast::Expr {
-    let mut copy = e.clone();
-    rewrite_exprs(&mut copy, |e| {
-        if let ast::Expr::CompoundIdentifier(parts) = e
-            && let Some(column) = parts.last().map(name_of)
-        {
-            *e = ast::Expr::Identifier(plain_ident(&column));
-        }
-    });
-    copy
-}
-
-/// The stored form of an expression that was bound.
-fn canonical(e: &ast::Expr, columns: &[NewColumn]) -> Result<ast::Expr> {
-    let mut copy = e.clone();
-    try_rewrite_exprs(&mut copy, |e| to_stored_form(e, columns))?;
-    Ok(copy)
-}
-
 /// Whether an expression is printed as a call, as PostgreSQL has it.
 fn is_call(e: &ast::Expr) -> bool {
     use ast::Expr as A;
@@ -267,72 +246,6 @@ fn is_call(e: &ast::Expr) -> bool {
         | A::Floor { .. } => true,
         _ => false,
     }
-}
-
-/// Brings an expression whose children are in their stored form into its own.
-fn to_stored_form(e: &mut ast::Expr, columns: &[NewColumn]) -> Result<()> {
-    use ast::Expr as A;
-    match e {
-        A::Identifier(i) => {
-            let name = name_of(i);
-            if !columns.iter().any(|c| c.name == name) {
-                let what = format!("\"{name}\" in an index, which is no column,");
-                return Err(SqlError::unsupported(what));
-            }
-            *i = plain_ident(&name);
-        }
-        A::CompoundIdentifier(parts) => {
-            let name = parts.last().map(name_of).unwrap_or_default();
-            *e = A::Identifier(plain_ident(&name));
-        }
-        A::Nested(_) => {
-            let A::Nested(inner) = std::mem::replace(e, A::Identifier(plain_ident(""))) else {
-                unreachable!("just matched")
-            };
-            *e = *inner;
-        }
-        A::BinaryOp { left, op, .. } => {
-            // A chain of one connective has one pair of parentheses.
-            if matches!(op, BinaryOperator::And | BinaryOperator::Or)
-                && let A::Nested(inner) = &mut **left
-                && matches!(&**inner, A::BinaryOp { op: below, .. } if below == op)
-            {
-                let inner = std::mem::replace(&mut **inner, A::Identifier(plain_ident("")));
-                **left = inner;
-            }
-            nest(e);
-        }
-        A::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr }
-            if matches!(**expr, A::Value(_)) => {}
-        A::UnaryOp { .. }
-        | A::IsJson { .. }
-        | A::IsNull(_)
-        | A::IsNotNull(_)
-        | A::IsTrue(_)
-        | A::IsNotTrue(_)
-        | A::IsFalse(_)
-        | A::IsNotFalse(_)
-        | A::IsUnknown(_)
-        | A::IsNotUnknown(_)
-        | A::IsDistinctFrom(..)
-        | A::IsNotDistinctFrom(..)
-        | A::InList { .. }
-        | A::Between { .. }
-        | A::Like { .. }
-        | A::ILike { .. }
-        | A::SimilarTo { .. }
-        | A::AnyOp { .. }
-        | A::AllOp { .. }
-        | A::Collate { .. }
-        | A::AtTimeZone { .. } => nest(e),
-        _ => {}
-    }
-    Ok(())
-}
-
-fn nest(e: &mut ast::Expr) {
-    let inner = std::mem::replace(e, ast::Expr::Identifier(plain_ident("")));
-    *e = ast::Expr::Nested(Box::new(inner));
 }
 
 /// A name, in quotes where it needs them.

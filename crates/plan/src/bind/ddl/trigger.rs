@@ -7,18 +7,17 @@ use meridian_catalog::{
     TriggerEvent, TriggerTime, must_be_owner, permission_denied, quote_ident, trigger_arguments_min,
     trigger_function_named,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
 
 use super::DdlBinder;
-use crate::bind::deparse::{Named, deparse};
+use crate::bind::Binder;
 use crate::bind::expr::{Clause, Cx};
-use crate::bind::routine::trigger_rows;
-use crate::bind::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use crate::bind::scope::Scope;
+use crate::bind::text::Rows;
 use crate::ddl::Ddl;
 use crate::expr::Expr;
-use crate::parse::markers::whole_row;
 use crate::parse::{CreateTrigger, RoutineName, TableName, TriggerAction, TriggerSyntax};
-use crate::routine::Variable;
 
 fn undefined(name: &str, table: &TableRef) -> SqlError {
     let message = format!("trigger \"{name}\" for table \"{}\" does not exist", table.name);
@@ -234,6 +233,33 @@ impl DdlBinder<'_> {
         Ok(function.head.id)
     }
 
+    /// Checks the WHEN condition of a new trigger, and returns the text to store.
+    fn condition_text(&mut self, e: &ast::Expr, new: &CreateTrigger, table: &TableRef) -> Result<String> {
+        let refused = |message| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        let is_about = |event: TriggerEvent| new.events & event as u32 != 0;
+        let rows = [("new", TriggerEvent::Delete), ("old", TriggerEvent::Insert)].into_iter();
+        let rows = rows.filter(|(_, lacking)| new.is_of_rows && !is_about(*lacking));
+        let rows: Vec<_> = rows.map(|(name, _)| (name, self.draft.new_cols(table.columns.len()))).collect();
+        let scope = self.with_binder(|b| b.trigger_scope((table, table), &rows));
+        let bound = match self.with_binder(|b| b.condition(e, &mut Cx::new(&scope, Clause::Check))) {
+            Err(e) if !new.is_of_rows && e.state == SqlState::UNDEFINED_TABLE => {
+                return refused("statement trigger's WHEN condition cannot reference column values");
+            }
+            Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"old\"") => {
+                return refused("INSERT trigger's WHEN condition cannot reference OLD values");
+            }
+            Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"new\"") => {
+                return refused("DELETE trigger's WHEN condition cannot reference NEW values");
+            }
+            bound => bound?,
+        };
+        if new.time == TriggerTime::Before {
+            refuse_generated(table, &scope, &bound)?;
+        }
+        let bind = |b: &mut Binder<'_>, e: &ast::Expr| b.condition(e, &mut Cx::new(&scope, Clause::Select));
+        self.with_binder(|b| b.define(e, (Rows::Trigger, &DataType::Bool), bind))
+    }
+
     fn create_trigger(&mut self, new: &CreateTrigger, table: &TableRef) -> Result<Ddl> {
         let replaces_below = new.or_replace && new.is_of_rows;
         self.check_free_in_partitions(&new.name, new.is_of_rows && !replaces_below, table)?;
@@ -261,72 +287,7 @@ impl DdlBinder<'_> {
             }
             columns.push(column.id);
         }
-        let condition = match &new.condition {
-            None => None,
-            Some(e) => {
-                let refused = |message| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-                let mut rows = trigger_rows(table);
-                if !new.is_of_rows {
-                    rows.0.clear();
-                }
-                if new.events & TriggerEvent::Insert as u32 != 0 {
-                    rows.0.retain(|row| &*row.name != "old");
-                }
-                if new.events & TriggerEvent::Delete as u32 != 0 {
-                    rows.0.retain(|row| &*row.name != "new");
-                }
-                let (mut from, mut names) = (FromScope::default(), Vec::new());
-                for row in &rows.0 {
-                    let column = |(at, v): (usize, &Variable)| {
-                        let (col, ty) = (self.draft.new_col(), v.ty.of_values());
-                        let name = format!("\0{}.{}", row.name, quote_ident(&v.name));
-                        names.push(Named { col, name, ty: v.ty.clone() });
-                        ScopeColumn {
-                            name: v.name.clone(),
-                            expr: Expr::column(col, ty),
-                            hidden: row.hidden.contains(&at),
-                            origin: (0, 0),
-                        }
-                    };
-                    let columns = row.values.iter().enumerate().map(column).collect();
-                    from.tables.push(ScopeTable {
-                        alias: row.name.clone(),
-                        schema: None,
-                        columns,
-                        invisible: false,
-                        is_optional: false,
-                    });
-                }
-                let scope = Scope { from, ..Scope::default() };
-                let bound =
-                    self.with_verbatim_binder(|b| b.condition(e, &mut Cx::new(&scope, Clause::Check)));
-                let bound = match bound {
-                    Err(e) if !new.is_of_rows && e.state == SqlState::UNDEFINED_TABLE => {
-                        return refused("statement trigger's WHEN condition cannot reference column values");
-                    }
-                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"old\"") => {
-                        return refused("INSERT trigger's WHEN condition cannot reference OLD values");
-                    }
-                    Err(e) if e.state == SqlState::UNDEFINED_TABLE && e.message.ends_with("\"new\"") => {
-                        return refused("DELETE trigger's WHEN condition cannot reference NEW values");
-                    }
-                    bound => bound?,
-                };
-                if bound.has_subquery() {
-                    return refused("cannot use subquery in trigger WHEN condition");
-                }
-                if new.time == TriggerTime::Before {
-                    refuse_generated(table, &scope, &bound)?;
-                }
-                let text = self.with_binder(|b| b.pinned_text(e))?.replace(&whole_row().to_string(), "*");
-                let text = if text.contains('\'') {
-                    text
-                } else {
-                    text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
-                };
-                Some(deparse(&bound, &names, self.ctx.snapshot).unwrap_or(text))
-            }
-        };
+        let condition = new.condition.as_ref().map(|e| self.condition_text(e, new, table)).transpose()?;
         let named = |is_new: bool| {
             new.transitions.iter().find(|t| t.is_new == is_new).map(|transition| transition.name.clone())
         };

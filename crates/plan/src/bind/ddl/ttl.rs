@@ -1,7 +1,7 @@
 //! The storage parameters of row TTL. Their expression follows its columns through ALTER TABLE.
 
-use meridian_catalog::{CatalogSnapshot, Part, TableDesc, TableId, Times, Ttl, quote_ident};
-use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_catalog::{CatalogSnapshot, ObjectId, Part, TableDesc, TableId, Times, Ttl, quote_ident};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use super::alter_rename::renamed;
@@ -69,6 +69,15 @@ fn check_unread(snapshot: &CatalogSnapshot, table: &TableDesc, ordinal: usize) -
     let message = format!("cannot drop column {column} of table {table} because its rows expire by it");
     Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_hint(format!("ALTER TABLE {table} RESET ({}) first.", Ttl::EXPRESSION)))
+}
+
+fn holds_label(value: &Datum, label: &str) -> bool {
+    match value {
+        Datum::Enum(own) => own.label() == label,
+        Datum::Array(array) => array.elements().iter().any(|element| holds_label(element, label)),
+        Datum::Record(fields) => fields.iter().any(|field| holds_label(field, label)),
+        _ => false,
+    }
 }
 
 /// Checks the parameters that a table with these columns is to have.
@@ -151,6 +160,29 @@ impl DdlBinder<'_> {
             actions.push(AlterAction::SetStorageParameters(follows));
         }
         check_ttl(snapshot, d, &parameters)
+    }
+
+    /// Refuses to rename a label of an enum by which rows expire. The parameter keeps its text as it was written.
+    pub(super) fn keep_ttl_label(&self, ty: ObjectId, label: &str) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let has_label = |values: &[Datum], of: DataType| {
+            let of = of.element().unwrap_or(of).base();
+            (of.oid() == ty.0 || of.is_composite()) && values.iter().any(|value| holds_label(value, label))
+        };
+        let names_label = |e: &Expr| match e {
+            Expr::Const(value, of) => has_label(std::slice::from_ref(value), of.clone()),
+            Expr::InSet { input, set, .. } => has_label(set, input.ty()),
+            _ => false,
+        };
+        let expiring = snapshot.tables().find(|table| {
+            let bound = table.ttl().map(|ttl| bind(snapshot, &new_columns(table), ttl.expression));
+            bound.is_some_and(|bound| bound.is_ok_and(|bound| bound.any(&mut |e| names_label(e))))
+        });
+        let Some(table) = expiring.map(|table| quote_ident(&table.name)) else { return Ok(()) };
+        let message =
+            format!("cannot rename label \"{label}\" because the rows of table {table} expire by it");
+        Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint(format!("ALTER TABLE {table} RESET ({}) first.", Ttl::EXPRESSION)))
     }
 
     /// Refuses a DROP ... CASCADE that would take a column by which rows expire.

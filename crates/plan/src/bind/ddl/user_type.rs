@@ -135,6 +135,7 @@ impl DdlBinder<'_> {
                     let message = format!("enum label \"{to}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
+                self.keep_ttl_label(desc.head.id, from)?;
                 desc.rename_label(from, to.clone());
             }
             TypeChange::Fields(changes) => return self.alter_fields(desc, changes),

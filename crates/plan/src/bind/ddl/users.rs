@@ -115,7 +115,25 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// Takes along the views whose GROUP BY relies on a primary key that is dropped. `key` names it in messages.
+    /// The policies whose GROUP BY relies on the table's primary key. Their texts do not say so, since earlier releases
+    /// would drop the table of such a policy with the key.
+    fn grouping_policies(&self, table: &TableRef) -> BTreeSet<(ObjectId, Part)> {
+        let snapshot = self.ctx.snapshot;
+        let relies = |(id, part): &(ObjectId, Part)| {
+            let Some(own) = snapshot.table(meridian_catalog::TableId(id.0)) else { return false };
+            let policies = own.notes.security.policies.iter().filter(|p| *part == Part::Policy(p.oid));
+            let mut texts = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
+            texts.any(|sql| {
+                let findings = || crate::bind::Binder::new(self.ctx, "").kept_findings(sql, own);
+                sql.text.contains("GROUP BY") && findings().is_ok_and(|found| found.keys.contains(&table.id))
+            })
+        };
+        let users: BTreeSet<_> = snapshot.users(table.id.into()).iter().map(|user| user.from).collect();
+        users.into_iter().filter(relies).collect()
+    }
+
+    /// Takes along the views and policies whose GROUP BY relies on a primary key that is dropped. `key` names it in
+    /// messages.
     ///
     /// # Errors
     /// 2BP01 where CASCADE was not said.
@@ -128,10 +146,12 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let users = self.ctx.snapshot.users(table.id.into()).iter();
         let views: Vec<ObjectId> = users.filter(|r| r.to.1 == Sql::PRIMARY_KEY).map(|r| r.from.0).collect();
-        if views.is_empty() {
+        let policies = self.grouping_policies(table);
+        if views.is_empty() && policies.is_empty() {
             return Ok(());
         }
-        let names: Vec<String> = views.iter().map(|view| self.describe((*view, Part::Whole))).collect();
+        let all = views.iter().map(|view| (*view, Part::Whole)).chain(policies.iter().copied());
+        let names: Vec<String> = all.map(|user| self.describe(user)).collect();
         if !cascade {
             let needed: Vec<String> = names.iter().map(|view| format!("{view} depends on {key}")).collect();
             let message = format!("cannot drop {key} because other objects depend on it");
@@ -140,7 +160,14 @@ impl DdlBinder<'_> {
                 .with_hint(CASCADE_HINT));
         }
         self.effects.notices.extend(names.iter().map(|view| format!("drop cascades to {view}")));
-        out.push(AlterAction::DropUsers(self.with_users(&views, true)?));
+        let (own, foreign): (Vec<_>, Vec<_>) =
+            policies.into_iter().partition(|(id, _)| *id == table.id.into());
+        if !own.is_empty() {
+            out.push(AlterAction::DropParts(own.into_iter().map(|(_, part)| part).collect()));
+        }
+        let mut dropped = self.with_users(&views, true)?;
+        dropped.parts.extend(foreign);
+        out.push(AlterAction::DropUsers(dropped));
         Ok(())
     }
 

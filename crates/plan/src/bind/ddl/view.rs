@@ -76,7 +76,7 @@ impl DdlBinder<'_> {
         v: &CreateView,
     ) -> Result<(Vec<ViewColumn>, meridian_catalog::Sql, Vec<Option<String>>)> {
         let query = v.query.query().ok_or_else(|| SqlError::internal("a view has a query"))?;
-        let query = &crate::bind::pinned::with_marked_rows(query);
+        let query = &crate::bind::stars::with_marked_rows(query);
         let (bound, findings) = self.with_findings(|b| b.defining().query(query, &Scope::default()))?;
         let invalid = |state, message: String| Err(SqlError::new(state, message));
         if bound.rel.has_modify() || self.draft.ctes.iter().any(crate::logical::Rel::has_modify) {
@@ -111,12 +111,16 @@ impl DdlBinder<'_> {
             sql.origins = bound.columns.iter().map(origin).collect();
         }
         // The text has to read back as the same query before anything depends on it.
-        let again =
-            self.with_binder(|b| b.defining().stored_query(&sql)).map_err(SqlError::without_position)?;
+        let again = self.with_binder(|b| {
+            b.defining().within(&sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())))
+        });
+        let (again, its_findings) = again.map_err(SqlError::without_position)?;
+        self.draft.size.view(&again.rel)?;
+        findings.check_read_back(&its_findings)?;
         self.draft.ctes.clear();
         let same = |(a, b): (&crate::bind::query::OutCol, &crate::bind::query::OutCol)| a.ty == b.ty;
         if again.columns.len() != names.len() || !bound.columns.iter().zip(&again.columns).all(same) {
-            return Err(SqlError::internal("the text of this view does not read back as its query"));
+            return Err(crate::bind::text::departs().with_detail("Its columns would have other types."));
         }
         let types: Vec<_> = self.with_binder(|b| bound.columns.iter().map(|c| b.declared_type(c)).collect());
         let column = |(at, (c, name)): (usize, (crate::bind::query::OutCol, String))| ViewColumn {

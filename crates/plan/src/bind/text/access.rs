@@ -6,15 +6,15 @@ use sqlparser::ast;
 
 use super::Writer;
 use super::node::{Node, Piece};
+use crate::bind::expr::strip_nested;
 use crate::bind::name_of;
-use crate::bind::row::named_row;
 use crate::parse::markers::is_whole_row;
 
 impl<'q> Writer<'_, 'q> {
     /// The mark of a field of a row type or a composite type. A field of an anonymous row has its name.
     pub(super) fn field_name(&mut self, row: &DataType, name: &str) -> String {
         let id = ObjectId(row.base().oid());
-        let columns = self.b.ctx.snapshot.row_columns(id);
+        let columns = self.ctx.snapshot.row_columns(id);
         match columns.into_iter().find(|(_, own)| *own == name).filter(|_| self.numbers_fields()) {
             Some((column, _)) => self.mark(id, Part::Column(column)),
             None => quote_ident(name),
@@ -27,7 +27,7 @@ impl<'q> Writer<'_, 'q> {
         else {
             return;
         };
-        for (column, _) in self.b.ctx.snapshot.row_columns(id) {
+        for (column, _) in self.ctx.snapshot.row_columns(id) {
             self.reference(id, Part::Column(column));
         }
     }
@@ -39,7 +39,7 @@ impl<'q> Writer<'_, 'q> {
         }
         let id = ObjectId(ty.oid());
         let aliases =
-            self.b.ctx.snapshot.row_columns(id).into_iter().map(|(column, _)| (column, None)).collect();
+            self.ctx.snapshot.row_columns(id).into_iter().map(|(column, _)| (column, None)).collect();
         ColumnList(vec![Listed::Padding, Listed::Row { reference: self.reference(id, Part::Whole), aliases }])
             .mark()
     }
@@ -49,30 +49,52 @@ impl<'q> Writer<'_, 'q> {
         let ty = self.ty(e);
         let field = &ty.fields()[at].name;
         // The row of a view or a function is anonymous, but its columns have numbers.
-        if let ast::Expr::CompoundFieldAccess { root, access_chain } = e
+        if let ast::Expr::CompoundFieldAccess { access_chain, .. } = e
             && let [ast::AccessExpr::Dot(star)] = access_chain.as_slice()
             && self.findings.expr(star).is_some()
-            && let Some((table, _)) = named_row(root)
-            && let Some(column) = self.columns_of_star(&[table.clone(), table.clone()])?.into_iter().nth(at)
+            && let Some(column) = self.columns_of_star(star)?.into_iter().nth(at)
         {
             return Ok(column);
         }
         Ok(Node::Field { row: Box::new(self.expr(e)?), name: self.field_name(&ty, field) })
     }
 
+    /// A field of a row of type `ty`, which was written as the call `name(row)`.
+    pub(super) fn field_of(&mut self, row: &'q ast::Expr, ty: &DataType, name: &str) -> Result<Node<'q>> {
+        if let Some(table) = self.row_named_by(strip_nested(row))
+            && let Some(at) = ty.fields().iter().position(|field| field.name == name)
+            && let Some(column) = self.columns_of_row(table)?.into_iter().nth(at)
+        {
+            return Ok(column);
+        }
+        Ok(Node::Field { row: Box::new(self.expr(row)?), name: self.field_name(ty, name) })
+    }
+
+    /// `row.name`: a field, or else a call of the user's function of this name.
+    pub(super) fn selected(&mut self, row: Node<'q>, ty: &DataType, name: &str) -> Node<'q> {
+        let is_field = ty.fields().iter().any(|field| field.name == name);
+        match self.choices.routine(&crate::parse::dotted::join(&[name.to_owned()])).filter(|_| !is_field) {
+            Some(routine) => {
+                Node::Call { name: self.routine_name(routine), args: vec![row], variadic: false }
+            }
+            None => Node::Field { row: Box::new(row), name: self.field_name(ty, name) },
+        }
+    }
+
     pub(super) fn access(&mut self, root: &'q ast::Expr, chain: &'q [ast::AccessExpr]) -> Result<Node<'q>> {
         let (mut node, used) = self.accessed(root, chain)?;
-        for access in &chain[used..] {
+        for (at, access) in chain.iter().enumerate().skip(used) {
             let container = self.findings.container(access).cloned().unwrap_or(DataType::Unknown);
             node = match access {
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) if is_whole_row(&field.value) => node,
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    Node::Field { row: Box::new(node), name: self.field_name(&container, &name_of(field)) }
+                    self.selected(node, &container, &name_of(field))
                 }
                 ast::AccessExpr::Dot(other) => return Err(SqlError::unsupported(format!("field {other}"))),
                 ast::AccessExpr::Subscript(subscript) => {
                     let (array, mut subscripts) = match node {
-                        Node::Subscript { array, subscripts } => (array, subscripts),
+                        // Behind parentheses, a subscript is no further dimension.
+                        Node::Subscript { array, subscripts } if at > used => (array, subscripts),
                         array => (Box::new(array), Vec::new()),
                     };
                     subscripts.push(self.subscript(subscript)?);
@@ -85,29 +107,16 @@ impl<'q> Writer<'_, 'q> {
 
     /// The value that a chain begins with, and how many of its steps are part of a column's name.
     fn accessed(&mut self, root: &'q ast::Expr, chain: &'q [ast::AccessExpr]) -> Result<(Node<'q>, usize)> {
-        // `t.a[1]` begins with the name of a column, and `(t.a).b` with a value.
-        let mut parts = match root {
-            ast::Expr::Identifier(i) => vec![i.clone()],
-            ast::Expr::CompoundIdentifier(parts) => parts.clone(),
-            _ => Vec::new(),
-        };
-        let own = parts.len();
-        if own > 0 {
-            parts.extend(chain.iter().map_while(|access| match access {
-                ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => Some(name.clone()),
-                _ => None,
-            }));
-        }
-        if parts.len() > own {
-            let column = self.column_by_name(&parts).or_else(|| self.parameter_named(&parts));
-            return Ok((column.map_or_else(|| self.settled(root), Ok)?, parts.len() - own));
-        }
-        // The binder has noted the `a` of `(t).a` if it is a column of `t`.
-        if let Some(ast::AccessExpr::Dot(e @ ast::Expr::Identifier(column))) = chain.first()
-            && self.findings.expr(e).is_some()
-            && let Some((table, _)) = named_row(root)
-        {
-            return Ok((self.column(e, &[table.clone(), column.clone()])?, 1));
+        // `t.a[1]` and `(t).a` begin with a column, which the binder has noted at its last name.
+        let names = chain.iter().map_while(|access| match access {
+            ast::AccessExpr::Dot(e @ ast::Expr::Identifier(name)) => Some((e, name)),
+            _ => None,
+        });
+        if let Some((at, (e, name))) = names.enumerate().find(|(_, (e, _))| self.findings.expr(e).is_some()) {
+            let outer = std::mem::replace(&mut self.choices, self.findings.choices(e));
+            let node = self.named(e, name);
+            self.choices = outer;
+            return Ok((node?, at + 1));
         }
         Ok((self.settled(root)?, 0))
     }

@@ -1,29 +1,41 @@
 //! The body of a routine that was written without quotes, as PostgreSQL's `pg_get_function_sqlbody` prints it.
 
-use meridian_catalog::{RoutineDesc, Sql};
+use meridian_catalog::{Atomic, RoutineDesc, Sql};
 use meridian_datum::{Result, SqlError};
 use sqlparser::ast::{self, Statement};
 
 use super::names::Level;
 use super::node::Node;
-use super::{Names, Writer};
+use super::{Findings, Names, Writer};
 use crate::PlanContext;
-use crate::bind::pinned::with_marked_rows;
-use crate::bind::{Binder, Scope, name_of, variables_scope};
-use crate::parse::{ExtraClauses, ParsedStatement, Syntax};
+use crate::bind::stars::with_marked_rows;
+use crate::bind::{Binder, Scope, variables_scope};
+use crate::parse::{ParsedStatement, Syntax, parse};
 use crate::planner::only_value;
+use crate::routine::BodyNames;
 
-/// The surroundings of a statement in a body.
-#[derive(Clone, Copy)]
-pub(super) struct Body<'q> {
-    routine: &'q RoutineDesc,
-    pub(super) clauses: &'q ExtraClauses,
+/// Binds a statement of a body. Returns the tree that the findings are about.
+fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<Statement>, Box<Findings>)> {
+    let tree = match &*statement.syntax {
+        Syntax::Ast(tree)
+            if statement.hints.is_none() && !statement.has_as_of() && !statement.has_past_queries() =>
+        {
+            Box::new(with_marked_rows(tree))
+        }
+        _ => return Err(SqlError::unsupported("this statement in a stored body")),
+    };
+    let scope = Scope { from: variables_scope(ctx.variables), ..Scope::default() };
+    let (_, findings) = Binder::for_statement(ctx, statement).defining().with_findings(|b| match &*tree {
+        Statement::Query(query) => b.query(query, &scope),
+        write => b.write(write, &scope),
+    })?;
+    Ok((tree, findings))
 }
 
 /// The stored form of these statements. `ctx` has the routine's parameters. `is_return` asks for the form `RETURN value`.
 ///
 /// # Errors
-/// 0A000 for a statement that has no such form.
+/// 0A000 for a statement that has no such form, or whose form would mean something else.
 pub(in crate::bind) fn bound_body(
     ctx: &PlanContext<'_>,
     routine: &RoutineDesc,
@@ -33,39 +45,30 @@ pub(in crate::bind) fn bound_body(
     let is_return = is_return && matches!(statements, [only] if only_value(only).is_some());
     let mut sql =
         Sql { text: if is_return { "RETURN " } else { "BEGIN ATOMIC\n" }.to_owned(), ..Sql::default() };
-    let mut keys = std::collections::BTreeSet::new();
-    for statement in statements {
-        let tree = match &*statement.syntax {
-            Syntax::Ast(tree)
-                if statement.hints.is_none() && !statement.has_as_of() && !statement.has_past_queries() =>
-            {
-                with_marked_rows(tree)
-            }
-            _ => return Err(SqlError::unsupported("this statement in a stored body")),
-        };
-        let mut binder = Binder::for_statement(ctx, statement);
-        binder.defining().findings = Some(Box::default());
-        let scope = Scope { from: variables_scope(ctx.variables), ..Scope::default() };
-        match &tree {
-            Statement::Query(query) => binder.query(query, &scope)?,
-            write => binder.write(write, &scope)?,
-        };
-        let findings = binder.findings.take().unwrap_or_default();
-        let mut writer = Writer::new(&binder, &findings);
-        writer.body = Some(Body { routine, clauses: &statement.clauses });
+    let bound = statements.iter().map(|statement| bind(ctx, statement)).collect::<Result<Vec<_>>>()?;
+    for (statement, (tree, findings)) in statements.iter().zip(&bound) {
+        let mut writer = Writer::new(ctx, &statement.clauses, findings);
+        writer.is_body = true;
         // PostgreSQL indents the statements of a block by one space.
         writer.indent = i32::from(!is_return);
         writer.refs = std::mem::take(&mut sql.refs);
         let has_names = routine.inputs().any(|p| !p.name.is_empty());
         writer.levels.push(Level::of_routine(has_names.then_some(routine.head.name.as_str())));
-        writer.statement(&tree, is_return)?;
+        writer.statement(tree, is_return)?;
+        writer.refer_to_operators();
         sql.text.push_str(&writer.out);
         sql.refs = writer.refs;
-        keys.extend(findings.keys.iter().copied());
     }
     sql.text.push_str(if is_return { "" } else { "END" });
     sql.state_columns();
-    sql.state_keys(keys);
+    let keys: std::collections::BTreeSet<_> = bound.iter().flat_map(|(_, findings)| &findings.keys).collect();
+    sql.state_keys(keys.into_iter().copied());
+    let stored = RoutineDesc { atomic: Some(Atomic::Bound(sql.clone())), ..routine.clone() };
+    let names = BodyNames::new(&stored, &[]);
+    let ctx = names.context(ctx.clone());
+    for (statement, (_, findings)) in parse(&stored.code())?.iter().zip(&bound) {
+        findings.check_read_back(&bind(&ctx, statement)?.1)?;
+    }
     Ok(sql)
 }
 
@@ -90,30 +93,14 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn parameter(&self, e: &ast::Expr) -> Option<Node<'q>> {
         use ast::Expr as A;
         // The call of an inlined function may be bound to a parameter, too.
-        if self.body.is_none() || !matches!(e, A::Identifier(_) | A::CompoundIdentifier(_) | A::Value(_)) {
+        if !self.is_body || !matches!(e, A::Identifier(_) | A::CompoundIdentifier(_) | A::Value(_)) {
             return None;
         }
         Some(self.parameter_at(self.findings.expr(e)?.parameter?))
     }
 
-    fn parameter_at(&self, index: usize) -> Node<'q> {
+    pub(super) fn parameter_at(&self, index: usize) -> Node<'q> {
         let has_columns = self.levels.iter().any(|level| !level.items.is_empty());
         Node::Column { qualifier: String::new(), name: Sql::parameter(index, has_columns), domain: None }
-    }
-
-    /// `routine.parameter` or `parameter.field`, for a name that is no column's.
-    pub(super) fn parameter_named(&mut self, parts: &[ast::Ident]) -> Option<Node<'q>> {
-        let routine = self.body?.routine;
-        let [.., qualifier, last] = parts else { return None };
-        let (qualifier, last) = (name_of(qualifier), name_of(last));
-        let find = |name: &str| routine.inputs().enumerate().find(|(_, p)| p.name == name);
-        if qualifier == routine.head.name {
-            return Some(self.parameter_at(find(&last)?.0));
-        }
-        let (index, parameter) = find(&qualifier)?;
-        Some(Node::Field {
-            row: Box::new(self.parameter_at(index)),
-            name: self.field_name(&parameter.ty, &last),
-        })
     }
 }

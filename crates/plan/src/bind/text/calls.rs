@@ -1,13 +1,14 @@
 //! Calls of functions, aggregates and window functions, and what the grammar spells with key words.
 
-use meridian_datum::{DataType, Datum, Result, SqlError, lookup_aggregate, lookup_function};
+use meridian_datum::{DataType, Datum, Result, SqlError, is_aggregate};
 use sqlparser::ast;
 
 use super::Writer;
-use super::argument_types::argument_types;
-use super::expr::{is_star, operand_types};
+use super::choices::Choice;
+use super::expr::is_star;
 use super::node::{Key, Node, Over, Piece, Window};
-use crate::bind::func::{CallSyntax, is_row_constructor};
+use crate::bind::func::{CallSyntax, call_with_names, is_row_constructor};
+use crate::bind::literal::literal_type;
 use crate::bind::name_of;
 use crate::parse::exclusion;
 use crate::physical::FrameExclusion;
@@ -16,8 +17,16 @@ impl<'q> Writer<'_, 'q> {
     /// `(a, b) OVERLAPS (c, d)`
     pub(super) fn overlaps(&mut self, sides: [Vec<&'q ast::Expr>; 2]) -> Result<Node<'q>> {
         let mut pieces = Vec::new();
+        let ty = self.choices.find(|choice| match choice {
+            Choice::BuiltIn(signature) if signature.name == "overlaps" => signature.taken.first(),
+            _ => None,
+        });
         for (before, end) in ["((", ", ", ") OVERLAPS (", ", "].into_iter().zip(sides.concat()) {
-            pieces.extend([Piece::Text(before.to_owned()), Piece::Node(self.expr(end)?)]);
+            let node = match ty.filter(|_| self.ty(end) == DataType::Unknown) {
+                Some(ty) => self.coerced(end, ty)?,
+                None => self.expr(end)?,
+            };
+            pieces.extend([Piece::Text(before.to_owned()), Piece::Node(node)]);
         }
         pieces.push(Piece::Text("))".to_owned()));
         Ok(Node::Syntax(pieces))
@@ -30,12 +39,15 @@ impl<'q> Writer<'_, 'q> {
         if let Some(construct) = self.construct(whole, f)? {
             return Ok(construct);
         }
-        let call = self.b.call_of(f)?;
+        let written = f.name.0.last().and_then(|part| part.as_ident()).map(name_of).unwrap_or_default();
+        let is_users = self.choices.routine(&crate::parse::dotted::join(&[written])).is_some();
+        let call = call_with_names(f, &|| is_users)?;
         if is_row_constructor(f) {
             return self.row(&call.args);
         }
         let types: Vec<DataType> = call.args.iter().map(|a| self.ty(a)).collect();
-        if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.written) {
+        let aggregates = self.choices.has(|choice| matches!(choice, Choice::Aggregate));
+        if call.over.is_some() || !call.within_group.is_empty() || aggregates {
             return self.aggregate(&call, &types, self.ty(whole).without_modifier());
         }
         if matches!(f.args, ast::FunctionArguments::None) {
@@ -52,7 +64,7 @@ impl<'q> Writer<'_, 'q> {
         if let Some(name) = conditional {
             let ty = self.ty(whole).without_modifier();
             let types = match call.args.as_slice() {
-                [l, r] if name == "NULLIF" => operand_types("=", &self.ty(l), &self.ty(r))?.to_vec(),
+                [l, r] if name == "NULLIF" => return self.null_if(l, r, ty),
                 args if name == "GROUPING" => args.iter().map(|a| self.ty(a)).collect(),
                 args => vec![ty; args.len()],
             };
@@ -71,47 +83,34 @@ impl<'q> Writer<'_, 'q> {
         if call.written == crate::bind::returning::MERGE_ACTION_FUNCTION {
             return Ok(Node::KeyWord("MERGE_ACTION()".to_owned()));
         }
-        if let Some(range) = self.b.constructed_range(&call.name)
-            && let Some((function, _)) = meridian_datum::plain::range_constructor(&range, types.len())
-        {
-            // The name is the type's, which may change.
-            let name = self.type_name(&range).trim_matches('"').to_owned();
-            let args = self.arguments(&call.args, &function.arg_types[..types.len()])?;
-            return Ok(Node::Call { name, args, variadic: false });
+        for choice in self.choices.0 {
+            match (choice, call.args.as_slice()) {
+                (Choice::Range(range), args) => {
+                    // The name is the type's, which may change.
+                    let name = self.type_name(range).trim_matches('"').to_owned();
+                    return Ok(Node::Call { name, args: self.taken_arguments("", args)?, variadic: false });
+                }
+                (Choice::Cast(to), [arg]) => {
+                    let node = self.expr(arg)?;
+                    return self.cast(node, &types[0], to, false);
+                }
+                (Choice::Field(row), [arg]) => return self.field_of(arg, row, &call.name),
+                _ => {}
+            }
         }
-        if let ([arg], [from]) = (call.args.as_slice(), types.as_slice())
-            && let Some(to) = self.cast_by_name(&call.name, from)
-        {
-            let node = self.expr(arg)?;
-            return self.cast(node, from, &to, false);
-        }
-        let types = argument_types(&call.name, &types);
-        let args = self.arguments(&call.args, &types)?;
-        Ok(Node::Call { name: self.built_in_name(&call.written, &call.name), args, variadic: call.variadic })
+        let args = self.taken_arguments(&call.name, &call.args)?;
+        Ok(Node::Call { name: self.built_in_name(&call.name), args, variadic: call.variadic })
     }
 
     /// The name of a built-in function. It keeps a written `pg_catalog` where a user's function could take its place.
-    pub(super) fn built_in_name(&self, written: &str, name: &str) -> String {
-        let is_needed =
-            written.starts_with("pg_catalog.") && !self.b.resolver.routines_on_path(name).is_empty();
+    pub(super) fn built_in_name(&self, name: &str) -> String {
+        let is_needed = self.choices.has(|choice| matches!(choice, Choice::Shadowed));
         if is_needed { format!("pg_catalog.{name}") } else { name.to_owned() }
-    }
-
-    /// The type whose name a call has, if the call is a cast of a literal or to a user's type. Stored text has no search
-    /// path by which to find that name, and gives the literal a type.
-    fn cast_by_name(&self, name: &str, from: &DataType) -> Option<DataType> {
-        let of_literal =
-            DataType::from_name(name).filter(|ty| *from == DataType::Unknown && ty.pg_name() == name);
-        let is_function = lookup_function(name, std::slice::from_ref(from)).is_ok()
-            || meridian_introspection::lookup_catalog_function(name, std::slice::from_ref(from)).is_some();
-        let of_user = || self.b.resolver.user_type(&[name.to_owned()]).ok().flatten();
-        of_literal
-            .or_else(|| of_user().filter(|ty| !is_function && !ty.is_composite() && from.fields().is_empty()))
     }
 
     /// `type 'text'`. A constant does not tell a domain or a length, so a literal with one becomes a cast.
     pub(super) fn typed_literal(&self, whole: &ast::Expr, literal: &ast::TypedString) -> Result<Node<'q>> {
-        let to = self.b.type_of_literal(literal)?;
+        let to = literal_type(literal, self.findings.lookups.data_type(&literal.data_type)?);
         let is_constant = self.findings.expr(whole).is_none_or(|found| found.constant.is_some());
         let is_cast = to.is_domain() || to.type_modifier() >= 0 || !is_constant;
         match literal.value.value.clone().into_string().filter(|_| is_cast) {
@@ -129,7 +128,7 @@ impl<'q> Writer<'_, 'q> {
         for arg in args {
             match arg {
                 _ if !is_star(arg) => items.push(self.settled(arg).map(|node| self.unexpanded(arg, node))?),
-                ast::Expr::CompoundIdentifier(parts) => items.extend(self.columns_of_star(parts)?),
+                ast::Expr::CompoundIdentifier(_) => items.extend(self.columns_of_star(arg)?),
                 _ => {
                     for at in 0..self.ty(arg).fields().len() {
                         items.push(self.field_at(arg, at)?);
@@ -140,24 +139,22 @@ impl<'q> Writer<'_, 'q> {
         Ok(Node::Row(items))
     }
 
-    /// The arguments of a function in FROM or in a select list that yields rows, too.
+    /// A call that the grammar spells with a key word.
     pub(super) fn call(&mut self, name: &str, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
-        let types: Vec<DataType> = args.iter().map(|a| self.ty(a)).collect();
         if let Some((name, args)) = self.user_call(name, args, &[], false)? {
             return Ok(Node::Call { name, args, variadic: false });
         }
-        let args = self.arguments(args, &argument_types(name, &types))?;
-        Ok(Node::Call { name: name.to_owned(), args, variadic: false })
+        Ok(Node::Call { name: name.to_owned(), args: self.taken_arguments(name, args)?, variadic: false })
     }
 
     fn aggregate(&mut self, call: &CallSyntax<'q>, types: &[DataType], result: DataType) -> Result<Node<'q>> {
-        let taken: Vec<DataType> = match lookup_aggregate(&call.name, types) {
+        let taken: Vec<DataType> = match call.name.as_str() {
             // Numbers are summed as they are.
-            Ok(f) if call.within_group.is_empty() => types
+            name if is_aggregate(name) && call.within_group.is_empty() => types
                 .iter()
-                .zip(&f.arg_types)
+                .zip(self.choices.taken(name, types))
                 .map(|(from, to)| match from {
-                    DataType::Unknown => to.clone(),
+                    DataType::Unknown => to,
                     // These take any type.
                     _ if matches!(call.name.as_str(), "count" | "array_agg") => DataType::Unknown,
                     DataType::Varchar(_) => DataType::Text,
@@ -187,7 +184,7 @@ impl<'q> Writer<'_, 'q> {
         };
         let (name, args) = match self.user_call(&call.written, &call.args, &[], false)? {
             Some(found) => found,
-            None => (self.built_in_name(&call.written, &call.name), self.arguments(&call.args, &taken)?),
+            None => (self.built_in_name(&call.name), self.arguments(&call.args, &taken)?),
         };
         Ok(Node::Aggregate {
             name,
@@ -217,6 +214,12 @@ impl<'q> Writer<'_, 'q> {
         Ok(Key { node: self.settled(&key.expr)?, options: &key.options })
     }
 
+    /// The first key of a window's order, which it may have from the window that it refines.
+    pub(super) fn first_key(&self, spec: &'q ast::WindowSpec) -> Option<&'q ast::Expr> {
+        let of_base = || self.levels.last()?.window_keys.get(&name_of(&exclusion(spec).1?)).copied();
+        spec.order_by.first().map(|key| &key.expr).or_else(of_base)
+    }
+
     pub(super) fn window_spec(&mut self, spec: &'q ast::WindowSpec) -> Result<Window<'q>> {
         let (excluded, base) = exclusion(spec);
         let partition = spec.partition_by.iter().map(|e| self.settled(e)).collect::<Result<_>>()?;
@@ -243,9 +246,8 @@ impl<'q> Writer<'_, 'q> {
                     Some(e) => {
                         frame.push(Piece::Text(std::mem::take(&mut text)));
                         // A literal is of the type that distances have.
-                        let key = spec.order_by.first().filter(|_| f.units == ast::WindowFrameUnits::Range);
-                        let types =
-                            key.and_then(|key| super::super::window::range_types(&self.ty(&key.expr)).ok());
+                        let key = self.first_key(spec).filter(|_| f.units == ast::WindowFrameUnits::Range);
+                        let types = key.and_then(|key| super::super::window::range_types(&self.ty(key)).ok());
                         let is_literal = self.ty(e) == DataType::Unknown;
                         frame.push(Piece::Node(
                             match types.map_or(DataType::Int8, |(_, distance)| distance) {
@@ -285,50 +287,56 @@ impl<'q> Writer<'_, 'q> {
         };
         match e {
             A::Extract { field, expr, .. } => {
-                let value = match self.ty(expr) {
-                    DataType::Unknown => self.coerced(expr, &DataType::Interval)?,
-                    _ => self.settled(expr)?,
-                };
-                push(&format!("EXTRACT({} FROM ", crate::bind::special::field_name(field)), Some(value));
+                let types = self.choices.taken("extract", &[DataType::Text, self.ty(expr)]);
+                let value = self.arguments(&[expr], &types[1..])?.pop();
+                push(&format!("EXTRACT({} FROM ", crate::bind::special::field_name(field)), value);
             }
             A::Position { expr, r#in } => {
-                push("POSITION((", Some(self.text_of(expr)?));
-                push(") IN (", Some(self.text_of(r#in)?));
+                let mut args = self.taken_arguments("position", &[r#in, expr])?;
+                push("POSITION((", args.pop());
+                push(") IN (", args.pop());
                 push(")", None);
             }
             A::Substring { expr, substring_from, substring_for, special, shorthand } => {
-                let mut args = vec![&**expr];
-                args.extend(substring_from.as_deref());
-                args.extend(substring_for.as_deref());
+                let parts = [
+                    ("SUBSTRING(", Some(expr)),
+                    (" FROM ", substring_from.as_ref()),
+                    (" FOR ", substring_for.as_ref()),
+                ];
+                let (words, args): (Vec<_>, Vec<_>) =
+                    parts.into_iter().filter_map(|(words, part)| Some((words, &**part?))).unzip();
+                let args = self.taken_arguments("substring", &args)?;
                 if *special {
-                    let types: Vec<DataType> = args.iter().map(|a| self.ty(a)).collect();
-                    let types = argument_types("substring", &types);
-                    let args = self.arguments(&args, &types)?;
                     let name = if *shorthand { "substr" } else { "substring" }.to_owned();
                     return Ok(Node::Call { name, args, variadic: false });
                 }
-                push("SUBSTRING(", Some(self.text_of(expr)?));
-                for (words, part) in [(" FROM ", substring_from), (" FOR ", substring_for)] {
-                    if let Some(part) = part {
-                        push(words, Some(self.settled(part)?));
-                    }
-                }
+                words.into_iter().zip(args).for_each(|(words, arg)| push(words, Some(arg)));
             }
             A::Trim { trim_where, trim_what, expr, trim_characters } => {
-                let side = trim_where.map_or_else(|| "BOTH".to_owned(), |side| side.to_string());
-                push(&format!("TRIM({side}"), None);
+                let (side, name) = match trim_where {
+                    Some(ast::TrimWhereField::Leading) => ("LEADING", "ltrim"),
+                    Some(ast::TrimWhereField::Trailing) => ("TRAILING", "rtrim"),
+                    _ => ("BOTH", "btrim"),
+                };
                 let what = trim_what.as_deref().or_else(|| trim_characters.iter().flatten().next());
-                if let Some(what) = what {
-                    push(" ", Some(self.text_of(what)?));
+                let args: Vec<&ast::Expr> = std::iter::once(&**expr).chain(what).collect();
+                // `TRIM(BOTH FROM a)` needs a rewrite of tokens, which no release makes in a stored expression.
+                if self.rows.is_some() && what.is_none() {
+                    return self.call(name, &args);
                 }
-                push(" FROM ", Some(self.text_of(expr)?));
+                let mut args = self.taken_arguments(name, &args)?;
+                push(&format!("TRIM({side}"), None);
+                if what.is_some() {
+                    push(" ", args.pop());
+                }
+                push(" FROM ", args.pop());
             }
             A::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                push("OVERLAY(", Some(self.text_of(expr)?));
-                push(" PLACING ", Some(self.text_of(overlay_what)?));
-                push(" FROM ", Some(self.settled(overlay_from)?));
-                if let Some(length) = overlay_for {
-                    push(" FOR ", Some(self.settled(length)?));
+                let mut args = vec![&**expr, overlay_what, overlay_from];
+                args.extend(overlay_for.as_deref());
+                let args = self.taken_arguments("overlay", &args)?;
+                for (words, arg) in ["OVERLAY(", " PLACING ", " FROM ", " FOR "].into_iter().zip(args) {
+                    push(words, Some(arg));
                 }
             }
             A::Ceil { expr, .. } | A::Floor { expr, .. } => {
@@ -339,11 +347,5 @@ impl<'q> Writer<'_, 'q> {
         }
         push(")", None);
         Ok(Node::Syntax(pieces))
-    }
-
-    /// An operand of a function of texts, which may also be one of bytes.
-    fn text_of(&mut self, e: &'q ast::Expr) -> Result<Node<'q>> {
-        let to = if self.ty(e) == DataType::Bytea { DataType::Bytea } else { DataType::Text };
-        self.coerced(e, &to)
     }
 }

@@ -108,7 +108,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn run_of(&self, row: ObjectId) -> Option<Run> {
-        let columns = self.b.ctx.snapshot.row_columns(row);
+        let columns = self.ctx.snapshot.row_columns(row);
         let columns: Vec<_> =
             columns.into_iter().map(|(number, name)| (number, Some(name.to_owned()))).collect();
         (!columns.is_empty()).then_some(Run { row: Some(row), columns })

@@ -1,10 +1,10 @@
 //! The constructs of SQL/JSON and SQL/XML in the text of a query.
 
-use meridian_datum::{DataType, Result, SqlError};
+use meridian_datum::{DataType, PostgresVersion, Result, SqlError};
 use sqlparser::ast;
 
-use super::Writer;
 use super::node::{Key, Node, Piece};
+use super::{Choice, Lookups, Writer};
 use crate::bind::constructs::{Spelled, Spelling, predicate_words};
 use crate::bind::func::call_syntax;
 use crate::bind::name_of;
@@ -17,14 +17,18 @@ impl<'q> Writer<'_, 'q> {
         whole: &'q ast::Expr,
         f: &'q ast::Function,
     ) -> Result<Option<Node<'q>>> {
-        let Some((construct, phrase)) = self.b.construct_of(f) else { return Ok(None) };
+        let is_chosen = self.choices.has(|choice| matches!(choice, Choice::Construct));
+        let Some((construct, phrase)) = Construct::of(f).filter(|_| is_chosen).zip(Phrase::of_call(f)) else {
+            return Ok(None);
+        };
         if let (Construct::IsDocument, [operand]) = (construct, phrase.args.as_slice()) {
             let input = Box::new(self.coerced(operand, &meridian_datum::xml::data_type())?);
             return Ok(Some(Node::Test { input, words: "IS DOCUMENT" }));
         }
         let call = call_syntax(f)?;
         let order = call.order_by.iter().map(|key| self.order_key(key)).collect::<Result<_>>()?;
-        let spelling = Spelling::of_construct(self.b, construct, &phrase, Some(&self.ty(whole)))?;
+        let spelling =
+            Spelling::of_construct(self.for_spelling(), construct, &phrase, Some(&self.ty(whole)))?;
         let mut pieces = self.filled(spelling, order)?;
         if let Some(filter) = call.filter {
             let condition = Piece::Node(self.coerced(filter, &DataType::Bool)?);
@@ -62,8 +66,12 @@ impl<'q> Writer<'_, 'q> {
     /// `JSON_TABLE` or `XMLTABLE` as an item of FROM, without its alias.
     pub(super) fn table_construct(&mut self, table: &Phrase<'q>) -> Result<()> {
         self.text(if table.args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-        let pieces = self.filled(Spelling::of_table(self.b, table)?, Vec::new())?;
+        let pieces = self.filled(Spelling::of_table(self.for_spelling(), table)?, Vec::new())?;
         self.node(&Node::Syntax(pieces), true)
+    }
+
+    fn for_spelling(&self) -> (&'q Lookups, PostgresVersion) {
+        (&self.findings.lookups, self.ctx.postgres_version())
     }
 
     fn filled(&mut self, spelling: Spelling<'q>, mut order: Vec<Key<'q>>) -> Result<Vec<Piece<'q>>> {

@@ -1,11 +1,12 @@
 //! Users' functions and operators in stored SQL. The text refers to them, so that they can't be dropped from under it.
 
-use meridian_catalog::{Callee, Mode, Part, quote_ident};
-use meridian_datum::{DataType, Result};
+use meridian_catalog::{Callee, CastDesc, Mode, Object, OperatorDesc, Part, RoutineDesc, quote_ident};
+use meridian_datum::{CastContext, DataType, Datum, Result};
 use sqlparser::ast;
 
-use super::Writer;
+use super::expr::type_of_assigned;
 use super::node::{By, Node, Piece};
+use super::{Rows, Writer};
 
 impl<'q> Writer<'_, 'q> {
     /// The name and the arguments of a call as they are stored, if it is one of a user's function.
@@ -16,15 +17,11 @@ impl<'q> Writer<'_, 'q> {
         names: &[Option<String>],
         is_variadic: bool,
     ) -> Result<Option<(String, Vec<Node<'q>>)>> {
-        let declared = |e: &ast::Expr| self.b.domain_of(e).unwrap_or_else(|| self.ty(e));
-        let given: Vec<_> =
-            args.iter().enumerate().map(|(at, a)| (names.get(at).cloned().flatten(), declared(a))).collect();
-        let Some(routine) = self.b.resolver.chosen_routine(name, &given, is_variadic)? else {
-            return Ok(None);
-        };
-        self.reference(routine.head.id, Part::Whole);
+        let Some(routine) = self.choices.routine(name) else { return Ok(None) };
+        let called = self.routine_name(routine);
         let mut nodes = Vec::with_capacity(args.len());
-        for (at, (arg, (name, _))) in args.iter().zip(given).enumerate() {
+        for (at, arg) in args.iter().enumerate() {
+            let name = names.get(at).cloned().flatten();
             let parameter = match &name {
                 Some(name) => routine.inputs().find(|p| p.name == *name),
                 None => routine.inputs().take(at + 1).last(),
@@ -41,32 +38,68 @@ impl<'q> Writer<'_, 'q> {
                 None => node,
             });
         }
-        Ok(Some((Callee::Routine(routine.head.id).name(), nodes)))
+        Ok(Some((called, nodes)))
     }
 
-    /// A use of a user's operator, if it is one. It has its schema, so that a dump finds it without a search path.
+    /// The mark of a user's function.
+    pub(super) fn routine_name(&mut self, routine: &RoutineDesc) -> String {
+        self.reference(routine.head.id, Part::Whole);
+        Callee::Routine(routine.head.id).name()
+    }
+
+    /// A use of a user's operator, if it is one.
     pub(super) fn user_operator(
         &mut self,
-        schema: Option<&str>,
         symbol: &str,
         operands: &[&'q ast::Expr],
     ) -> Result<Option<Node<'q>>> {
         let types: Vec<DataType> = operands.iter().map(|e| self.ty(e)).collect();
-        let domains: Vec<_> = operands.iter().map(|e| self.b.domain_of(e)).collect();
-        let Some(operator) = self.b.operator_over_domains(schema, symbol, &types, &domains)? else {
-            return Ok(None);
-        };
+        let Some(operator) = self.choices.operator(symbol, &types) else { return Ok(None) };
         self.reference(operator.head.id, Part::Whole);
         let typed = operands.iter().zip(&operator.operands).map(|(e, ty)| self.argument(e, Some(ty.clone())));
         let args = typed.collect::<Result<Vec<_>>>()?;
-        // A default has no references by which to find the operator again, and a prefix operator takes no schema.
-        if !self.keeps_references || args.len() == 1 {
-            return Ok(Some(Node::Call { name: operator.function.name(), args, variadic: false }));
+        Ok(Some(self.applied(operator, args)))
+    }
+
+    /// The operator has its schema, so that a dump finds it without a search path.
+    pub(super) fn applied(&self, operator: &OperatorDesc, args: Vec<Node<'q>>) -> Node<'q> {
+        // A text alone has no references by which to find the operator again, and a prefix operator takes no schema.
+        if self.rows.is_some() || args.len() == 1 {
+            return Node::Call { name: operator.function.name(), args, variadic: false };
         }
-        let schema = self.b.ctx.snapshot.schema_by_id(operator.head.schema);
-        let symbol = schema
-            .map_or_else(|| symbol.to_owned(), |s| format!("OPERATOR({}.{symbol})", quote_ident(&s.name)));
-        Ok(Some(Node::Operator { symbol, args }))
+        let (symbol, schema) = (&operator.head.name, self.ctx.snapshot.schema_by_id(operator.head.schema));
+        let symbol =
+            schema.map_or_else(|| symbol.clone(), |s| format!("OPERATOR({}.{symbol})", quote_ident(&s.name)));
+        Node::Operator { symbol, args }
+    }
+
+    /// The steps of a user's cast in an expression over rows, and their result's type. Writers of rows bind such an
+    /// expression outside of any database, where they would not find the cast.
+    pub(super) fn user_cast(
+        &self,
+        value: Node<'q>,
+        from: &DataType,
+        to: &DataType,
+    ) -> (Node<'q>, Option<DataType>) {
+        let applies =
+            |cast: &&CastDesc| cast.from.same_type(from) && cast.to.same_type(to) && !from.same_type(to);
+        let cast = self.findings.casts.iter().find(applies);
+        let Some(cast) = cast.filter(|_| self.rows.is_some_and(|rows| rows != Rows::None)) else {
+            return (value, None);
+        };
+        let written = |input, to| Node::Cast { input: Box::new(input), to, implicit: false, by: By::Text };
+        let Some(function) = &cast.function else {
+            return (written(written(value, DataType::Text), cast.to.clone()), Some(cast.to.clone()));
+        };
+        let count = match function.routine().and_then(|id| self.ctx.snapshot.object(id)) {
+            Some(Object::Routine(routine)) => routine.inputs().count(),
+            _ => 1,
+        };
+        let modifier = Node::Const { value: Datum::Int(to.type_modifier().into()), ty: DataType::Int4 };
+        let is_written =
+            Node::Const { value: Datum::Bool(cast.context == CastContext::Explicit), ty: DataType::Bool };
+        let args = [value, modifier, is_written].into_iter().take(count).collect();
+        (Node::Call { name: function.name(), args, variadic: false }, Some(cast.to.clone()))
     }
 
     /// `ROW(...)` whose items are cast to the fields of a composite type; `None` for other expressions and types.
@@ -80,7 +113,7 @@ impl<'q> Writer<'_, 'q> {
         self.pin_fields(ty);
         let mut fields = Vec::with_capacity(items.len());
         for (item, field) in items.into_iter().zip(ty.fields()) {
-            let node = self.coerced(item, &field.ty.of_values())?;
+            let node = self.coerced(item, &type_of_assigned(&field.ty))?;
             let node = match self.unexpanded(item, node) {
                 Node::Cast { input, implicit: true, .. } if field.ty.is_domain() => *input,
                 other => other,
@@ -102,7 +135,7 @@ impl<'q> Writer<'_, 'q> {
     fn argument(&mut self, e: &'q ast::Expr, ty: Option<DataType>) -> Result<Node<'q>> {
         match ty.filter(|ty| ty.polymorphic().is_none() && !self.ty(e).is_composite()) {
             // A cast to the base type would choose another overload when the text is read from a dump.
-            Some(ty) if self.b.domain_of(e).is_some_and(|own| own.oid() == ty.oid()) => self.expr(e),
+            Some(ty) if self.findings.domain(e).is_some_and(|own| own.oid() == ty.oid()) => self.expr(e),
             Some(ty) => self.coerced(e, &ty),
             None => self.settled(e),
         }

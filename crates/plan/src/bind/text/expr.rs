@@ -1,19 +1,15 @@
 //! From a syntax tree with its findings to the expressions that PostgreSQL would keep.
 
-use meridian_catalog::collation::stored_name;
-use meridian_datum::{DataType, Datum, Result, SqlError, lookup_operator, parse_text};
+use meridian_datum::{DataType, Datum, Result, SqlError, parse_text};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::Writer;
+use super::findings::unbound;
 use super::node::{By, Node, Piece};
 use crate::bind::expr::strip_nested;
-use crate::bind::extension::stored_operator;
 use crate::bind::func::{call_syntax, is_row_constructor};
 use crate::bind::names_of;
-use crate::bind::operator::operator_schema;
 use crate::bind::ops::operator_symbol;
-use crate::bind::types::common_type;
-use crate::parse::SYMMETRIC;
 use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
 
@@ -39,10 +35,10 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::Array { elements: Vec::new(), ty: DataType::array((**element).clone()) });
         }
-        let node = self.expr(e)?;
+        let node = self.typed_row(e, to)?.map_or_else(|| self.expr(e), Ok)?;
         let node = self.cast(node, &from, to, true)?;
         let Node::Column { domain: Some(ty), .. } = &node else { return Ok(node) };
-        if self.b.keeps_domain(e) {
+        if self.findings.domains.is_kept(e) {
             return Ok(node);
         }
         let to = ty.without_modifier();
@@ -69,11 +65,14 @@ impl<'q> Writer<'_, 'q> {
             let ty = if *to == DataType::Unknown { DataType::Text } else { plain.clone() };
             let Node::Const { value, .. } = node else { return Ok(node) };
             let value = match &value {
-                Datum::Text(text) if ty.names_objects() => self.b.resolver.reg_literal(text, &ty)?,
-                Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
-                    parse_text(self.b.ctx.eval, text, to)?
+                Datum::Text(text) if ty.names_objects() => {
+                    let found = self.findings.lookups.objects.get(&(text.to_string(), ty.oid()));
+                    found.cloned().ok_or_else(|| unbound(format!("a literal of type {ty}")))?
                 }
-                Datum::Text(text) => parse_text(self.b.ctx.eval, text, &ty)?,
+                Datum::Text(text) if matches!(to, DataType::Rounded(..)) => {
+                    parse_text(self.ctx.eval, text, to)?
+                }
+                Datum::Text(text) => parse_text(self.ctx.eval, text, &ty)?,
                 _ => value,
             };
             // The fields of an interval decide how its literal is read, so PostgreSQL always prints them.
@@ -94,7 +93,11 @@ impl<'q> Writer<'_, 'q> {
         if is_same || matches!(to, DataType::Unknown | DataType::Record) {
             return Ok(node);
         }
-        let by = if from.is_string() && to.is_string() && to.type_modifier() < 0 && !is_padded(from)
+        let (node, from) = match self.user_cast(node, from, to) {
+            (call, Some(result)) if result == *to => return Ok(call),
+            (node, result) => (node, result.unwrap_or_else(|| from.clone())),
+        };
+        let by = if from.is_string() && to.is_string() && to.type_modifier() < 0 && !is_padded(&from)
             || from.is_string() != to.is_string()
             || from.is_array()
         {
@@ -120,46 +123,10 @@ impl<'q> Writer<'_, 'q> {
             .collect()
     }
 
-    fn operator(&mut self, symbol: &str, left: &'q ast::Expr, right: &'q ast::Expr) -> Result<Node<'q>> {
-        if let (Some(a), Some(b)) = (row_items(left), row_items(right)) {
-            return self.compare_rows(symbol, &a, &b);
-        }
-        let (l, r) = (self.ty(left), self.ty(right));
-        if let Some(node) = self.user_operator(None, symbol, &[left, right])? {
-            return Ok(node);
-        }
-        if let Some(hstore) = DataType::from_name("hstore").filter(|_| symbol == "#=") {
-            return Ok(binary(symbol, self.expr(left)?, self.coerced(right, &hstore)?));
-        }
-        if l.is_composite() || r.is_composite() {
-            // Rows are compared as they are, and a literal is read as the other row's type.
-            let own = |ty: &DataType, other: &DataType| {
-                if *ty == DataType::Unknown { other.clone() } else { ty.clone() }
-            };
-            return Ok(binary(symbol, self.coerced(left, &own(&l, &r))?, self.coerced(right, &own(&r, &l))?));
-        }
-        let types = operand_types(symbol, &l, &r)?;
-        let symbol = stored_operator(symbol, &types[0], &types[1]);
-        Ok(binary(&symbol, self.coerced(left, &types[0])?, self.coerced(right, &types[1])?))
-    }
-
-    fn compare_rows(&mut self, symbol: &str, a: &[&'q ast::Expr], b: &[&'q ast::Expr]) -> Result<Node<'q>> {
-        if matches!(symbol, "=" | "<>") {
-            let pairs = a.iter().zip(b).map(|(x, y)| self.operator(symbol, x, y));
-            let mut parts = pairs.collect::<Result<Nodes<'q>>>()?;
-            return Ok(match parts.len() {
-                1 => parts.remove(0),
-                _ if symbol == "=" => Node::And(parts),
-                _ => Node::Or(parts),
-            });
-        }
-        let (mut left, mut right) = (Vec::new(), Vec::new());
-        for (x, y) in a.iter().zip(b) {
-            let types = operand_types(symbol, &self.ty(x), &self.ty(y))?;
-            left.push(self.coerced(x, &types[0])?);
-            right.push(self.coerced(y, &types[1])?);
-        }
-        Ok(binary(symbol, Node::Row(left), Node::Row(right)))
+    /// The arguments of a built-in function or operator, as it has taken them.
+    pub(super) fn taken_arguments(&mut self, name: &str, args: &[&'q ast::Expr]) -> Result<Nodes<'q>> {
+        let given: Vec<DataType> = args.iter().map(|arg| self.ty(arg)).collect();
+        self.arguments(args, &self.choices.taken(name, &given))
     }
 
     fn connective(&mut self, whole: &'q ast::Expr, op: &BinaryOperator) -> Result<Node<'q>> {
@@ -186,6 +153,13 @@ impl<'q> Writer<'_, 'q> {
 
     /// An expression, whose type may be unknown: the caller coerces.
     pub(super) fn expr(&mut self, e: &'q ast::Expr) -> Result<Node<'q>> {
+        let outer = std::mem::replace(&mut self.choices, self.findings.choices(e));
+        let node = self.node_of(e);
+        self.choices = outer;
+        node
+    }
+
+    fn node_of(&mut self, e: &'q ast::Expr) -> Result<Node<'q>> {
         use ast::Expr as A;
         if let Some(parameter) = self.parameter(e) {
             return Ok(parameter);
@@ -193,7 +167,7 @@ impl<'q> Writer<'_, 'q> {
         Ok(match e {
             A::Nested(inner) => return self.expr(inner),
             A::Identifier(i) => return self.identifier(e, i),
-            A::CompoundIdentifier(parts) => return self.column(e, parts),
+            A::CompoundIdentifier(parts) => return self.named(e, &parts[parts.len() - 1]),
             A::Value(_) | A::Interval(_) => self.constant_of(e)?,
             A::TypedString(literal) => return self.typed_literal(e, literal),
             A::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
@@ -205,14 +179,11 @@ impl<'q> Writer<'_, 'q> {
             }
             A::BinaryOp { left, op, right } => {
                 let symbol = operator_symbol(op)?;
-                if let (Some(items), A::Subquery(query)) = (row_items(left), strip_nested(right)) {
-                    let left = items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?;
-                    return Ok(Node::Subquery { left, words: format!(" {symbol} "), query });
-                }
-                if let Some(schema) = &operator_schema(op)
-                    && let Some(node) = self.user_operator(Some(schema), &symbol, &[left, right])?
+                if let (Some(items), A::Subquery(query)) = (row_items(left), strip_nested(right))
+                    && items.len() == self.findings.types(&**query).len()
+                    && !(items.len() == 1 && self.ty(right).is_composite())
                 {
-                    return Ok(node);
+                    return self.subquery_of(left, (&symbol, ""), query);
                 }
                 return self.operator(&symbol, left, right);
             }
@@ -253,7 +224,7 @@ impl<'q> Writer<'_, 'q> {
             A::IsNotDistinctFrom(l, r) => Node::Not(Box::new(self.distinct(l, r)?)),
             A::InList { expr, list, negated } => return self.in_list(expr, list, *negated),
             A::InSubquery { expr, subquery, negated } => {
-                let found = self.subquery_of(expr, " IN ", subquery)?;
+                let found = self.subquery_of(expr, ("=", "ANY "), subquery)?;
                 if *negated { Node::Not(Box::new(found)) } else { found }
             }
             A::Between { expr, negated, low, high } => return self.between(expr, *negated, low, high),
@@ -268,10 +239,11 @@ impl<'q> Writer<'_, 'q> {
             A::SimilarTo { negated, expr, pattern, escape_char } => {
                 let mut args = vec![&**pattern];
                 args.extend(escape_char.as_deref());
-                let args = self.arguments(&args, &[DataType::Text, DataType::Text])?;
-                let pattern = Node::Call { name: "similar_to_escape".to_owned(), args, variadic: false };
-                let value = self.coerced(expr, &pattern_type(&self.ty(expr)))?;
-                binary(if *negated { "!~" } else { "~" }, value, pattern)
+                return self.with_escape(
+                    (expr, if *negated { "!~" } else { "~" }),
+                    "similar_to_escape",
+                    &args,
+                );
             }
             A::AnyOp { left, compare_op, right, .. } => {
                 return self.quantified(left, compare_op, right, false);
@@ -282,19 +254,8 @@ impl<'q> Writer<'_, 'q> {
             }
             A::Cast { expr, data_type, .. } => return self.explicit_cast(expr, data_type),
             A::AtTimeZone { timestamp, time_zone } => {
-                let zone = if self.ty(time_zone) == DataType::Interval {
-                    DataType::Interval
-                } else {
-                    DataType::Text
-                };
-                let value = match self.ty(timestamp) {
-                    DataType::Date | DataType::Unknown => DataType::TimestampTz,
-                    other => other,
-                };
-                Node::AtTimeZone {
-                    value: Box::new(self.coerced(timestamp, &value)?),
-                    zone: Box::new(self.coerced(time_zone, &zone)?),
-                }
+                let mut args = self.taken_arguments("timezone", &[time_zone, timestamp])?;
+                Node::AtTimeZone { value: Box::new(args.remove(1)), zone: Box::new(args.remove(0)) }
             }
             A::Case { operand, conditions, else_result, .. } => {
                 return self.case(e, operand.as_deref(), conditions, else_result.as_deref());
@@ -313,9 +274,12 @@ impl<'q> Writer<'_, 'q> {
             A::Tuple(items) if items.iter().any(crate::bind::stars::is_table_star) => {
                 return self.row(&items.iter().collect::<Vec<_>>());
             }
-            A::Tuple(items) => Node::Row(items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?),
+            A::Tuple(items) => {
+                let item = |item| self.settled(item).map(|node| self.unexpanded(item, node));
+                Node::Row(items.iter().map(item).collect::<Result<_>>()?)
+            }
             A::Collate { expr, collation } => {
-                let collation = stored_name(self.b.resolver.collation(&names_of(collation)?)?);
+                let collation = self.findings.lookups.collation(&names_of(collation)?)?;
                 Node::Collate { input: Box::new(self.settled(expr)?), collation }
             }
             A::Extract { .. }
@@ -334,85 +298,15 @@ impl<'q> Writer<'_, 'q> {
         let found = self.findings.expr(e);
         let is_null = matches!(e, ast::Expr::Value(v) if v.value == ast::Value::Null);
         if found.is_none() && !is_null {
-            return Err(SqlError::unsupported(format!("{e} in this place of stored SQL")));
+            return Err(unbound(e));
         }
         let value = found.and_then(|f| f.constant.clone()).unwrap_or(Datum::Null);
         Ok(Node::Const { value, ty: found.map_or(DataType::Unknown, |f| f.ty.without_modifier()) })
     }
 
-    fn prefix(&mut self, symbol: &str, e: &'q ast::Expr) -> Result<Node<'q>> {
-        if let Some(node) = self.user_operator(None, symbol, &[e])? {
-            return Ok(node);
-        }
-        let function = lookup_operator(symbol, None, &self.ty(e))?;
-        let operand = self.coerced(e, &function.arg_types[0])?;
-        Ok(Node::Operator { symbol: symbol.to_owned(), args: vec![operand] })
-    }
-
-    pub(super) fn distinct(&mut self, l: &'q ast::Expr, r: &'q ast::Expr) -> Result<Node<'q>> {
-        let types = operand_types("=", &self.ty(l), &self.ty(r))?;
-        Ok(Node::Distinct(Box::new((self.coerced(l, &types[0])?, self.coerced(r, &types[1])?))))
-    }
-
-    /// Constants go into an array, as PostgreSQL has it, and the rest is compared one by one.
-    fn in_list(&mut self, e: &'q ast::Expr, list: &'q [ast::Expr], negated: bool) -> Result<Node<'q>> {
-        let symbol = if negated { "<>" } else { "=" };
-        let (constant, other): (Vec<&ast::Expr>, Vec<&ast::Expr>) =
-            list.iter().partition(|i| !self.has_column(i) && row_items(i).is_none());
-        let mut parts = Vec::with_capacity(other.len() + 1);
-        if constant.len() > 1 {
-            let types: Vec<DataType> =
-                std::iter::once(e).chain(constant.iter().copied()).map(|i| self.ty(i)).collect();
-            let element = common_type("IN", &types)?.without_modifier();
-            let element = if element == DataType::Unknown { DataType::Text } else { element };
-            let elements = constant.iter().map(|i| self.coerced(i, &element)).collect::<Result<_>>()?;
-            let ty = DataType::array(element.clone());
-            let operands = operand_types(symbol, &self.ty(e), &element)?;
-            let array = Node::Array { elements, ty: ty.clone() };
-            let array = self.cast(array, &ty, &DataType::array(operands[1].without_modifier()), true)?;
-            parts.push(Node::Quantified {
-                left: Box::new(self.coerced(e, &operands[0])?),
-                symbol: stored_operator(symbol, &operands[0], &operands[1]),
-                all: negated,
-                array: Box::new(array),
-            });
-        } else {
-            for item in constant {
-                parts.push(self.operator(symbol, e, item)?);
-            }
-        }
-        for item in other {
-            parts.push(self.operator(symbol, e, item)?);
-        }
-        Ok(match parts.len() {
-            1 => parts.remove(0),
-            _ if negated => Node::And(parts),
-            _ => Node::Or(parts),
-        })
-    }
-
     /// Whether an expression reads a column of this query.
     pub(super) fn has_column(&self, e: &ast::Expr) -> bool {
         any_expr(e, |e| self.findings.expr(e).and_then(|f| f.col).is_some_and(|col| self.is_own(col)))
-    }
-
-    fn between(
-        &mut self,
-        e: &'q ast::Expr,
-        negated: bool,
-        low: &'q ast::Expr,
-        high: &'q ast::Expr,
-    ) -> Result<Node<'q>> {
-        let (above, below) = if negated { ("<", ">") } else { (">=", "<=") };
-        let joined = |parts, is_and| if is_and { Node::And(parts) } else { Node::Or(parts) };
-        if let ast::Expr::Prefixed { prefix, value: low } = low
-            && prefix.value == SYMMETRIC
-        {
-            let one = vec![self.operator(above, e, low)?, self.operator(below, e, high)?];
-            let other = vec![self.operator(above, e, high)?, self.operator(below, e, low)?];
-            return Ok(joined(vec![joined(one, !negated), joined(other, !negated)], negated));
-        }
-        Ok(joined(vec![self.operator(above, e, low)?, self.operator(below, e, high)?], !negated))
     }
 
     fn like(
@@ -423,60 +317,11 @@ impl<'q> Writer<'_, 'q> {
         escape: Option<&'q ast::Expr>,
     ) -> Result<Node<'q>> {
         let Some(escape) = escape else { return self.operator(symbol, e, pattern) };
-        let ty = if self.ty(e) == DataType::Bytea { DataType::Bytea } else { DataType::Text };
-        let args = self.arguments(&[pattern, escape], &[ty.clone(), ty])?;
-        let pattern = Node::Call { name: "like_escape".to_owned(), args, variadic: false };
-        let value = self.coerced(e, &pattern_type(&self.ty(e)))?;
-        Ok(binary(symbol, value, pattern))
-    }
-
-    fn subquery_of(&mut self, left: &'q ast::Expr, words: &str, query: &'q ast::Query) -> Result<Node<'q>> {
-        let types = self.output_types(query);
-        let items = row_items(left).unwrap_or_else(|| vec![left]);
-        let mut operands = Vec::with_capacity(items.len());
-        for (i, item) in items.into_iter().enumerate() {
-            let column = types.get(i).cloned().unwrap_or(DataType::Unknown);
-            let types = operand_types("=", &self.ty(item), &column);
-            operands.push(match types {
-                Ok(types) => self.coerced(item, &types[0])?,
-                Err(_) => self.settled(item)?,
-            });
-        }
-        Ok(Node::Subquery { left: operands, words: words.to_owned(), query })
-    }
-
-    fn quantified(
-        &mut self,
-        left: &'q ast::Expr,
-        op: &BinaryOperator,
-        right: &'q ast::Expr,
-        all: bool,
-    ) -> Result<Node<'q>> {
-        let symbol = operator_symbol(op)?;
-        if let ast::Expr::Subquery(query) = right {
-            let words = match (symbol.as_str(), all) {
-                ("=", false) => " IN ".to_owned(),
-                (symbol, false) => format!(" {symbol} ANY "),
-                (symbol, true) => format!(" {symbol} ALL "),
-            };
-            return self.subquery_of(left, &words, query);
-        }
-        let l = self.ty(left);
-        let array = match self.ty(right) {
-            DataType::Unknown => DataType::array(crate::bind::ops::untyped_element(&symbol, &l)),
-            known => known,
-        };
-        let element = array.element().unwrap_or(DataType::Text);
-        let types = operand_types(&symbol, &l, &element)?;
-        let node = self.coerced(right, &array)?;
-        let node = self.cast(node, &array, &DataType::array(types[1].without_modifier()), true)?;
-        let left = Box::new(self.coerced(left, &types[0])?);
-        let symbol = stored_operator(&symbol, &types[0], &types[1]);
-        Ok(Node::Quantified { left, symbol, all, array: Box::new(node) })
+        self.with_escape((e, symbol), "like_escape", &[pattern, escape])
     }
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
-        let to = self.b.resolver.data_type(ty)?;
+        let to = self.findings.lookups.data_type(ty)?;
         if to == DataType::Unknown && self.ty(e) == to {
             return self.expr(e);
         }
@@ -500,7 +345,10 @@ impl<'q> Writer<'_, 'q> {
         let from = self.ty(e);
         let node = self.expr(e)?;
         // The result has lost its domain or its precision, as a view's column shows.
-        if self.b.declared_of(e).is_some() && !to.is_domain() && from.same_type(&to) && to.type_modifier() < 0
+        if self.findings.domains.of(e).is_some()
+            && !to.is_domain()
+            && from.same_type(&to)
+            && to.type_modifier() < 0
         {
             return Ok(Node::Cast { input: Box::new(node), to, implicit: false, by: By::Text });
         }
@@ -531,40 +379,10 @@ impl<'q> Writer<'_, 'q> {
         Ok(Node::Array { elements, ty: ty.clone() })
     }
 
-    fn case(
-        &mut self,
-        whole: &ast::Expr,
-        operand: Option<&'q ast::Expr>,
-        conditions: &'q [ast::CaseWhen],
-        otherwise: Option<&'q ast::Expr>,
-    ) -> Result<Node<'q>> {
-        let mut ty = self.ty(whole).without_modifier();
-        if ty == DataType::Unknown {
-            ty = DataType::Text;
-        }
-        let mut branches = Vec::with_capacity(conditions.len());
-        for c in conditions {
-            let condition = match operand {
-                Some(o) => {
-                    let left = if self.ty(o) == DataType::Unknown { DataType::Text } else { self.ty(o) };
-                    let types = operand_types("=", &left, &self.ty(&c.condition))?;
-                    self.coerced(&c.condition, &types[1])?
-                }
-                None => self.coerced(&c.condition, &DataType::Bool)?,
-            };
-            branches.push((condition, self.coerced(&c.result, &ty)?));
-        }
-        let otherwise = match otherwise {
-            Some(e) => self.coerced(e, &ty)?,
-            None => Node::Const { value: Datum::Null, ty },
-        };
-        let operand = operand.map(|o| self.settled(o)).transpose()?.map(Box::new);
-        Ok(Node::Case { operand, branches, otherwise: Box::new(otherwise) })
-    }
-
     fn identifier(&mut self, e: &'q ast::Expr, i: &ast::Ident) -> Result<Node<'q>> {
-        const KEY_WORDS: [&str; 10] = [
+        const KEY_WORDS: [&str; 11] = [
             "current_date",
+            "current_time",
             "current_timestamp",
             "localtimestamp",
             "localtime",
@@ -580,9 +398,9 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(word.to_uppercase()));
         }
-        match self.column(e, std::slice::from_ref(i)) {
+        match self.named(e, i) {
             Err(_) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("system_user") => {
-                if !self.b.ctx.snapshot.has(meridian_types::Gate::Sql4) {
+                if !self.ctx.snapshot.has(meridian_types::Gate::Sql4) {
                     return Err(SqlError::unsupported(
                         "SYSTEM_USER in a definition before the cluster's upgrade is complete",
                     ));
@@ -594,8 +412,9 @@ impl<'q> Writer<'_, 'q> {
     }
 }
 
-fn binary<'q>(symbol: &str, left: Node<'q>, right: Node<'q>) -> Node<'q> {
-    Node::Operator { symbol: symbol.to_owned(), args: vec![left, right] }
+/// The type as which a literal is read for a column of type `ty`. The fields of an interval tell what its numbers count.
+pub(super) fn type_of_assigned(ty: &DataType) -> DataType {
+    Some(ty.base()).filter(|base| base.same_type(&DataType::Interval)).unwrap_or_else(|| ty.of_values())
 }
 
 /// The items of `(a, b)` and of `ROW(a, b)`.
@@ -621,34 +440,6 @@ pub(super) fn is_star(e: &ast::Expr) -> bool {
 
 fn is_padded(ty: &DataType) -> bool {
     matches!(ty, DataType::Char(_))
-}
-
-/// What LIKE compares a value of a type as.
-fn pattern_type(ty: &DataType) -> DataType {
-    match ty {
-        DataType::Char(_) | DataType::Bytea | DataType::Name => ty.without_modifier(),
-        _ => DataType::Text,
-    }
-}
-
-/// The types that an operator's operands are cast to. Types of one family have operators among each other in PostgreSQL,
-/// where no cast shows.
-pub(super) fn operand_types(symbol: &str, l: &DataType, r: &DataType) -> Result<[DataType; 2]> {
-    let is_comparison = matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=");
-    let is_arithmetic = matches!(symbol, "+" | "-" | "*" | "/");
-    let float = |t: &DataType| matches!(t, DataType::Float4 | DataType::Float8);
-    let time = |t: &DataType| matches!(t, DataType::Date | DataType::Timestamp | DataType::TimestampTz);
-    let has_own = (is_comparison || is_arithmetic)
-        && (l.is_integer() && r.is_integer() || float(l) && float(r))
-        || is_comparison && time(l) && time(r);
-    if has_own {
-        return Ok([l.clone(), r.clone()]);
-    }
-    let function = lookup_operator(symbol, Some(l), r)?;
-    match function.arg_types.as_slice() {
-        [l, r] => Ok([l.clone(), r.clone()]),
-        _ => Err(SqlError::internal("an operator between two operands has two arguments")),
-    }
 }
 
 fn is_normalized(form: Option<ast::NormalizationForm>) -> &'static str {

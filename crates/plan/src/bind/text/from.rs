@@ -4,12 +4,12 @@ use meridian_catalog::{Part, Relation, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
-use super::Writer;
-use super::argument_types::argument_types;
 use super::names::{factors, fixed_name};
 use super::node::{JOIN, Node, STEP};
+use super::{Choice, Writer};
+use crate::bind::arguments::{in_order, without_variadic};
 use crate::bind::from::alias_of;
-use crate::bind::{name_of, names_of};
+use crate::bind::{name_of, names_of, position_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
 
 impl<'q> Writer<'_, 'q> {
@@ -150,15 +150,18 @@ impl<'q> Writer<'_, 'q> {
                     Some(Relation::Table(t)) => (self.mark(t.id.into(), Part::Whole), None),
                     Some(Relation::Object(o)) => (self.mark(o.id(), Part::Whole), None),
                     Some(Relation::Virtual(v)) if v.differs_by_version() => {
-                        let is_of_18 = self.b.system_shape(&names_of(name)?).is_18();
-                        let schema =
-                            if v.schema == "pg_catalog" { String::new() } else { format!("{}.", v.schema) };
-                        let mark = if is_of_18 { meridian_catalog::Sql::OF_18 } else { "" };
+                        let is_bare = v.schema == "pg_catalog" && !self.is_hidden(v.name);
+                        let schema = if is_bare { String::new() } else { format!("{}.", v.schema) };
+                        let mark =
+                            if self.findings.is_of_18(name) { meridian_catalog::Sql::OF_18 } else { "" };
                         (format!("{mark}{schema}{}", v.name), Some(v.name.to_owned()))
                     }
-                    _ => (fixed_name(name)?, names_of(name)?.pop()),
+                    _ => {
+                        let own = names_of(name)?.pop();
+                        (fixed_name(name, own.as_ref().is_some_and(|own| self.is_hidden(own)))?, own)
+                    }
                 };
-                let is_only = relation.is_some() && self.b.is_only(crate::bind::position_of(name));
+                let is_only = relation.is_some() && self.clauses.is_only(position_of(name));
                 self.text(if is_only { "ONLY " } else { "" });
                 self.text(&text);
                 has_alias = alias.is_some() || own != shown;
@@ -181,7 +184,8 @@ impl<'q> Writer<'_, 'q> {
             TableFactor::UNNEST { array_exprs, with_ordinality, .. } => {
                 let args: Vec<&ast::Expr> = array_exprs.iter().collect();
                 self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-                if self.unnests_apart("unnest", &args) {
+                self.choices = self.findings.call(0, &args);
+                if self.unnests_apart() {
                     self.rows_from_arrays(&args)?;
                 } else {
                     let call = self.call("unnest", &args)?;
@@ -226,7 +230,7 @@ impl<'q> Writer<'_, 'q> {
         let mut columns = Vec::new();
         for (name, ty) in alias.columns.iter().filter_map(|c| Some((&c.name, c.data_type.as_ref()?))) {
             let (name, collation) = defined_column(name);
-            let ty = self.type_name(&self.b.resolver.data_type(ty)?);
+            let ty = self.type_name(&self.findings.lookups.data_type(ty)?);
             columns.push(format!(
                 "{} {ty}{}",
                 quote_ident(&name_of(&name)),
@@ -242,13 +246,12 @@ impl<'q> Writer<'_, 'q> {
         if name.is_empty() {
             return Ok(String::new());
         }
-        if !self.b.ctx.snapshot.has(meridian_types::Gate::Catalog4) {
+        if !self.ctx.snapshot.has(meridian_types::Gate::Catalog4) {
             return Err(SqlError::unsupported(
                 "COLLATE in a stored column definition list before cluster version 4",
             ));
         }
-        let stored = meridian_catalog::collation::stored_name(self.b.resolver.collation(name)?);
-        Ok(format!(" COLLATE {}", quote_ident(&stored)))
+        Ok(format!(" COLLATE {}", quote_ident(&self.findings.lookups.collation(name)?)))
     }
 
     fn sample(&mut self, sample: &'q ast::TableSampleKind) -> Result<()> {
@@ -265,9 +268,8 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn unnests_apart(&self, function: &str, args: &[&'q ast::Expr]) -> bool {
-        function.trim_start_matches("pg_catalog.") == "unnest"
-            && self.b.unnests_apart(args.iter().map(|arg| self.ty(arg)))
+    fn unnests_apart(&self) -> bool {
+        self.choices.has(|choice| matches!(choice, Choice::UnnestEach))
     }
 
     fn rows_from_arrays(&mut self, arrays: &[&'q ast::Expr]) -> Result<()> {
@@ -303,7 +305,9 @@ impl<'q> Writer<'_, 'q> {
         };
         let (names, args): (Vec<_>, Vec<_>) =
             args.iter().map(argument).collect::<Result<Vec<_>>>()?.into_iter().unzip();
-        let (args, variadic) = crate::bind::arguments::without_variadic(args);
+        let (args, variadic) = without_variadic(args);
+        let at = position_of(name);
+        self.choices = self.findings.call(at, &args);
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let parts = names_of(name)?;
         let (written, function) =
@@ -313,14 +317,16 @@ impl<'q> Writer<'_, 'q> {
             for (i, item) in args.iter().copied().enumerate() {
                 let (call, list) = crate::parse::definitions::split(item);
                 self.text(if i > 0 { ", " } else { "" });
-                if let ast::Expr::Function(call) = call
-                    && let call = crate::bind::func::call_syntax(call)?
-                    && self.unnests_apart(&call.name, &call.args)
-                {
-                    self.each_unnest(&call.args)?;
+                let ast::Expr::Function(f) = call else {
+                    return Err(SqlError::internal("ROWS FROM has calls"));
+                };
+                let own = crate::bind::func::call_syntax(f)?;
+                self.choices = self.findings.call(own.position, &own.args);
+                if self.unnests_apart() {
+                    self.each_unnest(&own.args)?;
                     continue;
                 }
-                let call = self.expr(call)?;
+                let call = self.function(call, f)?;
                 self.node(&call, true)?;
                 if let Some(list) = list {
                     self.text(" AS ");
@@ -328,7 +334,7 @@ impl<'q> Writer<'_, 'q> {
                 }
             }
             self.text(")");
-        } else if self.unnests_apart(&written, &args) {
+        } else if self.unnests_apart() {
             self.rows_from_arrays(&args)?;
         } else {
             let (name, args) = match self.user_call(&written, &args, &names, variadic)? {
@@ -339,10 +345,11 @@ impl<'q> Writer<'_, 'q> {
                 None => {
                     let name = match parts.as_slice() {
                         [schema, _] if schema == "meridian" || schema == "information_schema" => written,
-                        _ => self.built_in_name(&written, &function),
+                        _ => self.built_in_name(&function),
                     };
-                    let types: Vec<DataType> = args.iter().map(|arg| self.ty(arg)).collect();
-                    (name, self.arguments(&args, &argument_types(&function, &types))?)
+                    let named = names.into_iter().zip(args).map(|(name, e)| (name.map(|name| (name, at)), e));
+                    let args = in_order(&function, named.collect(), at)?;
+                    (name, self.taken_arguments(&function, &args)?)
                 }
             };
             let call = Node::Call { name, args, variadic };

@@ -1,16 +1,19 @@
-//! Queries as text, to the letter as PostgreSQL 15's `pg_get_viewdef` prints them.
+//! The printer of stored SQL: queries and expressions, to the letter as PostgreSQL 15 prints them.
 //!
-//! A query is bound as always, which notes what each part of the syntax tree means ([`findings`]). Then the tree is walked
-//! again: expressions become what PostgreSQL's parser would make of them ([`expr`]), with implied casts spelled out and
-//! constants read, and are printed ([`node`]) under names that are unique ([`names`]). [`query`], [`select`]
-//! and [`from`] print the clauses, [`columns`] the lists of aliases, and [`body`] and [`write`] the body of a routine.
+//! A definition is bound as always, which notes what each part of its syntax tree means ([`findings`], [`choices`]). Then
+//! the tree is walked again: expressions become what PostgreSQL's parser would make of them ([`expr`], [`operators`],
+//! [`calls`]), with implied casts spelled out and constants read, and are printed ([`node`]) under names that are unique
+//! ([`names`]). [`query`], [`select`] and [`from`] print the clauses, [`columns`] the lists of aliases, and [`body`] and
+//! [`write`] the body of a routine. [`read_back`] checks the result.
+//!
+//! Invariant: the printer has no binder, and looks up no name.
 //!
 //! What can be renamed stands in the text as a mark: see [`meridian_catalog::Sql`].
 
 mod access;
-mod argument_types;
 mod body;
 mod calls;
+mod choices;
 mod columns;
 mod constructs;
 mod defined;
@@ -19,7 +22,9 @@ mod findings;
 mod from;
 mod names;
 mod node;
+mod operators;
 mod query;
+mod read_back;
 mod select;
 mod spanner;
 mod write;
@@ -30,25 +35,50 @@ use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::Binder;
-use super::scope::{ScopeColumn, ScopeTable};
+use super::scope::ScopeTable;
+use crate::PlanContext;
+use crate::parse::ExtraClauses;
+use choices::Choices;
 use names::Level;
 use node::{ITEM, STEP};
 
 pub(super) use body::bound_body;
-pub(super) use findings::Findings;
+pub(super) use choices::{Choice, TableColumn, TableName};
+pub(super) use findings::{Findings, Lookups};
+pub(super) use read_back::departs;
 
 /// Writes a query.
 pub(super) struct Writer<'b, 'q> {
-    b: &'b Binder<'b>,
+    ctx: &'b PlanContext<'b>,
+    clauses: &'q ExtraClauses,
     findings: &'q Findings,
+    /// Those for the expression whose node is being made.
+    choices: Choices<'q>,
     refs: Vec<(ObjectId, Part)>,
-    /// `false` where only the text is stored.
-    keeps_references: bool,
-    /// The routine whose body is written.
-    body: Option<body::Body<'q>>,
+    /// Set for an expression of which only the text is stored, and no references.
+    rows: Option<Rows>,
+    /// The left operand in a chain of operators gets no parentheses.
+    is_lean: bool,
+    /// The body of a routine is written.
+    is_body: bool,
     out: String,
     indent: i32,
     levels: Vec<Level<'q>>,
+}
+
+/// What the columns of a stored expression belong to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    /// A default has none.
+    None,
+    /// A table, whose whole row may be named too.
+    Table,
+    /// A table that stores the value. The whole row would change with each new column.
+    Columns,
+    /// VALUE
+    Domain,
+    /// NEW and OLD
+    Trigger,
 }
 
 /// A column of a select list.
@@ -59,12 +89,9 @@ struct Output<'q> {
     ty: Option<DataType>,
 }
 
-#[derive(Clone, Copy)]
 enum Source<'q> {
     Expr(&'q ast::Expr),
-    Star(&'q ScopeColumn),
-    /// A column of `alias.*` for the target of a write, for its old or new row, or for an item of an outer query.
-    OfTarget(&'q str, &'q ScopeColumn),
+    Star(TableColumn),
     /// A field of `(value).*`, by its position.
     Field(&'q ast::Expr, usize),
 }
@@ -92,7 +119,7 @@ impl Names {
 impl Binder<'_> {
     /// The text of a view's query, which was bound with these findings. `names` are the view's columns.
     pub(super) fn view_text(&self, query: &ast::Query, findings: &Findings, names: &[String]) -> Result<Sql> {
-        let mut writer = Writer::new(self, findings);
+        let mut writer = Writer::new(self.ctx, self.clauses, findings);
         writer.levels.push(Level::of_view());
         writer.query(query, Names::OfView, names)?;
         let mut sql = writer.finish();
@@ -108,36 +135,45 @@ impl Binder<'_> {
         id: ObjectId,
         row: &ScopeTable,
     ) -> Result<Sql> {
-        let mut writer = Writer::new(self, findings);
+        let mut writer = Writer::new(self.ctx, self.clauses, findings);
         let level = writer.level_of_row(id, row);
         writer.levels.push(level);
         let node = writer.coerced(e, ty)?;
         writer.node(&node, false)?;
         Ok(writer.finish())
     }
+}
 
-    /// The text of an expression over nothing that gives a column of a type its value.
-    pub(super) fn default_sql(&self, e: &ast::Expr, findings: &Findings, ty: &DataType) -> Result<String> {
-        let mut writer = Writer::new(self, findings);
-        writer.keeps_references = false;
-        writer.levels.push(Level::default());
-        let node = match writer.ty(e) {
-            DataType::Unknown => writer.coerced(e, &ty.of_values())?,
-            _ => writer.typed_row(e, ty)?.map_or_else(|| writer.settled(e), Ok)?,
-        };
-        writer.node(&node, false)?;
-        Ok(writer.finish().for_parser())
-    }
+/// The text of an expression that names columns by their names. An untyped literal gets the type `ty`.
+pub(super) fn expression_text(
+    ctx: &PlanContext<'_>,
+    findings: &Findings,
+    (e, ty): (&ast::Expr, &DataType),
+    rows: Rows,
+    is_lean: bool,
+) -> Result<String> {
+    let clauses = ExtraClauses::default();
+    let mut writer = Writer { rows: Some(rows), is_lean, ..Writer::new(ctx, &clauses, findings) };
+    writer.levels.push(Level::default());
+    let node = match writer.ty(e) {
+        DataType::Unknown => writer.coerced(e, &expr::type_of_assigned(ty))?,
+        _ => writer.typed_row(e, ty)?.map_or_else(|| writer.settled(e), Ok)?,
+    };
+    writer.node(&node, false)?;
+    Ok(writer.finish().for_parser())
 }
 
 impl<'b, 'q> Writer<'b, 'q> {
-    fn new(b: &'b Binder<'b>, findings: &'q Findings) -> Self {
+    fn new(ctx: &'b PlanContext<'b>, clauses: &'q ExtraClauses, findings: &'q Findings) -> Self {
         Writer {
-            b,
+            ctx,
+            clauses,
             findings,
+            choices: Choices::default(),
             refs: Vec::new(),
-            keeps_references: true,
-            body: None,
+            rows: None,
+            is_lean: false,
+            is_body: false,
             out: String::new(),
             indent: 0,
             levels: Vec::new(),
@@ -146,7 +182,15 @@ impl<'b, 'q> Writer<'b, 'q> {
 }
 
 impl<'q> Writer<'_, 'q> {
-    fn finish(self) -> Sql {
+    /// Makes the users' operators visible in the text, which has no search path.
+    fn refer_to_operators(&mut self) {
+        for id in &self.findings.operators {
+            self.reference(*id, Part::Whole);
+        }
+    }
+
+    fn finish(mut self) -> Sql {
+        self.refer_to_operators();
         let numbers_fields = self.numbers_fields();
         let mut sql = Sql { text: self.out, refs: self.refs, ..Sql::default() };
         if numbers_fields {
@@ -157,7 +201,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// Whether fields and lists of aliases are stored by number. Nodes of release 0.3 can't read that.
     fn numbers_fields(&self) -> bool {
-        self.keeps_references && self.b.ctx.snapshot.has(Gate::Catalog4)
+        self.rows.is_none() && self.ctx.snapshot.has(Gate::Catalog4)
     }
 
     fn text(&mut self, text: &str) {
@@ -184,8 +228,8 @@ impl<'q> Writer<'_, 'q> {
     /// What stands for a relation's name in a text constant.
     fn mark_of_class(&mut self, oid: u32) -> Option<String> {
         let id = ObjectId(oid);
-        let is_stored = self.b.ctx.snapshot.object(id).is_some()
-            || self.b.ctx.snapshot.table(meridian_catalog::TableId(oid)).is_some();
+        let is_stored = self.ctx.snapshot.object(id).is_some()
+            || self.ctx.snapshot.table(meridian_catalog::TableId(oid)).is_some();
         is_stored.then(|| format!("\0 {}", self.reference(id, Part::Whole)))
     }
 

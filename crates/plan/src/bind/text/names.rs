@@ -10,16 +10,18 @@ use meridian_catalog::{ColumnId, Object, ObjectId, Part, ROW_REGION, Relation, T
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
-use super::Writer;
+use super::choices::{Choice, TableColumn, TableName};
 use super::columns::Layout;
+use super::findings::unbound;
 use super::node::{By, Node};
+use super::{Rows, Writer};
 use crate::bind::from::{UNNAMED_SUBQUERY, alias_of};
 use crate::bind::scope::{ScopeColumn, ScopeTable};
 use crate::bind::system_column::is_system_column;
 use crate::bind::{name_of, names_of};
 use crate::expr::Expr;
 use crate::logical::ColId;
-use crate::parse::markers::{is_whole_row, whole_row};
+use crate::parse::markers::whole_row;
 
 /// The text of a column's name.
 #[derive(Clone, Debug)]
@@ -46,7 +48,7 @@ pub(super) struct Item<'q> {
     /// `None` for a row that is no item of FROM.
     factor: Option<&'q TableFactor>,
     /// The name that the query has for it.
-    alias: Arc<str>,
+    name: TableName,
     /// The name that the text has for it, where that is no mark.
     pub(super) shown: Option<String>,
     /// What stands before its columns: a name or a mark, and a dot.
@@ -83,6 +85,10 @@ pub(super) struct Level<'q> {
     merged: HashMap<String, String>,
     /// Names that `*` has more than once.
     pub(super) repeated: Vec<Arc<str>>,
+    /// The names of its common table expressions.
+    pub(super) ctes: Vec<String>,
+    /// The first key in the order of each named window.
+    pub(super) window_keys: HashMap<String, &'q ast::Expr>,
 }
 
 impl Level<'_> {
@@ -103,7 +109,7 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn level_of_row(&mut self, id: ObjectId, table: &ScopeTable) -> Level<'q> {
         let item = Item {
             factor: None,
-            alias: table.alias.clone(),
+            name: TableName::of(table),
             shown: None,
             qualifier: format!("{}.", self.mark(id, Part::Whole)),
             columns: columns_of(table, Some(id)),
@@ -133,15 +139,15 @@ impl<'q> Writer<'_, 'q> {
             text: Text::Marked(id, Part::Column(column)),
             origin: (id.0, column.0 as i16),
         };
-        let table = self.b.ctx.snapshot.table(TableId(id.0));
+        let table = self.ctx.snapshot.table(TableId(id.0));
         let region = table.and_then(|t| Some(column((t.columns[t.hidden_region()?].id, ROW_REGION))));
         level.items.push(Item {
             region,
             factor: None,
-            alias: name.into(),
+            name: TableName { alias: name.into(), first: None },
             shown: None,
             qualifier: format!("{}.", shown.clone().unwrap_or_else(|| self.mark(id, Part::Whole))),
-            columns: self.b.ctx.snapshot.row_columns(id).into_iter().map(column).collect(),
+            columns: self.ctx.snapshot.row_columns(id).into_iter().map(column).collect(),
             layout: Layout::default(),
             is_numbered: false,
             is_target: true,
@@ -227,7 +233,7 @@ impl<'q> Writer<'_, 'q> {
         }
         level.items.push(Item {
             factor: Some(factor),
-            alias: table.alias.clone(),
+            name: TableName::of(table),
             shown: (!is_marked).then_some(unique),
             qualifier: format!("{qualifier}."),
             columns,
@@ -241,32 +247,46 @@ impl<'q> Writer<'_, 'q> {
 
     /// The name in the text of this query's item with an alias.
     pub(super) fn name_of_item(&self, alias: &str) -> Option<String> {
-        let item = self.levels.last()?.items.iter().find(|item| *item.alias == *alias)?;
+        let item = self.levels.last()?.items.iter().find(|item| *item.name.alias == *alias)?;
         item.qualifier.strip_suffix('.').map(str::to_owned)
     }
 
-    /// `true` if the alias means the target of a write, or its old or new row.
-    pub(super) fn names_target(&self, alias: &str) -> bool {
-        let mut items = self.levels.iter().rev().flat_map(|level| &level.items);
-        items.find(|item| *item.alias == *alias).is_some_and(|item| item.is_target)
+    /// The items that a name can mean here, from the innermost on.
+    fn visible_items(&self) -> impl Iterator<Item = &Item<'q>> {
+        self.levels.iter().rev().flat_map(|level| level.items.iter().rev())
+    }
+
+    /// The item that the binder has meant. The alias behind USING has none.
+    fn item_named(&self, table: &TableName) -> Option<&Item<'q>> {
+        self.visible_items()
+            .find(|item| item.name == *table || item.is_target && item.name.alias == table.alias)
+    }
+
+    /// The table whose whole row an expression is.
+    pub(super) fn row_named_by(&self, e: &ast::Expr) -> Option<&'q (TableName, Vec<TableColumn>)> {
+        let choices = self.findings.choices(e);
+        let is_call = choices.has(|choice| matches!(choice, Choice::Routine(_)));
+        choices
+            .find(|choice| if let Choice::WholeRow(row) = choice { Some(row) } else { None })
+            .filter(|_| !is_call)
     }
 
     /// The columns that `t.*` stands for.
-    pub(super) fn columns_of_star(&mut self, parts: &[ast::Ident]) -> Result<Vec<Node<'q>>> {
-        let table = parts.iter().rev().nth(1).map(name_of).unwrap_or_default();
-        let item = self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *table);
-        let item = item.cloned().ok_or_else(|| SqlError::unsupported(format!("{table}.* in stored SQL")))?;
-        Ok(item
-            .columns
-            .into_iter()
-            .map(|c| self.shown_column(item.qualifier.clone(), c.text, None))
-            .collect())
+    pub(super) fn columns_of_star(&mut self, star: &ast::Expr) -> Result<Vec<Node<'q>>> {
+        self.columns_of_row(self.row_named_by(star).ok_or_else(|| unbound("this *"))?)
+    }
+
+    pub(super) fn columns_of_row(
+        &mut self,
+        (_, columns): &(TableName, Vec<TableColumn>),
+    ) -> Result<Vec<Node<'q>>> {
+        columns.iter().map(|column| self.column(column)).collect()
     }
 
     /// Whether a column is one of this query's own tables.
     pub(super) fn is_own(&self, col: ColId) -> bool {
         let items = self.levels.last().into_iter().flat_map(|level| &level.items);
-        items.flat_map(|item| item.named()).any(|c| c.col == Some(col))
+        self.rows.is_some() || items.flat_map(|item| item.named()).any(|c| c.col == Some(col))
     }
 
     /// What was found of an item of this query.
@@ -286,108 +306,88 @@ impl<'q> Writer<'_, 'q> {
         Node::Column { qualifier, name, domain }
     }
 
-    /// A column that was bound.
-    pub(super) fn column(&mut self, e: &ast::Expr, parts: &[ast::Ident]) -> Result<Node<'q>> {
-        let found = self.findings.expr(e).cloned();
-        let name = parts.last().map(name_of).unwrap_or_default();
-        let missing = || SqlError::internal(format!("column {name} was bound"));
-        match found {
-            Some(f) if f.col.is_none() => {
-                if let Some(found) = self.table_oid(&name, parts) {
-                    return Ok(found);
-                }
-                let merged = self.levels.iter().rev().find_map(|l| l.merged.get(&name).cloned());
-                if let Some(name) = merged.filter(|_| parts.len() == 1) {
-                    return Ok(Node::Column { qualifier: String::new(), name, domain: None });
-                }
-                if is_whole_row(&name) {
-                    return self.starred_row(parts).ok_or_else(missing);
-                }
-                // `t.f` is a call of `f(t)`.
-                let computed =
-                    || SqlError::unsupported(format!("the call {name}(row) written as a column in a view"));
-                let row = self.whole_row(&name).filter(|_| parts.len() == 1);
-                // A join with an alias has its merged columns under that alias.
-                let column = row.or_else(|| self.find(parts, None));
-                column.or_else(|| self.parameter_named(parts)).ok_or_else(computed)
-            }
-            // Rows of a partitioned table have it among their columns.
-            // The alias behind USING is no item, so its column is shown as that of a side.
-            Some(f) => self
-                .find(parts, f.col)
-                .or_else(|| self.table_oid(&name, parts))
-                .or_else(|| self.find(&parts[parts.len() - 1..], f.col))
-                .or_else(|| self.only_column(&name, f.col))
-                .ok_or_else(missing),
-            // A name alone in ORDER BY is looked up without being noted.
-            None => {
-                let column = self.find(parts, None);
-                column.or_else(|| self.whole_row(&name).filter(|_| parts.len() == 1)).ok_or_else(missing)
-            }
-        }
+    /// What a name with or without a qualifier was bound to. `last` is its last part.
+    pub(super) fn named(&mut self, e: &ast::Expr, last: &ast::Ident) -> Result<Node<'q>> {
+        let (choices, name) = (self.choices, name_of(last));
+        let is_call = choices.has(|choice| matches!(choice, Choice::Routine(_)));
+        let row = choices.find(|choice| if let Choice::Field(row) = choice { Some(row) } else { None });
+        // An earlier choice may be a guess that the binder has given up.
+        let value = choices.0.iter().rev().find_map(|choice| match choice {
+            Choice::Parameter(index) if self.is_body => Some(Ok(self.parameter_at(*index))),
+            Choice::WholeRow((table, _)) => Some(self.whole_row(table)),
+            Choice::Column(column) => Some(self.column(column)),
+            _ => None,
+        });
+        let value = value.ok_or_else(|| unbound(e))??;
+        Ok(match row {
+            Some(row) => self.selected(value, row, &name),
+            // `t.f` is a call of `f(t)`.
+            None if is_call => self.selected(value, &DataType::Unknown, &name),
+            None => value,
+        })
     }
 
-    /// The one column of a function in FROM, which the item's alias also names.
-    fn only_column(&mut self, alias: &str, col: Option<ColId>) -> Option<Node<'q>> {
-        let items = self.levels.iter().rev().flat_map(|level| &level.items);
-        let mut columns = items.filter(|item| *item.alias == *alias).flat_map(|item| &item.columns);
-        let name = columns.find(|column| column.col == col)?.name.clone();
-        self.find(&[alias, &*name].map(|part| ast::Ident::with_quote('"', part)), col)
-    }
-
-    /// A system column.
-    fn table_oid(&self, name: &str, parts: &[ast::Ident]) -> Option<Node<'q>> {
-        if !is_system_column(name) {
-            return None;
-        }
-        let qualifier = parts.iter().rev().nth(1).map(name_of);
-        let mut items = self.levels.iter().rev().flat_map(|l| &l.items);
-        let item = items.find(|i| qualifier.as_ref().is_none_or(|q| **q == *i.alias))?;
-        Some(Node::Column { qualifier: item.qualifier.clone(), name: name.to_owned(), domain: None })
-    }
-
-    /// A column by name alone.
-    pub(super) fn column_by_name(&mut self, parts: &[ast::Ident]) -> Option<Node<'q>> {
-        self.find(parts, None)
-    }
-
-    /// The innermost item of FROM that has this alias, among all enclosing queries.
-    pub(super) fn outer_table(&self, alias: &str) -> Option<&'q crate::bind::scope::ScopeTable> {
-        let item =
-            self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *alias)?;
-        self.findings.item(item.factor?)?.tables.iter().find(|table| *table.alias == *alias)
-    }
-
-    /// A column of this query's own tables.
-    pub(super) fn own_column(&mut self, name: &ast::Ident) -> Option<Node<'q>> {
-        let outer: Vec<Level<'q>> = self.levels.drain(..self.levels.len() - 1).collect();
-        let found = self.find(std::slice::from_ref(name), None);
-        self.levels.splice(0..0, outer);
-        found
-    }
-
-    fn find(&mut self, parts: &[ast::Ident], col: Option<ColId>) -> Option<Node<'q>> {
-        let name = name_of(parts.last()?);
-        let qualifier = parts.iter().rev().nth(1).map(name_of);
-        let items = self.levels.iter().rev().flat_map(|level| level.items.iter().rev());
-        let found =
-            items.filter(|item| qualifier.as_ref().is_none_or(|q| **q == *item.alias)).find_map(|item| {
-                let matches =
-                    |c: &&Column| *c.name == *name && (col.is_none() || c.col == col || item.is_target);
-                let column = item.named().find(matches)?;
-                Some((item.qualifier.clone(), column.text.clone(), column.origin))
+    fn column(&mut self, found: &TableColumn) -> Result<Node<'q>> {
+        let TableColumn { table, column, is_merged } = found;
+        let (name, col) = (&column.name, column.expr.as_column());
+        if let Some(rows) = self.rows {
+            let declared = col.and_then(|col| self.findings.domains.columns.borrow().get(&col).cloned());
+            return Ok(Node::Column {
+                qualifier: if rows == Rows::Trigger { format!("{}.", table.alias) } else { String::new() },
+                name: if rows == Rows::Domain { "VALUE".to_owned() } else { quote_ident(name) },
+                domain: declared.filter(DataType::is_domain).map(|domain| domain.of_values()),
             });
-        let (qualifier, text, origin) = found?;
+        }
+        let item = self.item_named(table).filter(|_| !is_merged);
+        if column.hidden && is_system_column(name) {
+            let qualifier = item.ok_or_else(|| unbound(name))?.qualifier.clone();
+            return Ok(Node::Column { qualifier, name: name.to_string(), domain: None });
+        }
+        // The alias of a function in FROM also names its only column.
+        let own = item.and_then(|item| {
+            let is_it = |c: &&Column| c.name == *name && (item.is_target || c.col == col);
+            let by_id = || item.named().find(|c| col.is_some() && c.col == col);
+            Some((item, item.named().find(is_it).or_else(by_id)?))
+        });
+        match own.or_else(|| self.side_of_join(name, col)) {
+            Some((item, own)) => {
+                let (qualifier, own) = (item.qualifier.clone(), own.clone());
+                Ok(self.stored_column(qualifier, own))
+            }
+            None => self.merged_column(found),
+        }
+    }
+
+    /// The column of an item that a join shows under a name of its own.
+    fn side_of_join(&self, name: &str, col: Option<ColId>) -> Option<(&Item<'q>, &Column)> {
+        let is_it = |c: &&Column| *c.name == *name && col.is_some() && c.col == col;
+        self.visible_items().find_map(|item| Some((item, item.named().find(is_it)?)))
+    }
+
+    fn stored_column(&mut self, qualifier: String, column: Column) -> Node<'q> {
         // Columns of a row need their table's name within subqueries alone.
         let is_row = self.levels.len() == 1
             && self.levels[0].items.iter().any(|item| item.factor.is_none() && !item.is_target);
         let qualifier = if is_row { String::new() } else { qualifier };
-        Some(self.shown_column(qualifier, text, self.beneath_domain(origin)))
+        self.shown_column(qualifier, column.text, self.beneath_domain(column.origin))
+    }
+
+    /// A column that a join computes from its sides. It has no qualifier but the alias behind USING.
+    fn merged_column(&mut self, found: &TableColumn) -> Result<Node<'q>> {
+        let (column, read) = (&found.column, found.column.expr.cols());
+        let is_side =
+            |item: &Item<'q>| item.columns.iter().any(|c| c.col.is_some_and(|col| read.contains(col)));
+        let level = self.levels.iter().rev().find(|level| level.items.iter().any(is_side));
+        let name =
+            level.and_then(|level| level.merged.get(&*column.name)).ok_or_else(|| unbound(&column.name))?;
+        let qualifier =
+            if found.is_merged { String::new() } else { format!("{}.", quote_ident(&found.table.alias)) };
+        Ok(Node::Column { qualifier, name: name.clone(), domain: None })
     }
 
     /// The type beneath the domain that a stored column has.
     fn beneath_domain(&self, (relation, number): (u32, i16)) -> Option<DataType> {
-        let snapshot = self.b.ctx.snapshot;
+        let snapshot = self.ctx.snapshot;
         let column = ColumnId(u32::from(number.unsigned_abs()));
         let ty = match snapshot.object(ObjectId(relation)) {
             Some(Object::View(view)) => &view.columns.get((column.0 as usize).checked_sub(1)?)?.ty,
@@ -396,17 +396,17 @@ impl<'q> Writer<'_, 'q> {
         ty.is_domain().then(|| ty.of_values())
     }
 
-    /// `t.*` beside an operator.
-    fn starred_row(&self, parts: &[ast::Ident]) -> Option<Node<'q>> {
-        let table = parts.iter().rev().nth(1).map(name_of)?;
-        let item =
-            self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *table)?;
-        Some(Node::Column { qualifier: item.qualifier.clone(), name: whole_row_mark(), domain: None })
-    }
-
-    /// A table's name alone, which is stored like `t.*`.
-    fn whole_row(&self, name: &str) -> Option<Node<'q>> {
-        self.starred_row(&[ast::Ident::with_quote('"', name), whole_row()])
+    /// A table's row as one value.
+    fn whole_row(&self, table: &TableName) -> Result<Node<'q>> {
+        let own = || format!("{}.", quote_ident(&table.alias));
+        let (qualifier, name) = match self.rows {
+            None => {
+                (self.item_named(table).map_or_else(own, |item| item.qualifier.clone()), whole_row_mark())
+            }
+            Some(Rows::Table | Rows::Trigger) => (own(), "*".to_owned()),
+            Some(_) => return Err(SqlError::unsupported("a whole row in an index or a generated column")),
+        };
+        Ok(Node::Column { qualifier, name, domain: None })
     }
 
     /// `true` if more items have a column of this name than the two sides of a join, and no join's alias hides them.
@@ -418,43 +418,39 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// A column that `*` stands for.
-    pub(super) fn star_column(&mut self, column: &ScopeColumn) -> Result<Node<'q>> {
-        // The name of a merged column may be ambiguous. If the column is a cast of one side, that side has a qualified name.
-        if let Expr::Cast { input, to, .. } = &column.expr
-            && matches!(**input, Expr::Column { .. })
-            && self.is_ambiguous(&column.name)
-        {
-            let side = self.star_column(&ScopeColumn { expr: (**input).clone(), ..column.clone() })?;
-            return Ok(Node::Cast {
-                input: Box::new(side),
-                to: to.clone(),
-                implicit: false,
-                by: By::Function,
-            });
-        }
-        if let Expr::Coalesce { args, .. } = &column.expr
-            && self.levels.last().is_some_and(|level| level.repeated.contains(&column.name))
-        {
-            let sides = args
-                .iter()
-                .map(|side| self.star_column(&ScopeColumn { expr: side.clone(), ..column.clone() }));
-            return Ok(Node::Conditional { name: "COALESCE", args: sides.collect::<Result<_>>()? });
-        }
-        let Expr::Column { index, .. } = column.expr else {
-            let merged = self.levels.last().and_then(|level| level.merged.get(&*column.name).cloned());
-            // A view that is written through may compute the column.
-            let is_written = self.levels.iter().flat_map(|level| &level.items).any(|item| item.is_target);
-            if is_written
-                && merged.is_none()
-                && let Some(found) = self.find(&[ast::Ident::with_quote('"', &*column.name)], None)
-            {
-                return Ok(found);
-            }
-            let name = merged.unwrap_or_else(|| quote_ident(&column.name));
-            return Ok(Node::Column { qualifier: String::new(), name, domain: None });
+    pub(super) fn star_column(&mut self, found: &TableColumn) -> Result<Node<'q>> {
+        // The name of a merged column may be ambiguous, but its sides have qualified names.
+        let ScopeColumn { name, expr, .. } = &found.column;
+        let is_ambiguous = match expr {
+            Expr::Cast { input, .. } => input.as_column().is_some() && self.is_ambiguous(name),
+            Expr::Coalesce { .. } => self.levels.last().is_some_and(|level| level.repeated.contains(name)),
+            _ => false,
         };
-        self.find(&[ast::Ident::with_quote('"', &*column.name)], Some(index))
-            .ok_or_else(|| SqlError::internal(format!("column {} was bound", column.name)))
+        if found.is_merged && is_ambiguous { self.merged_value(name, expr) } else { self.column(found) }
+    }
+
+    /// The value of a merged column over the sides of its join.
+    fn merged_value(&mut self, name: &str, value: &Expr) -> Result<Node<'q>> {
+        Ok(match value {
+            Expr::Cast { input, to, .. } => {
+                let input = Box::new(self.merged_value(name, input)?);
+                Node::Cast { input, to: to.clone(), implicit: false, by: By::Function }
+            }
+            Expr::Coalesce { args, .. } => {
+                let sides = args.iter().map(|side| self.merged_value(name, side));
+                Node::Conditional { name: "COALESCE", args: sides.collect::<Result<_>>()? }
+            }
+            side => {
+                let (item, own) = self.side_of_join(name, side.as_column()).ok_or_else(|| unbound(name))?;
+                let (qualifier, own) = (item.qualifier.clone(), own.clone());
+                self.stored_column(qualifier, own)
+            }
+        })
+    }
+
+    /// `true` if a common table expression hides the system table of this name.
+    pub(super) fn is_hidden(&self, table: &str) -> bool {
+        self.levels.iter().any(|level| level.ctes.iter().any(|name| name == table))
     }
 
     /// The name in USING of the columns that are called so on both sides.
@@ -562,10 +558,14 @@ fn unique_name(wanted: &str, taken: &mut HashMap<String, usize>) -> String {
     name
 }
 
-/// The name of a relation that can't be renamed.
-pub(super) fn fixed_name(name: &ast::ObjectName) -> Result<String> {
+/// The name of a relation that can't be renamed. It needs its `pg_catalog` only if it `is_hidden`.
+pub(super) fn fixed_name(name: &ast::ObjectName, is_hidden: bool) -> Result<String> {
     let parts = names_of(name)?;
-    let parts = if parts.first().is_some_and(|p| p == "pg_catalog") { &parts[1..] } else { &parts[..] };
+    let parts = if !is_hidden && matches!(&parts[..], [schema, _] if schema == "pg_catalog") {
+        &parts[1..]
+    } else {
+        &parts[..]
+    };
     Ok(parts.iter().map(|p| quote_ident(p)).collect::<Vec<_>>().join("."))
 }
 

@@ -3,12 +3,12 @@
 //! Where the text has parentheses follows `ruleutils.c`: the plain form has them around every operator, the pretty one where
 //! reading it needs them. The stored text has both, with marks (see [`meridian_catalog::Sql`]).
 
-use meridian_catalog::quote_ident;
+use meridian_catalog::{FUNCTION_MARK, extension_of, quote_ident};
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 use sqlparser::ast;
 
 use super::Writer;
-use crate::bind::deparse::function_name;
+use crate::bind::extension::extension_of_rows;
 use meridian_datum::Result;
 
 /// What a cast runs.
@@ -239,6 +239,14 @@ impl Node<'_> {
     }
 }
 
+/// A function's name in stored SQL. Those of extensions have a schema that may get another name.
+fn function_name(name: &str) -> String {
+    if let Some(extension) = extension_of_rows(name) {
+        return extension.marked(name);
+    }
+    if extension_of(name).is_some() { format!("\"{FUNCTION_MARK}{name}\"") } else { quote_ident(name) }
+}
+
 /// Writes a function's name by `quote`, behind its schema if that is one with built-in functions.
 fn called(name: &str, quote: fn(&str) -> String) -> String {
     match name.split_once('.') {
@@ -282,6 +290,26 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
+    /// The operator `node` with its operands, without parentheses around them all.
+    fn operation(&mut self, node: &Node<'q>, symbol: &str, args: &[Node<'q>]) -> Result<()> {
+        let [left, right] = args else {
+            self.texts(&[symbol, " "]);
+            return args.iter().try_for_each(|a| self.operand(a, true, node));
+        };
+        let continues = |own: &str, operands: &[Node<'q>]| match priority(symbol, args) {
+            None => own == symbol && !matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">="),
+            known => known == priority(own, operands),
+        };
+        match left {
+            Node::Operator { symbol, args } if self.is_lean && args.len() == 2 && continues(symbol, args) => {
+                self.operation(left, symbol, args)?;
+            }
+            _ => self.operand(left, true, node)?,
+        }
+        self.texts(&[" ", symbol, " "]);
+        self.operand(right, true, node)
+    }
+
     pub(super) fn list(&mut self, nodes: &[Node<'q>]) -> Result<()> {
         for (i, node) in nodes.iter().enumerate() {
             self.text(if i > 0 { ", " } else { "" });
@@ -300,7 +328,8 @@ impl<'q> Writer<'_, 'q> {
                 self.text(name);
             }
             N::Field { row, name } => {
-                let is_field = matches!(**row, N::Field { .. } | N::Subscript { .. });
+                // Renames find the fields of a text without references by the parenthesis before them.
+                let is_field = self.rows.is_none() && matches!(**row, N::Field { .. } | N::Subscript { .. });
                 self.text(if is_field { "" } else { "(" });
                 self.node(row, true)?;
                 self.text(if is_field { "" } else { ")" });
@@ -309,14 +338,7 @@ impl<'q> Writer<'_, 'q> {
             N::KeyWord(word) => self.text(word),
             N::Operator { symbol, args } => {
                 self.open();
-                if let [left, right] = args.as_slice() {
-                    self.operand(left, true, node)?;
-                    self.texts(&[" ", symbol, " "]);
-                    self.operand(right, true, node)?;
-                } else {
-                    self.texts(&[symbol, " "]);
-                    args.iter().try_for_each(|a| self.operand(a, true, node))?;
-                }
+                self.operation(node, symbol, args)?;
                 self.close();
             }
             N::Call { name, args, variadic } => {
@@ -565,7 +587,7 @@ impl<'q> Writer<'_, 'q> {
         if !value.is_null() {
             self.pin_fields(ty);
         }
-        if let Some(text) = meridian_catalog::stored_constant(value, ty, self.b.ctx.snapshot) {
+        if let Some(text) = meridian_catalog::stored_constant(value, ty, self.ctx.snapshot) {
             return self.text(&text);
         }
         let label = match ty {

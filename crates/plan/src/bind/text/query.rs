@@ -7,7 +7,7 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, SetExpr};
 
 use super::node::STEP;
-use super::{Names, Writer};
+use super::{Findings, Names, Writer};
 use crate::bind::expr::strip_nested;
 use crate::bind::order::{order_keys, ordinal};
 use crate::bind::{name_of, names_of};
@@ -30,7 +30,8 @@ struct Parts<'q> {
     locks: &'q [ast::LockClause],
 }
 
-fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
+fn parts_of<'q>(findings: &'q Findings, query: &'q ast::Query) -> Result<Parts<'q>> {
+    let query = findings.expanded(query);
     let (limit, offset) = match &query.limit_clause {
         Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
             (limit.as_ref(), offset.as_ref().map(|o| &o.value))
@@ -48,7 +49,7 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
         locks: &query.locks,
     };
     let SetExpr::Query(inner) = own.body else { return Ok(own) };
-    let inner = parts_of(inner)?;
+    let inner = parts_of(findings, inner)?;
     if !own.locks.is_empty() && !inner.locks.is_empty() {
         return Err(SqlError::unsupported("FOR UPDATE on both sides of a parenthesis in stored SQL"));
     }
@@ -70,13 +71,13 @@ impl<'q> Writer<'_, 'q> {
     }
 
     pub(super) fn query(&mut self, query: &'q ast::Query, names: Names, own: &[String]) -> Result<()> {
-        let parts = parts_of(query)?;
+        let parts = parts_of(self.findings, query)?;
         self.query_parts(&parts, names, own, &[])
     }
 
     /// The query of an INSERT, whose untyped literals get the types of its targets.
     pub(super) fn inserted_query(&mut self, query: &'q ast::Query, types: &[DataType]) -> Result<()> {
-        self.query_parts(&parts_of(query)?, Names::Hidden, &[], types)
+        self.query_parts(&parts_of(self.findings, query)?, Names::Hidden, &[], types)
     }
 
     /// `own` are the names of the view's columns, `types` those that a set operation gives to untyped literals.
@@ -89,6 +90,7 @@ impl<'q> Writer<'_, 'q> {
         self.levels.push(level);
         if let SetExpr::Select(select) = q.body {
             select.from.iter().try_for_each(|item| self.note_merged(item))?;
+            select.named_window.iter().for_each(|window| self.note_window(window));
         }
         if let Some(with) = q.with {
             self.with(with)?;
@@ -145,8 +147,17 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
+    fn note_window(&mut self, ast::NamedWindowDefinition(name, window): &'q ast::NamedWindowDefinition) {
+        if let ast::NamedWindowExpr::WindowSpec(spec) = window
+            && let Some(key) = self.first_key(spec)
+            && let Some(level) = self.levels.last_mut()
+        {
+            level.window_keys.insert(name_of(name), key);
+        }
+    }
+
     fn lock(&mut self, lock: &ast::LockClause) -> Result<()> {
-        if self.body.is_none() {
+        if !self.is_body {
             return Err(SqlError::unsupported("FOR UPDATE in a view"));
         }
         let mut of = lock.of.as_ref().map(names_of).transpose()?.unwrap_or_default();
@@ -172,6 +183,9 @@ impl<'q> Writer<'_, 'q> {
 
     fn with(&mut self, with: &'q ast::With) -> Result<()> {
         self.indent += STEP;
+        if let Some(level) = self.levels.last_mut() {
+            level.ctes.extend(with.cte_tables.iter().map(|cte| name_of(&cte.alias.name)));
+        }
         self.text(if with.recursive { " WITH RECURSIVE " } else { " WITH " });
         for (i, cte) in with.cte_tables.iter().enumerate() {
             let cte = self.findings.expanded(cte);
@@ -205,7 +219,7 @@ impl<'q> Writer<'_, 'q> {
             } else {
                 self.text(", ");
             }
-            let place = match (&key.expr, ordinal(&key.expr, "ORDER BY", names.len())?) {
+            let place = match (strip_nested(&key.expr), ordinal(&key.expr, "ORDER BY", names.len())?) {
                 (_, Some(place)) => Some(place),
                 (ast::Expr::Identifier(name), None) => names.iter().position(|n| *n == name_of(name)),
                 _ => None,
@@ -301,7 +315,7 @@ impl<'q> Writer<'_, 'q> {
     fn operand_of_set(&mut self, body: &'q SetExpr, names: Names, own: &[String]) -> Result<()> {
         let plain =
             Parts { with: None, body, order: &[], limit: None, has_ties: false, offset: None, locks: &[] };
-        let parts = if let SetExpr::Query(q) = body { parts_of(q)? } else { plain };
+        let parts = if let SetExpr::Query(q) = body { parts_of(self.findings, q)? } else { plain };
         let types = self.findings.types(body).to_vec();
         let has_clauses = parts.with.is_some()
             || !parts.order.is_empty()
@@ -318,7 +332,7 @@ impl<'q> Writer<'_, 'q> {
     fn first_outputs(&mut self, body: &'q SetExpr) -> Result<Vec<String>> {
         match body {
             SetExpr::SetOperation { left, .. } => self.first_outputs(left),
-            SetExpr::Query(q) => self.first_outputs(&q.body),
+            SetExpr::Query(q) => self.first_outputs(&self.findings.expanded(&**q).body),
             SetExpr::Select(s) => Ok(self.outputs(s, &[])?.into_iter().map(|o| o.name).collect()),
             SetExpr::Values(v) => {
                 let width = self.findings.expanded(v).rows.first().map_or(0, |row| row.content.len());
@@ -326,11 +340,6 @@ impl<'q> Writer<'_, 'q> {
             }
             _ => Ok(Vec::new()),
         }
-    }
-
-    /// The types of a subquery's columns.
-    pub(super) fn output_types(&self, query: &ast::Query) -> Vec<DataType> {
-        self.findings.types(query).to_vec()
     }
 }
 

@@ -4,12 +4,12 @@ use meridian_catalog::quote_ident;
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, SelectItem};
 
-use super::node::{Key, Node, STEP};
-use super::{Names, Output, Source, Writer};
+use super::findings::unbound;
+use super::node::{By, Key, Node, STEP};
+use super::{Names, Output, Source, TableColumn, Writer};
 use crate::bind::column_name::column_name;
-use crate::bind::order::ordinal;
-use crate::bind::scope::{FromScope, ScopeColumn};
-use crate::bind::{name_of, names_of};
+use crate::bind::name_of;
+use crate::bind::scope::{FromScope, ScopeColumn, ScopeTable};
 use crate::parse::markers::is_empty_list;
 
 impl<'q> Writer<'_, 'q> {
@@ -26,8 +26,11 @@ impl<'q> Writer<'_, 'q> {
         types: &[DataType],
     ) -> Result<Vec<Output<'q>>> {
         let mut outputs = Vec::with_capacity(list.len());
-        let star =
-            |c: &'q ScopeColumn| Output { source: Source::Star(c), name: c.name.to_string(), ty: None };
+        let star = |table: &ScopeTable, c: &ScopeColumn| Output {
+            source: Source::Star(TableColumn::of(table, c)),
+            name: c.name.to_string(),
+            ty: None,
+        };
         for item in list.iter().filter(|item| !is_empty_list(item)) {
             match item {
                 SelectItem::UnnamedExpr(e) if crate::bind::row::is_expanded(e) => {
@@ -62,25 +65,13 @@ impl<'q> Writer<'_, 'q> {
                             .collect();
                     }
                     let listed =
-                        scope.columns.iter().filter(|(c, t)| scope.tables[*t].lists(c, self.b.ctx.snapshot));
-                    outputs.extend(listed.map(|(c, _)| star(c)));
+                        scope.columns.iter().filter(|(c, t)| scope.tables[*t].lists(c, self.ctx.snapshot));
+                    outputs.extend(listed.map(|(c, t)| star(&scope.tables[*t], c)));
                 }
-                SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
-                    let alias = names_of(name)?.pop().unwrap_or_default();
-                    let scope = scope.ok_or_else(|| SqlError::internal("a query was bound"))?;
-                    let table = scope.tables.iter().find(|t| *t.alias == *alias);
-                    let is_outer = table.is_none();
-                    let table = table
-                        .or_else(|| self.outer_table(&alias))
-                        .ok_or_else(|| SqlError::unsupported("* of this row in a stored definition"))?;
-                    let columns = table.columns.iter().filter(|c| table.lists(c, self.b.ctx.snapshot));
-                    if is_outer || self.names_target(&alias) {
-                        outputs.extend(
-                            columns.map(|c| Output { source: Source::OfTarget(&table.alias, c), ..star(c) }),
-                        );
-                    } else {
-                        outputs.extend(columns.map(star));
-                    }
+                SelectItem::QualifiedWildcard(..) => {
+                    let table = self.findings.starred(item).ok_or_else(|| unbound(item))?;
+                    let columns = table.columns.iter().filter(|c| table.lists(c, self.ctx.snapshot));
+                    outputs.extend(columns.map(|c| star(table, c)));
                 }
                 _ => return Err(SqlError::unsupported("this form of a select list in a view")),
             }
@@ -89,14 +80,11 @@ impl<'q> Writer<'_, 'q> {
     }
 
     pub(super) fn output_node(&mut self, output: &Output<'q>) -> Result<Node<'q>> {
-        match (output.source, &output.ty) {
-            (Source::OfTarget(alias, column), _) => self
-                .column_by_name(&[alias, &*column.name].map(|part| ast::Ident::with_quote('"', part)))
-                .ok_or_else(|| SqlError::internal("the target has the columns of its star")),
+        match (&output.source, &output.ty) {
             (Source::Star(column), _) => self.star_column(column),
-            (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
-            (Source::Field(e, at), _) => self.field_at(e, at),
-            (Source::Expr(e), _) => self.settled(e).map(|node| self.unexpanded(e, node)),
+            (&Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
+            (&Source::Field(e, at), _) => self.field_at(e, at),
+            (&Source::Expr(e), _) => self.settled(e).map(|node| self.unexpanded(e, node)),
         }
     }
 
@@ -106,6 +94,9 @@ impl<'q> Writer<'_, 'q> {
             Node::Column { qualifier, name, domain } if name == super::names::whole_row_mark() => {
                 let name = format!("{name}::{}", self.type_name(&self.ty(e)));
                 Node::Column { qualifier, name, domain }
+            }
+            Node::Column { ref name, .. } if name == "*" => {
+                Node::Cast { input: Box::new(node), to: self.ty(e), implicit: false, by: By::Text }
             }
             node => node,
         }
@@ -125,7 +116,7 @@ impl<'q> Writer<'_, 'q> {
                 self.text(" DISTINCT ON (");
                 for (i, e) in keys.iter().enumerate() {
                     self.text(if i > 0 { ", " } else { "" });
-                    let node = self.key_node(e, outputs, true)?;
+                    let node = self.key_node(e, outputs)?;
                     self.key(&node)?;
                 }
                 self.text(")");
@@ -228,8 +219,12 @@ impl<'q> Writer<'_, 'q> {
                     self.text("()");
                     continue;
                 }
+                ast::Expr::Tuple(list) => {
+                    self.grouping_elements(list, outputs)?;
+                    continue;
+                }
                 _ => {
-                    let node = self.key_node(e, outputs, false)?;
+                    let node = self.key_node(e, outputs)?;
                     self.key(&node)?;
                     continue;
                 }
@@ -238,6 +233,7 @@ impl<'q> Writer<'_, 'q> {
             for (i, set) in sets.iter().enumerate() {
                 self.text(if i > 0 { ", " } else { "" });
                 let is_bare = set.len() == 1
+                    && !matches!(&set[0], ast::Expr::Tuple(list) if !list.is_empty())
                     && (!word.starts_with('G')
                         || matches!(set[0], ast::Expr::Rollup(_) | ast::Expr::Cube(_)));
                 self.text(if is_bare { "" } else { "(" });
@@ -250,25 +246,14 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// What a key of ORDER BY, DISTINCT ON or GROUP BY stands for: a place or a name of the select list, or itself.
-    fn key_node(&mut self, e: &'q ast::Expr, outputs: &[Output<'q>], names_first: bool) -> Result<Node<'q>> {
-        if let Some(place) = ordinal(e, "ORDER BY", outputs.len())? {
-            return self.output_node(&outputs[place]);
-        }
-        if let ast::Expr::Identifier(i) = e {
-            let name = name_of(i);
-            let output = outputs.iter().find(|o| o.name == name);
-            let own = if names_first { None } else { self.own_column(i) };
-            if let (None, Some(output)) = (own, output) {
-                return self.output_node(output);
+    fn key_node(&mut self, e: &'q ast::Expr, outputs: &[Output<'q>]) -> Result<Node<'q>> {
+        match self.findings.key(e) {
+            Some((place, true)) => {
+                Ok(Node::Column { qualifier: String::new(), name: (place + 1).to_string(), domain: None })
             }
+            Some((place, false)) => self.output_node(outputs.get(place).ok_or_else(|| unbound(e))?),
+            None => self.settled(e),
         }
-        if !names_first
-            && let ast::Expr::Identifier(i) = e
-            && self.own_column(i).is_some()
-        {
-            return self.column(e, std::slice::from_ref(i));
-        }
-        self.settled(e)
     }
 
     pub(super) fn order_by(&mut self, keys: &'q [ast::OrderByExpr], outputs: &[Output<'q>]) -> Result<()> {
@@ -278,7 +263,7 @@ impl<'q> Writer<'_, 'q> {
         self.key_word(" ORDER BY ", -STEP, STEP, 1);
         let mut written = Vec::with_capacity(keys.len());
         for key in keys {
-            written.push(Key { node: self.key_node(&key.expr, outputs, true)?, options: &key.options });
+            written.push(Key { node: self.key_node(&key.expr, outputs)?, options: &key.options });
         }
         self.keys(&written)
     }

@@ -4,7 +4,7 @@ use meridian_catalog::{ObjectId, Part, Relation, Sql, TableId, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, SetExpr, Statement, TableFactor};
 
-use super::expr::row_items;
+use super::expr::{row_items, type_of_assigned};
 use super::node::{Node, STEP};
 use super::{Names, Writer};
 use crate::bind::expr::strip_nested;
@@ -12,9 +12,9 @@ use crate::bind::insert::is_default;
 use crate::bind::part::assigned_part;
 use crate::bind::returning::VERSIONS;
 use crate::bind::{name_of, names_of, pos, position_of};
+use crate::parse::Overriding;
 use crate::parse::markers::{current_of, inserts_defaults};
 use crate::parse::returning::{of_merge, split};
-use crate::parse::{ExtraClauses, Overriding};
 
 /// The relation that a statement writes to.
 struct Target {
@@ -69,10 +69,6 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn clauses(&self) -> Result<&'q ExtraClauses> {
-        self.body.map(|body| body.clauses).ok_or_else(unsupported)
-    }
-
     /// Prints the target and makes its columns visible. `before_alias` is AS or nothing, between blanks.
     fn target(
         &mut self,
@@ -80,19 +76,19 @@ impl<'q> Writer<'_, 'q> {
         alias: Option<&ast::Ident>,
         before_alias: &str,
     ) -> Result<Target> {
-        let (id, own) = match self.b.resolver.find_relation(&names_of(name)?)? {
-            Some(Relation::Table(table)) => (ObjectId::from(table.id), table.name.clone()),
-            Some(Relation::Object(view)) => (view.id(), view.head().name.clone()),
+        let (id, own) = match self.findings.lookups.relation(name)? {
+            Relation::Table(table) => (ObjectId::from(table.id), table.name.clone()),
+            Relation::Object(view) => (view.id(), view.head().name.clone()),
             _ => return Err(unsupported()),
         };
         let (level, shown) = self.level_of_target(id, &alias.map_or(own, name_of), alias.is_some())?;
         self.levels.push(level);
         let mark = self.mark(id, Part::Whole);
-        self.texts(&[if self.b.is_only(position_of(name)) { "ONLY " } else { "" }, &mark]);
+        self.texts(&[if self.clauses.is_only(position_of(name)) { "ONLY " } else { "" }, &mark]);
         if let Some(alias) = shown {
             self.texts(&[before_alias, &alias]);
         }
-        Ok(Target { id, row: self.b.ctx.snapshot.user_type(id.0).ok_or_else(unsupported)? })
+        Ok(Target { id, row: self.ctx.snapshot.user_type(id.0).ok_or_else(unsupported)? })
     }
 
     fn target_item(&mut self, item: &TableFactor) -> Result<Target> {
@@ -122,7 +118,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn place(&mut self, target: &Target, name: &'q ast::ObjectName) -> Result<Place> {
-        let (column, chain) = assigned_part(self.clauses()?, name)?;
+        let (column, chain) = assigned_part(self.clauses, name)?;
         let (mut text, mut ty) = self.field_place(&target.row, &name_of(column))?;
         let mut container = None;
         for (at, access) in chain.iter().enumerate() {
@@ -174,11 +170,11 @@ impl<'q> Writer<'_, 'q> {
         }
         self.text(" ");
         self.place_list(&places);
-        Ok(places.into_iter().map(|(_, ty)| ty.of_values()).collect())
+        Ok(places.into_iter().map(|(_, ty)| type_of_assigned(&ty)).collect())
     }
 
     fn overriding(&mut self, position: u32) -> Result<()> {
-        self.text(match self.clauses()?.overriding(position) {
+        self.text(match self.clauses.overriding(position) {
             None => "",
             Some(Overriding::System) => " OVERRIDING SYSTEM VALUE",
             Some(Overriding::User) => " OVERRIDING USER VALUE",
@@ -194,7 +190,7 @@ impl<'q> Writer<'_, 'q> {
         }
         // The binder has bound a copy of a list with a star or a set-returning function.
         self.findings.expr(e).ok_or_else(unsupported)?;
-        let node = self.typed_row(e, ty)?.map_or_else(|| self.coerced(e, &ty.of_values()), Ok)?;
+        let node = self.typed_row(e, ty)?.map_or_else(|| self.coerced(e, &type_of_assigned(ty)), Ok)?;
         match &node {
             Node::Cast { input, implicit: true, .. } => self.node(input, true),
             _ => self.node(&node, true),
@@ -286,7 +282,7 @@ impl<'q> Writer<'_, 'q> {
                 self.need_constraint(target, &name)?;
                 self.texts(&[" ON CONSTRAINT ", &quote_ident(&name)]);
             }
-            Some(ast::ConflictTarget::Columns(names)) => match self.clauses()?.conflict_target(names) {
+            Some(ast::ConflictTarget::Columns(names)) => match self.clauses.conflict_target(names) {
                 Some(inference) => {
                     for (i, element) in inference.elements.iter().enumerate() {
                         self.text(if i > 0 { ", " } else { "(" });
@@ -317,7 +313,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// Depends on a constraint, so that a dump creates the routine after it.
     fn need_constraint(&mut self, target: &Target, name: &str) -> Result<()> {
-        let table = self.b.ctx.snapshot.table(TableId(target.id.0)).ok_or_else(unsupported)?;
+        let table = self.ctx.snapshot.table(TableId(target.id.0)).ok_or_else(unsupported)?;
         let index = table.all_indexes().find(|index| index.name == name).ok_or_else(unsupported)?;
         let part = if table.is_key(index) {
             Some(Sql::PRIMARY_KEY)
@@ -333,11 +329,8 @@ impl<'q> Writer<'_, 'q> {
         match strip_nested(element) {
             ast::Expr::Collate { expr, collation } => {
                 self.index_element(target, expr)?;
-                let collation = self.b.resolver.collation(&names_of(collation)?)?;
-                self.texts(&[
-                    " COLLATE ",
-                    &quote_ident(&meridian_catalog::collation::stored_name(collation)),
-                ]);
+                let collation = self.findings.lookups.collation(&names_of(collation)?)?;
+                self.texts(&[" COLLATE ", &quote_ident(&collation)]);
             }
             ast::Expr::Identifier(name) => {
                 let (text, _) = self.field_place(&target.row, &name_of(name))?;

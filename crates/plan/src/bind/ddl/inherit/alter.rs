@@ -88,8 +88,8 @@ impl DdlBinder<'_> {
     fn enforce_checks(&mut self, table: &TableRef, names: &[String]) -> Result<Vec<AlterAction>> {
         let mut actions = Vec::new();
         for check in table.checks.iter().filter(|check| !check.enforced && names.contains(&check.name)) {
-            let (name, expr, ast) = (check.name.clone(), check.expr.clone(), parse_expression(&check.expr)?);
-            let condition = self.with_binder(|b| b.table_condition(table, &ast))?;
+            let (name, expr) = (check.name.clone(), check.expr.clone());
+            let condition = self.with_binder(|b| b.table_condition(table, &expr))?;
             actions.push(AlterAction::DropCheck { name: name.clone() });
             actions.push(AlterAction::AddCheck(crate::ddl::NewCheck {
                 name,
@@ -180,7 +180,9 @@ impl DdlBinder<'_> {
         self.constraint(constraint, *not_valid, &mut d)?;
         let new = d.checks.remove(0);
         let part = NamedPart::Check(new.name.clone());
-        let own = table.check_named(&new.name).filter(|own| own.expr == new.expr);
+        let own = table.check_named(&new.name).filter(|own| {
+            crate::bind::stored::is_same_check(self.ctx.snapshot, table, [&own.expr, &new.expr])
+        });
         let own = own.ok_or_else(|| duplicate_check(&new.name, &table.name))?;
         let conflicts = [
             (!table.passes_on(&part), "non-inherited"),

@@ -10,8 +10,8 @@ use crate::bind::ddl::DdlBinder;
 use crate::bind::ddl::column::room_for_column;
 use crate::bind::definition::{Definition, new_columns};
 use crate::ddl::{NewCheck, NewColumn};
+use crate::parse::TableName;
 use crate::parse::ddl::{ColumnDef, ColumnOption};
-use crate::parse::{TableName, parse_expression};
 
 /// The definitions that a new table takes from its parents.
 #[derive(Default)]
@@ -160,8 +160,7 @@ impl DdlBinder<'_> {
             let (name, part) = (&check.name, NamedPart::Check(check.name.clone()));
             let is_first = seen.insert(name);
             if !d.constraints.contains(name) {
-                let (condition, _) =
-                    self.with_binder(|b| b.row_condition(&parse_expression(&check.expr)?, d))?;
+                let (condition, _) = self.with_binder(|b| b.stored_check(&check.expr, d))?;
                 d.constraints.push(name.clone());
                 d.checks.push(NewCheck {
                     name: name.clone(),

@@ -62,7 +62,7 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         check_columns(self, &parent, d)?;
-        check_checks(&parent, table, out)?;
+        check_checks(self.ctx.snapshot, &parent, table, out)?;
         out.push(AlterAction::SetLineage(d.lineage.clone()));
         Ok(())
     }
@@ -127,7 +127,12 @@ fn check_columns(binder: &DdlBinder<'_>, parent: &TableRef, d: &Definition) -> R
 }
 
 /// Requires the parent's checks of the table, as the statement's `earlier` actions have left it.
-fn check_checks(parent: &TableRef, table: &TableRef, earlier: &[AlterAction]) -> Result<()> {
+fn check_checks(
+    snapshot: &meridian_catalog::CatalogSnapshot,
+    parent: &TableRef,
+    table: &TableRef,
+    earlier: &[AlterAction],
+) -> Result<()> {
     for check in parent.inheritable_checks() {
         let name = &check.name;
         let added = earlier.iter().find_map(|action| match action {
@@ -142,7 +147,7 @@ fn check_checks(parent: &TableRef, table: &TableRef, earlier: &[AlterAction]) ->
         else {
             return Err(mismatch(format!("child table is missing constraint \"{name}\"")));
         };
-        if *expr != check.expr {
+        if !crate::bind::stored::is_same_check(snapshot, table, [expr, &check.expr]) {
             return Err(mismatch(format!(
                 "child table \"{}\" has different definition for check constraint \"{name}\"",
                 table.name

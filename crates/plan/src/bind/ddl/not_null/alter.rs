@@ -202,8 +202,7 @@ impl DdlBinder<'_> {
             return Ok(());
         }
         let (name, text) = not_null_check(&column.name);
-        let ast = crate::parse::parse_expression(&text)?;
-        let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
+        let (condition, _) = self.with_binder(|b| b.stored_check(&text, d))?;
         // An earlier action may have asked the same of another expression.
         out.retain(|action| !matches!(action, AlterAction::LookAtRows { name: known, .. } if *known == name));
         out.push(AlterAction::LookAtRows { name, condition, text });

@@ -149,22 +149,21 @@ impl DdlBinder<'_> {
         let text = self.attached_condition(parent, &bound)?;
         let kept = parent.partitioning.as_ref().map(|p| p.kept(parent, &bound));
         let kept = kept.ok_or_else(|| not_partitioned(parent))?;
-        let ast = text.as_deref().map(crate::parse::parse_expression).transpose()?;
-        let text = text.unwrap_or_default();
+
         for below in self.ctx.snapshot.partition_tree(table.id) {
             let mut own = self.needed_of(parent, below, &mut changes)?;
-            if let (Some(ast), None) = (&ast, &below.partitioning) {
-                let condition = self.with_binder(|b| b.table_condition(below, ast))?;
-                own.push(looked_at(condition, &text));
+            if let (Some(text), None) = (&text, &below.partitioning) {
+                let condition = self.with_binder(|b| b.table_condition(below, text))?;
+                own.push(looked_at(condition, text));
             }
             own.extend(self.layout_under(parent, below)?);
             if !own.is_empty() {
                 changes.push(Ddl::AlterTable { table: below.clone(), actions: own });
             }
         }
-        if let (Some(ast), None) = (&ast, &table.partitioning) {
-            let condition = self.with_binder(|b| b.table_condition(table, ast))?;
-            actions.push(looked_at(condition, &text));
+        if let (Some(text), None) = (&text, &table.partitioning) {
+            let condition = self.with_binder(|b| b.table_condition(table, text))?;
+            actions.push(looked_at(condition, text));
         }
         actions.extend(self.layout_under(parent, table)?);
         actions.push(AlterAction::Attach { parent: parent.clone(), bound: kept });
@@ -194,7 +193,9 @@ impl DdlBinder<'_> {
         for check in &parent.checks {
             match table.checks.iter().find(|own| own.name == check.name) {
                 None => return Err(differs(format!("child table is missing constraint \"{}\"", check.name))),
-                Some(own) if own.expr != check.expr => {
+                Some(own)
+                    if !crate::bind::stored::is_same_check(snapshot, table, [&own.expr, &check.expr]) =>
+                {
                     let message = format!(
                         "child table \"{}\" has different definition for check constraint \"{}\"",
                         table.name, check.name

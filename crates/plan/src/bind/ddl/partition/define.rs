@@ -314,8 +314,7 @@ impl DdlBinder<'_> {
                     .push(format!("merging constraint \"{}\" with inherited definition", check.name));
                 continue;
             }
-            let ast = crate::parse::parse_expression(&check.expr)?;
-            self.check(Some(check.name.clone()), &ast, false, check.enforced, d)?;
+            self.copy_check(check, d)?;
         }
         for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
             self.like_index((parent, index), &places, d)?;
@@ -493,12 +492,11 @@ impl DdlBinder<'_> {
         let Some(default) = snapshot.default_partition(parent.id) else { return Ok(Vec::new()) };
         let taken = snapshot.bound_condition(parent, bound, Reader::Planner)?;
         let text = format!("NOT ({})", taken.join(" AND "));
-        let ast = crate::parse::parse_expression(&text)?;
         let below = snapshot.partition_tree(default.id);
         let leaves = std::iter::once(default).chain(below).filter(|t| t.partitioning.is_none());
         let mut checks = Vec::new();
         for leaf in leaves {
-            let condition = self.with_binder(|b| b.table_condition(leaf, &ast))?;
+            let condition = self.with_binder(|b| b.table_condition(leaf, &text))?;
             let name = DEFAULT_PARTITION_CHECK.to_owned();
             let actions = vec![AlterAction::LookAtRows { name, condition, text: text.clone() }];
             checks.push(Ddl::AlterTable { table: leaf.clone(), actions });

@@ -21,10 +21,10 @@ impl DdlBinder<'_> {
             // A partitioned table has no rows of its own, and its partitions have its keys.
             let keys = snapshot.keys_to(whole.id).into_iter().filter(|(t, _)| t.partitioning.is_none());
             for (child, key) in keys {
-                let outside = refers_elsewhere(child, key, whole, &bound)?;
-                let condition = self.with_binder(|b| b.table_condition(child, &outside))?;
+                let text = refers_elsewhere(child, key, whole, &bound)?.to_string();
+                let condition = self.with_binder(|b| b.table_condition(child, &text))?;
                 let name = format!("{UNREFERENCED_CHECK}{}\0{}", partition.name, key.name);
-                let actions = vec![AlterAction::LookAtRows { name, condition, text: outside.to_string() }];
+                let actions = vec![AlterAction::LookAtRows { name, condition, text }];
                 checks.push(Ddl::AlterTable { table: child.clone(), actions });
             }
             below = whole;
