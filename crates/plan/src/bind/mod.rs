@@ -155,7 +155,6 @@ pub use ddl::with_columns_replaced;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use moment::check_past_queries;
-pub(crate) use policy::is_leakproof;
 pub(crate) use query::{BoundQuery, Consumer, OutCol};
 pub(crate) use routine::variables_scope;
 pub(crate) use row::{is_expanded, of_columns as row_of_columns};
