@@ -7,6 +7,7 @@
 //! Two independent hashes of 64 bits make it as good as impossible that a difference goes unnoticed by chance.
 
 mod losses;
+mod types;
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,6 +24,14 @@ use crate::context::Statement;
 use crate::large::{check_pieces, inline_page};
 use crate::ops::PAGE_ROWS;
 use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix, corrupted};
+
+/// An entry that its row does not have, or that has no row.
+struct Stray {
+    key: Key,
+    disagreement: Disagreement,
+    /// The keys that the row has in the index instead; `None` if they can't be computed.
+    due: Option<Vec<Key>>,
+}
 
 /// A multiset of entries, as far as telling two of them apart goes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -291,8 +300,8 @@ impl<'a> Check<'a> {
         let mut rest = Some(index.span.clone());
         while let Some(span) = rest {
             let (strays, next) = self.strays(index, span).await?;
-            if let Some((_, stray)) = strays.into_iter().next() {
-                return Ok(stray);
+            if let Some(stray) = strays.into_iter().next() {
+                return Ok(stray.disagreement);
             }
             rest = next;
         }
@@ -300,11 +309,7 @@ impl<'a> Check<'a> {
     }
 
     /// Reads a page of an index. Returns the entries that belong to no row, and the rest of the span.
-    async fn strays(
-        &self,
-        index: &Index<'_>,
-        span: Span,
-    ) -> Result<(Vec<(Key, Disagreement)>, Option<Span>)> {
+    async fn strays(&self, index: &Index<'_>, span: Span) -> Result<(Vec<Stray>, Option<Span>)> {
         let Entries { table, index: desc, writer } = &index.entries;
         // A token is not a value of a column.
         let mut columns = if desc.is_inverted() { Vec::new() } else { table.index_ordinals(desc) };
@@ -340,14 +345,10 @@ impl<'a> Check<'a> {
                     self.rows_of(&page.rows)?.pop()
                 }
             };
-            let is_own = row.is_some_and(|row| {
-                writer.existing_keys(&row).is_ok_and(|keys| keys.iter().any(|k| k.as_bytes() == key))
-            });
-            if !is_own {
-                strays.push((
-                    Key::copy_from(key),
-                    Disagreement::NoRow(columns.iter().copied().zip(entry).collect()),
-                ));
+            let due = row.map_or(Some(Vec::new()), |row| Some(writer.existing_keys(&row).ok()?.into_vec()));
+            if !due.iter().flatten().any(|due| due.as_bytes() == key) {
+                let disagreement = Disagreement::NoRow(columns.iter().copied().zip(entry).collect());
+                strays.push(Stray { key: Key::copy_from(key), disagreement, due });
             }
         }
         Ok((strays, next))
@@ -425,13 +426,14 @@ async fn check_claims(statement: &Statement, table: &TableDesc) -> Result<()> {
     Ok(())
 }
 
-/// `meridian.check_table`: fails with XX002 where an index and the table disagree.
+/// `meridian.check_table`: fails with XX002 where an index and the table disagree, and with XX001 for a mistyped value.
 pub(crate) async fn check_table(statement: &Statement, table: &TableDesc) -> Result<()> {
     let indexes = table.indexes.iter().filter(|i| i.state == meridian_catalog::IndexState::Public);
     let indexes =
         indexes.map(|index| Entries::new(&statement.catalog, table, index)).collect::<Result<_>>()?;
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
     check_pieces(statement, table, &check.rows, check.row_span.clone()).await?;
+    Box::pin(check.check_types()).await?;
     let Some((found, disagreement)) = check.run(|_| Ok(())).await? else {
         if table.row_region.is_none() {
             return Ok(());

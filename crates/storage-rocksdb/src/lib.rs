@@ -40,6 +40,9 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+// The bindings lack this option.
+#[allow(unsafe_code)]
+mod bottommost;
 mod build_flags;
 mod cursor;
 mod edits;
@@ -48,6 +51,9 @@ mod engine;
 mod failure;
 mod files;
 mod fragments;
+// The bindings keep their handles private.
+#[allow(unsafe_code)]
+mod handles;
 mod manifest;
 mod mend;
 // The bindings have no way to set a collector of properties, or a filter of tables.
@@ -68,6 +74,7 @@ pub use build_flags::missing_build_flags;
 pub use encryption::{EncryptedFile, KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};
 pub use engine::{EngineMetrics, RocksEngine};
 pub use manifest::{check_manifest, restore_current, restore_manifest};
+pub use mend::keep_remains;
 pub use options::{Options, SharedCache};
 
 #[cfg(test)]

@@ -277,6 +277,7 @@ impl Binder<'_> {
             return Err(undefined(function.def.name, &types).at(at));
         }
         self.chose_built_in(&function, || args.iter().map(Expr::ty).collect());
+        function.def = self.as_all_nodes_have(function.def);
         let mut cast = Vec::with_capacity(args.len());
         let is_text = function.result_type == DataType::Text;
         let row_type = args.iter().map(Expr::ty).find(|ty| ty.is_composite() || *ty == DataType::Record);
