@@ -131,11 +131,7 @@ impl Binder<'_> {
 
     /// An argument that may be copied within its call without being evaluated again.
     pub(super) fn shared_in_call(&mut self, argument: Expr) -> Expr {
-        if self.verbatim || argument.may_copy() {
-            argument
-        } else {
-            argument.shared_by_list(self.draft.new_col())
-        }
+        if argument.may_copy() { argument } else { argument.shared_by_list(self.draft.new_col()) }
     }
 
     fn aggregate_parts(&mut self, call: &CallSyntax<'_>, cx: &Cx<'_, '_>) -> Result<AggregateCall> {

@@ -179,11 +179,7 @@ impl Binder<'_> {
             json.push(self.json_of(a, at)?);
         }
         // Since PostgreSQL 16, a NULL as a key has another SQLSTATE in a `json` than in a `jsonb`.
-        if name == "jsonb_build_object"
-            && json.len() % 2 == 0
-            && self.postgres_version().is_18()
-            && !self.verbatim
-        {
+        if name == "jsonb_build_object" && json.len() % 2 == 0 && self.postgres_version().is_18() {
             let made = self.built_json(
                 true,
                 BuildOptions { skips_nulls: false, is_unique: false, is_binary },
@@ -238,10 +234,7 @@ impl Binder<'_> {
             ("json_extract_path" | "jsonb_extract_path", [document]) => ("#>", document),
             ("json_extract_path_text" | "jsonb_extract_path_text", [document]) => ("#>>", document),
             ("jsonb_delete", [document]) => ("-", document),
-            // The text of a constraint would lose the word VARIADIC.
-            ("json_build_array" | "jsonb_build_array" | "json_build_object" | "jsonb_build_object", [])
-                if !self.verbatim =>
-            {
+            ("json_build_array" | "jsonb_build_array" | "json_build_object" | "jsonb_build_object", []) => {
                 let (is_object, element) = (name.ends_with("object"), array.ty().element());
                 if let Some(key) = element.as_ref().filter(|_| is_object) {
                     self.check_json_key(key).at(at)?;
