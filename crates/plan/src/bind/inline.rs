@@ -113,7 +113,7 @@ impl Binder<'_> {
             && routine.result != DataType::Void
             && desc.settings.iter().all(|(name, _)| name == "search_path");
         let is_nested = !self.nesting.can_inline(desc.head.id);
-        if self.verbatim || !is_plain || is_nested || !args.iter().all(Expr::is_pure) {
+        if self.keeps_calls || !is_plain || is_nested || !args.iter().all(Expr::is_pure) {
             return None;
         }
         let mut body = self.body_of(routine)?;
