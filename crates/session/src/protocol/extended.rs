@@ -483,7 +483,7 @@ impl Client {
             return Ok(DataType::Unknown);
         }
         let ty = DataType::from_oid(oid, -1).or_else(|| catalog.user_type(oid));
-        ty.filter(|_| !catalog.is_elsewhere(oid, &self.client.database)).ok_or_else(|| {
+        ty.filter(|_| !catalog.is_elsewhere(oid, &self.database)).ok_or_else(|| {
             SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
         })
     }
