@@ -46,7 +46,6 @@ impl Client {
     pub(crate) fn rewind_statement(&mut self, mark: &StatementMark) {
         self.rewind_lasting(&mark.lasting);
         self.settings.lock().restore(&mark.settings);
-        self.note_superuser();
         self.sequences.run_again(mark.drawn);
         self.view.notices.clear();
     }
