@@ -232,7 +232,7 @@ pub struct Subquery {
     pub is_volatile: bool,
     /// The plan reads the work table of a recursive query around it, so its answers hold for one step only.
     pub reads_work: bool,
-    /// Copies with the same one run once for all: for the statement, or with `args` for a run of the enclosing subquery.
+    /// Copies with the same identity share one result. With `args` it lasts for one run of the enclosing subquery.
     pub shared: Option<Arc<SharedResult>>,
     /// The type of the value.
     pub ty: DataType,

@@ -9,7 +9,7 @@ use meridian_datum::{Result, SqlError};
 use super::{ColSet, Rel, guards_first};
 use crate::expr::Expr;
 
-/// Whether a condition tells nothing of a row by itself: it has neither errors nor effects, and takes no time to speak of.
+/// `true` if a condition reveals nothing about a row: it has neither errors nor effects, and is quick.
 /// `is_harmless` may vouch for further operands of comparisons.
 pub(crate) fn is_leakproof(e: &Expr, is_harmless: &dyn Fn(&Expr) -> bool) -> bool {
     let is_safe = |e: &Expr| is_leakproof(e, is_harmless);
