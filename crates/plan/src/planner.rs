@@ -128,9 +128,8 @@ fn reading(planned: PlannedStatement, as_of: Option<AsOf>) -> Result<PlannedStat
 /// Binds the text of a check over the columns of its table, by their ordinals. `who` must be allowed to call its
 /// functions, as in the three functions below.
 pub fn plan_check(ctx: &PlanContext<'_>, who: &Authority, table: &TableRef, text: &str) -> Result<Expr> {
-    let ast = crate::parse::parse_expression(text)?;
     let mut binder = Binder::new(ctx, text);
-    let condition = binder.table_condition(table, &ast)?;
+    let condition = binder.table_condition(table, text)?;
     binder.finish_for(who).map(|()| condition)
 }
 
@@ -209,6 +208,21 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
     })
     .ok()
     .flatten()
+}
+
+/// The WHEN condition of a trigger that fires for a table, over the columns of NEW and then those of OLD.
+pub fn plan_trigger_condition(
+    ctx: &PlanContext<'_>,
+    table: &TableRef,
+    trigger: &meridian_catalog::TriggerDesc,
+) -> Result<PlannedValue> {
+    contain(|| {
+        let mut binder = Binder::new(ctx, trigger.condition.as_deref().unwrap_or_default());
+        let expr = binder.trigger_condition(table, trigger).map_err(SqlError::without_position)?;
+        let mut effects = binder.finish().effects;
+        let needs = effects.take_needs().into();
+        Ok(PlannedValue { expr, domain: None, row: None, needs, uses: effects.uses })
+    })
 }
 
 pub(crate) fn parameters_to_columns(e: &mut Expr) {
@@ -402,7 +416,6 @@ fn query_statement(
         is_read_only,
         single_operation,
         writes_apart,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -411,6 +424,7 @@ fn query_statement(
         writes_by_calls: false,
         stride,
         is_costly: false,
+        reads_clock: false,
         cacheable: true,
         as_of: None,
         notices: Vec::new(),
@@ -456,10 +470,10 @@ fn finish(
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
     planned.is_costly = effects.is_costly;
+    planned.reads_clock = effects.reads_clock;
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
-    planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
     planned.cursors = effects.cursors;
@@ -488,7 +502,6 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         is_read_only: false,
         single_operation: false,
         writes_apart: false,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -497,6 +510,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,
+        reads_clock: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{Clock, DataType, SqlError, SqlState};
+use meridian_datum::{Clock, CodePage, DataType, SqlError, SqlState};
 use meridian_exec::admission::SessionAccount;
 use meridian_exec::copy::CopyIn;
 use meridian_exec::{CancelHandle, CompiledPoint, Supervisor};
@@ -58,6 +58,21 @@ pub struct Session {
     pub(crate) listening: Option<Listening>,
     pub(crate) replication: Replication,
 }
+
+meridian_services::declare_parts!(Session {
+    client: (ByParts, ByParts),
+    txn: (ByParts, ByParts),
+    temporary: (Restored, EndsVisit),
+    statements: (Forbids, EndsVisit),
+    portals: (Restored, EndsVisit),
+    plans: (Unobservable, Unobservable),
+    copy: (Repeated, EndsVisit),
+    script: (Restored, Unobservable),
+    sync_follows: (Unchanged, Unobservable),
+    past: (Restored, EndsVisit),
+    listening: (Restored, EndsVisit),
+    replication: (Unchanged, EndsVisit),
+});
 
 impl Session {
     pub(crate) fn new(
@@ -413,7 +428,7 @@ impl Session {
             return Ok(plan.clone());
         }
         let Some(fresh) = crate::run::replan::plan_again(self, plan)? else { return Ok(plan.clone()) };
-        if !fresh.has_same_types(plan) {
+        if !fresh.has_same_result(plan) {
             return Err(crate::run::replan::changed_result_type());
         }
         Ok(Arc::new(fresh))
@@ -437,6 +452,12 @@ impl Session {
         self.client.settings.effective().network
     }
 
+    /// The encoding of the client's next message; `None` for UTF-8.
+    #[inline]
+    pub fn code_page(&self) -> Option<&'static CodePage> {
+        self.client.settings.effective().formats.page
+    }
+
     /// Ends a simple query: commits the implicit transaction, or fails the transaction after an error.
     pub(crate) async fn end_request(
         &mut self,
@@ -453,6 +474,7 @@ impl Session {
             self.fail().await;
         }
         self.client.report_settings(sink);
+        self.statements.note_ready(&self.txn);
         match result {
             // The session stays active while it streams, but a stream is not a slow statement.
             Ok(Flow::CopyBoth) => self.client.end_watch(),
@@ -465,9 +487,11 @@ impl Session {
         self.client.clock.count_latency(&self.client.shared.statistics.totals);
         self.note_held();
         crate::admission::leave(self);
-        if self.copy.is_none() {
-            self.client.end_watch();
+        // A COPY that awaits its data is still active.
+        if self.copy.is_some() {
+            return;
         }
+        self.client.end_watch();
         let state = match self.status() {
             TransactionStatus::Idle => "idle",
             TransactionStatus::InBlock => "idle in transaction",

@@ -6,12 +6,13 @@ use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
     TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
 };
-use meridian_introspection::{AdvisoryCall, lookup_catalog_function};
+use meridian_introspection::lookup_catalog_function;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
 use super::expr::{Cx, position};
 use super::json::{JsonRows, makes_json};
+use super::text::Choice;
 use super::{At, Binder, Resolver, function_names, name_of, pos, position_of};
 use crate::expr::Expr;
 use crate::parse::VARIADIC;
@@ -73,9 +74,8 @@ pub(super) fn is_row_constructor(f: &ast::Function) -> bool {
 impl Binder<'_> {
     /// The name of a function without its schema, if that is the schema of the function's extension.
     pub(super) fn of_extension<'p>(&self, parts: &'p [String]) -> Option<&'p String> {
-        let ([schema, name], snapshot) = (parts, self.ctx.snapshot) else { return None };
-        let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
-        (snapshot.schema_by_id(*made)?.name == *schema).then_some(name)
+        let [schema, name] = parts else { return None };
+        self.resolver.is_of_extension(schema, name).then_some(name)
     }
 
     /// A call. Outside of an extension's schema, the names of its functions are free for those of users.
@@ -90,6 +90,12 @@ impl Binder<'_> {
             call.written.clone_from(&call.name);
             if self.resolver.routines_on_path(&call.name).is_empty() {
                 return Err(no_such_function(&parts, call.position));
+            }
+        } else if self.of_extension(&parts).is_some() && !super::table_function::is_set_returning(name) {
+            // Users may overload the function in the extension's schema, which need not be on the path.
+            let qualified = crate::parse::dotted::join(&parts);
+            if !self.resolver.routines_on_path(&qualified).is_empty() {
+                call.written = qualified;
             }
         }
         Ok(call)
@@ -128,6 +134,7 @@ impl Binder<'_> {
             return self.function(&plain, cx);
         }
         let mut call = self.call_of(f)?;
+        self.note_shadow(&call.written);
         self.refuse_pending_call(&call.name).at(at)?;
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
@@ -151,6 +158,7 @@ impl Binder<'_> {
             return self.grouping(&call, cx);
         }
         if self.names_aggregate(&call.written) {
+            self.chose(|| Choice::Aggregate);
             return self.aggregate(&call, cx);
         }
         if is_window_function(&call.name) {
@@ -318,8 +326,6 @@ impl Binder<'_> {
             }
             let function = self.on_large_objects(function, &cast);
             self.effects.has_effects |= function.is_volatile();
-            self.effects.locks_for_session |=
-                AdvisoryCall::of(function).is_some_and(AdvisoryCall::is_of_session);
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()
             {
@@ -347,6 +353,7 @@ impl Binder<'_> {
             return Ok(Expr::Session { function, args: cast });
         }
         if let Some(range) = self.constructed_range(name) {
+            self.chose(|| Choice::Range(range.clone()));
             return self.construct_range(&range, args, at);
         }
         if name == "unique_rowid" && types.is_empty() {
@@ -366,7 +373,14 @@ impl Binder<'_> {
             && let Some(to) = DataType::from_name(name)
                 .filter(|ty| ty.pg_name() == name && self.resolver.has_type(ty, None))
         {
+            self.chose(|| Choice::Cast(to.clone()));
             return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
+        }
+        // Otherwise `int4(2.5)` would be rounded as a float, to an even number.
+        if let ([value], [DataType::Numeric(_)]) = (args.as_slice(), types.as_slice())
+            && let Some(to) = DataType::from_name(name).filter(|ty| ty.is_integer() && ty.pg_name() == name)
+        {
+            return self.coerce(value.clone(), &to, CastContext::Explicit, at);
         }
         // Otherwise `date(day)` would go through the session's time zone, and could not be indexed.
         if name == "date" && types == [DataType::Date] {
@@ -393,6 +407,7 @@ impl Binder<'_> {
                 if let [row] = args.as_slice()
                     && row.ty().fields().iter().any(|field| field.name == name)
                 {
+                    self.chose(|| Choice::Field(row.ty()));
                     return self.field(row.clone(), name, at);
                 }
                 // `int4(x)` and `text(x)` are casts.
@@ -405,6 +420,10 @@ impl Binder<'_> {
                 let to = to.or_else(of_user);
                 if let ([_], Some(to)) = (args.as_slice(), to) {
                     let arg = args.into_iter().next().expect("one");
+                    // The name of a user's type may change, so it is stored as a cast.
+                    if to.user_type().is_some() {
+                        self.chose(|| Choice::Cast(to.clone()));
+                    }
                     let value = self.coerce(arg, &to.without_modifier(), CastContext::Explicit, at)?;
                     self.declare_result(&to);
                     return self.collated_as(value, &to);
@@ -440,15 +459,12 @@ impl Binder<'_> {
         let named = |t: &DataType| t.is_oid_like() && *t != DataType::Oid;
         if let (Expr::Const(Datum::Text(name), _), DataType::Plain(_)) = (expr, to)
             && to.names_objects()
-            && !self.verbatim
             && let Ok(value) = self.resolver.reg_literal(name, to)
         {
             return Ok(Some(Expr::Const(value, to.clone())));
         }
         if from.is_string() && named(to) {
-            if let Expr::Const(Datum::Text(s), _) = expr {
-                return Ok(Some(Expr::Const(self.resolver.reg_literal(s, to)?, to.clone())));
-            }
+            // Only a literal without a type is looked up while binding. A text is looked up at each evaluation.
             let function = meridian_introspection::reg_input(to);
             return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
         }
@@ -461,6 +477,16 @@ impl Binder<'_> {
 }
 
 impl Resolver<'_> {
+    /// `true` if an extension in this schema has a function of this name.
+    pub(super) fn is_of_extension(&self, schema: &str, name: &str) -> bool {
+        let snapshot = self.ctx.snapshot;
+        let home = || {
+            let made = snapshot.database(self.ctx.database)?.notes.extensions.get(extension_with(name)?)?;
+            snapshot.schema_by_id(*made)
+        };
+        home().is_some_and(|home| home.name == schema)
+    }
+
     /// A name of the catalog as its oid: `'t'::regclass`. PostgreSQL looks literals up while parsing, and so the plan
     /// depends on the catalog's version, which every cached plan is checked against.
     pub(super) fn reg_literal(&self, text: &str, to: &DataType) -> Result<Datum> {
@@ -475,6 +501,9 @@ impl Resolver<'_> {
         .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
         .inspect(|oid| self.note_named(meridian_catalog::ObjectId(*oid)))
         .map(|oid| meridian_datum::plain::text_search::naming(oid, to))
+        .inspect(|value| {
+            self.note_lookup(|known| known.objects.extend([((text.to_owned(), to.oid()), value.clone())]));
+        })
     }
 }
 
@@ -546,7 +575,11 @@ pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
     call_with_names(f, &|| false)
 }
 
-fn call_with_names<'f>(f: &'f ast::Function, is_users: &dyn Fn() -> bool) -> Result<CallSyntax<'f>> {
+/// Like [`call_syntax`]. The named arguments of a user's function stay in their written order.
+pub(super) fn call_with_names<'f>(
+    f: &'f ast::Function,
+    is_users: &dyn Fn() -> bool,
+) -> Result<CallSyntax<'f>> {
     let at = position_of(&f.name);
     let parts = function_names(&f.name)?;
     let name = match parts.as_slice() {

@@ -19,6 +19,7 @@ use meridian_types::Gate;
 
 use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::text::{Choice, TableColumn};
 use super::update_mark::mark_of;
 use crate::expr::Expr;
 
@@ -62,6 +63,14 @@ pub(super) fn call(function: &str, args: Vec<Expr>) -> Result<Expr> {
     Ok(Expr::Call { function: Arc::new(lookup_function(function, &types)?), args })
 }
 
+/// `true` for a cast of an `xid` to an integer. A table's `xmin` and `xmax` had the type `oid` in earlier releases, so
+/// stored SQL has such casts. They go through that type.
+pub(super) fn is_cast_through_oid(from: &DataType, to: &DataType) -> bool {
+    matches!(from, DataType::Plain(_))
+        && from.info().name == "xid"
+        && matches!(to, DataType::Int4 | DataType::Int8)
+}
+
 /// 0 of a type, or NULL on the missing side of an outer join, where `never_null` is NULL.
 fn zero(never_null: &Expr, ty: DataType) -> Result<Expr> {
     let is_there = Expr::IsNull { input: Box::new(never_null.clone()), negated: true };
@@ -86,11 +95,11 @@ fn of_computed_row(table: &ScopeTable, name: &str) -> Result<Expr> {
 impl FromScope {
     /// Gives the target of ON CONFLICT an `xmax` that is 1 if the row `existed`.
     pub(super) fn expose_existed(&mut self, existed: Expr) {
-        let number = |n: i64| Expr::Const(Datum::Int(n), DataType::Oid);
+        let number = |n: u32| Expr::Const(meridian_datum::plain::xid_value(n), built_in("xid"));
         let expr = Expr::Case {
             branches: vec![(existed, number(1))],
             otherwise: Box::new(number(0)),
-            ty: DataType::Oid,
+            ty: built_in("xid"),
         };
         let column = ScopeColumn { name: XMAX.into(), expr, hidden: true, origin: (0, 0) };
         self.tables[0].columns.push(column.clone());
@@ -108,7 +117,6 @@ impl Binder<'_> {
             && let Some(inverse) = inverse_of_ctid(left.def.name)
             && let [key] = key.as_slice()
             && key.ty().is_integer()
-            && !self.verbatim
         {
             let sought = self.call_named(inverse, vec![value.clone()], at)?;
             return Ok(Expr::And(vec![self.operator("=", key.clone(), sought, at)?, condition]));
@@ -124,7 +132,6 @@ impl Binder<'_> {
             && matches!(function.def.name, "<" | "<=" | ">" | ">=")
             && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
             && !args.iter().all(is_ctid)
-            && !self.verbatim
         {
             let order = self.call_named("meridian_tid_order", args.clone(), at)?;
             return self.operator(function.def.name, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
@@ -167,15 +174,26 @@ impl Binder<'_> {
                 ctid_function(self.ctx.snapshot, desc)
             }
             "xmin" => {
+                let mark = mark_of(table)?;
+                // A commit timestamp may still be pending. The mark of such a row names its writer anyway.
+                let counts = |at: &usize| mark.is_none() || !desc.columns[*at].ty.is_commit_timestamp();
                 // The stamps of a row change when its write is committed, although its values stay.
-                let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
-                args.extend(values.map(|(c, _)| c.expr.clone()));
+                let values = (0..desc.columns.len().min(table.columns.len()))
+                    .filter(|at| !desc.columns[*at].is_stamps());
+                let hashed = desc.key_ordinals().into_iter().chain(values).filter(counts);
+                args = hashed.map(|at| table.columns[at].expr.clone()).collect();
                 self.draft.xmins.note_named();
-                let Some(mark) = mark_of(table)? else { return call(ROW_VERSION, args).map(Some) };
-                args = vec![call(ROW_VERSION, args)?, mark];
-                MARKED_VERSION
+                if args.is_empty() {
+                    args.extend(mark.clone());
+                }
+                let mut version = call(ROW_VERSION, args)?;
+                if let Some(mark) = mark {
+                    version = call(MARKED_VERSION, vec![version, mark])?;
+                }
+                let (input, context) = (Box::new(version), CastContext::Assignment);
+                return Ok(Some(Expr::Cast { input, from: DataType::Oid, to: built_in("xid"), context }));
             }
-            XMAX => return zero(first, DataType::Oid).map(Some),
+            XMAX => return zero(first, built_in("xid")).map(Some),
             _ => return zero(first, built_in("cid")).map(Some),
         };
         call(function, args).map(Some)
@@ -196,6 +214,7 @@ impl Binder<'_> {
             let mut found = None;
             for table in scope.from.tables.iter().filter(|t| !t.invisible) {
                 let Some(expr) = self.system_column(table, name)? else { continue };
+                self.chose(|| Choice::Column(TableColumn::system(table, name, &expr)));
                 if found.replace(expr).is_some() {
                     return Err(super::scope::ambiguous(name, position));
                 }

@@ -36,7 +36,6 @@ fn is_plain_insert(planned: &PlannedStatement) -> bool {
         && insert.table.notes.triggers.is_empty()
         && insert.table.partition.is_none()
         && insert.routing.is_none()
-        && !planned.locks_for_session
 }
 
 impl Txn {
@@ -46,7 +45,8 @@ impl Txn {
         let is_certain =
             || self.attempt.reads == Reads::Proved || self.journal.steps().iter().all(repeats_its_answer);
         let can_retry = effective.transparent_retries
-            && matches!(self.journal.lost(), None | Some(Lost::NoBlock))
+            // A block that began after other statements has no journal, and can't restart either.
+            && self.journal.lost().is_none_or(|why| why == Lost::NoBlock && !self.is_explicit())
             && !self.effects.has(Effect::Session)
             && !self.effects.has(Effect::Output)
             && is_certain();
@@ -70,7 +70,6 @@ impl Txn {
             && !planned.is_read_only
             && !planned.locks_rows
             && !effective.enforces_home_region
-            && !planned.locks_for_session
             && (self.commits_next() || planned.columns.is_none() || planned.writes_by_calls);
         let far = match &self.attempt.lease {
             Some(lease) if guesses && FAR_GUESSES.is_allowed() => {
