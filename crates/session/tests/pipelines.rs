@@ -104,11 +104,12 @@ async fn a_pipeline_may_write_after_answers_that_no_replay_repeats() {
         &["select clock_timestamp(), n from a"],
         &["select m from b", "select timeofday(), n from a", "select m from b"],
         &["select m from b", "select clock_timestamp()"],
+        &["select clock_timestamp()", "select m from b"],
         &["explain analyze select * from a"],
     ] {
         assert_eq!(pipeline(&mut s, &[reads, &[write]].concat()).await, "UPDATE 1\n", "{reads:?}");
     }
-    assert_eq!(value(&mut s, "select n from a").await, "15");
+    assert_eq!(value(&mut s, "select n from a").await, "16");
 }
 
 #[tokio::test]

@@ -208,7 +208,6 @@ impl Txn {
             && self.outlook == Outlook::Unknown
             && (planned.reads_clock
                 || matches!(&planned.plan, StatementPlan::Explain(explain) if explain.analyze))
-            && may_read_rows(planned)
     }
 
     /// Returns a conflict for the first write of a pipeline whose reads had a snapshot each. If the journal is lost,
