@@ -349,13 +349,9 @@ impl Kind {
                 let word = |v: &str| words.iter().find(|w| w.eq_ignore_ascii_case(v));
                 match word(value).or_else(|| synonym(value).and_then(word)) {
                     Some(w) => Ok((*w).to_owned()),
-                    // PostgreSQL takes these levels, and lists them nowhere.
-                    None if name == "client_min_messages"
-                        && ["info", "fatal", "panic"]
-                            .iter()
-                            .any(|level| level.eq_ignore_ascii_case(value)) =>
-                    {
-                        Ok(value.to_ascii_lowercase())
+                    // PostgreSQL takes this level, and lists it nowhere.
+                    None if name == "client_min_messages" && value.eq_ignore_ascii_case("info") => {
+                        Ok("info".to_owned())
                     }
                     None => {
                         Err(invalid(name, value)
