@@ -70,7 +70,7 @@ pub use bind::system_column::ctid_function;
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
-pub use bind::{VariableType, plan_type, plan_type_collation, with_columns_replaced};
+pub use bind::{VariableType, plan_trigger_condition, plan_type, plan_type_collation, with_columns_replaced};
 pub use bounds::text_after;
 pub use collated::as_key as as_sort_key;
 pub use context_reads::ContextReads;
@@ -86,8 +86,7 @@ pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, pretty, without_p
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{
-    PlannedValue, plan_check, plan_default, plan_domain_check, plan_routing, plan_statement,
-    plan_trigger_condition, plan_value,
+    PlannedValue, plan_check, plan_default, plan_domain_check, plan_routing, plan_statement, plan_value,
 };
 pub use regional::{fixed_columns, listed_values};
 pub use same::{same_expr, same_value};

@@ -53,7 +53,7 @@ pub fn plan_statement(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Res
 /// Turns a panic into an error of this statement. Planning changes nothing but what it returns, so nothing is left in
 /// between, and a bug in one rule need not cost the client its connection. The panic hook has reported the place.
 /// A timeout or a lack of memory on the node ends planning at any tick.
-fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(crate) fn contain<T>(f: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| meridian_datum::interruptible(usize::MAX, f)))
         .unwrap_or_else(|_| Err(SqlError::internal("this statement could not be planned")))
 }
@@ -208,21 +208,6 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
     })
     .ok()
     .flatten()
-}
-
-/// The WHEN condition of a trigger that fires for a table, over the columns of NEW and then those of OLD.
-pub fn plan_trigger_condition(
-    ctx: &PlanContext<'_>,
-    table: &TableRef,
-    trigger: &meridian_catalog::TriggerDesc,
-) -> Result<PlannedValue> {
-    contain(|| {
-        let mut binder = Binder::new(ctx, trigger.condition.as_deref().unwrap_or_default());
-        let expr = binder.trigger_condition(table, trigger).map_err(SqlError::without_position)?;
-        let mut effects = binder.finish().effects;
-        let needs = effects.take_needs().into();
-        Ok(PlannedValue { expr, domain: None, row: None, needs, uses: effects.uses })
-    })
 }
 
 pub(crate) fn parameters_to_columns(e: &mut Expr) {

@@ -163,6 +163,7 @@ pub(crate) use scope::Scope;
 pub(crate) use stored::proven_checks;
 pub use stored::{generated_columns, index_expressions, index_predicate, published_rows};
 pub use successor::{SuccessorExprs, plan_successor};
+pub use trigger_condition::plan_trigger_condition;
 pub use variable_type::{VariableType, plan_type, plan_type_collation};
 
 /// Binds one query, write or session command, or one expression of a schema change.

@@ -6,9 +6,26 @@ use meridian_datum::{Result, SqlError};
 use super::Binder;
 use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use crate::PlanContext;
 use crate::expr::Expr;
 use crate::logical::ColId;
 use crate::lower::Lowerer;
+use crate::planner::{PlannedValue, contain};
+
+/// The WHEN condition of a trigger that fires for a table, over the columns of NEW and then those of OLD.
+pub fn plan_trigger_condition(
+    ctx: &PlanContext<'_>,
+    table: &TableRef,
+    trigger: &TriggerDesc,
+) -> Result<PlannedValue> {
+    contain(|| {
+        let mut binder = Binder::new(ctx, trigger.condition.as_deref().unwrap_or_default());
+        let expr = binder.trigger_condition(table, trigger).map_err(SqlError::without_position)?;
+        let mut effects = binder.finish().effects;
+        let needs = effects.take_needs().into();
+        Ok(PlannedValue { expr, domain: None, row: None, needs, uses: effects.uses })
+    })
+}
 
 impl Binder<'_> {
     /// The names in the condition of a trigger of `owner`. Each of the `rows` has a name, and ids for the columns of
@@ -35,7 +52,7 @@ impl Binder<'_> {
     }
 
     /// The stored condition of a trigger that fires for `table`, over the columns of NEW and then those of OLD.
-    pub(crate) fn trigger_condition(&mut self, table: &TableRef, trigger: &TriggerDesc) -> Result<Expr> {
+    fn trigger_condition(&mut self, table: &TableRef, trigger: &TriggerDesc) -> Result<Expr> {
         let text = trigger.condition.as_deref().ok_or_else(|| SqlError::internal("a trigger has no WHEN"))?;
         let snapshot = self.ctx.snapshot;
         let has_it = |above: &&TableRef| above.notes.triggers.iter().any(|own| own.oid == trigger.oid);
