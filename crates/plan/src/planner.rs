@@ -401,7 +401,6 @@ fn query_statement(
         is_read_only,
         single_operation,
         writes_apart,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -410,6 +409,7 @@ fn query_statement(
         writes_by_calls: false,
         stride,
         is_costly: false,
+        reads_clock: false,
         cacheable: true,
         as_of: None,
         notices: Vec::new(),
@@ -455,10 +455,10 @@ fn finish(
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
     planned.is_costly = effects.is_costly;
+    planned.reads_clock = effects.reads_clock;
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
-    planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
     planned.cursors = effects.cursors;
@@ -487,7 +487,6 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         is_read_only: false,
         single_operation: false,
         writes_apart: false,
-        locks_for_session: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -496,6 +495,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         writes_by_calls: false,
         stride: Default::default(),
         is_costly: false,
+        reads_clock: false,
         cacheable: false,
         as_of: None,
         notices: Vec::new(),
