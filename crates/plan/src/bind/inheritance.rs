@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ColumnDesc, Object, TableRef};
-use meridian_datum::{CastContext, DataType, Datum, Result, lookup_function};
+use meridian_datum::{DataType, Datum, Result, lookup_function};
 use meridian_kv_api::Locking;
 use sqlparser::ast;
 

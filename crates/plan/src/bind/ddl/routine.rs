@@ -58,7 +58,7 @@ impl DdlBinder<'_> {
             return Ok(());
         }
         let direct = snapshot.users(old.head.id).iter().map(|user| user.from).find(is_kept);
-        let Some(user) = direct.or_else(|| self.reaching(old).find(is_kept)) else {
+        let Some(user) = direct.or_else(|| self.indirect_users(old).find(is_kept)) else {
             return Ok(());
         };
         let (function, user) = (self.describe((old.head.id, Part::Whole)), self.describe(user));

@@ -129,7 +129,7 @@ impl<'a> DdlBinder<'a> {
 
     /// The indexes and generated columns that call a function through the body of another. No reference tells of
     /// the calls in a quoted body, so the expressions are bound.
-    pub(super) fn reaching(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
+    pub(super) fn indirect_users(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
         let (snapshot, id) = (self.ctx.snapshot, function.head.id);
         // Writers of rows run a volatile function only if it is inlined.
         let may_be_reached = !matches!(function.returns, Returns::Trigger | Returns::EventTrigger)
