@@ -74,6 +74,31 @@ pub(super) fn checks(table: &TableDesc) -> impl Iterator<Item = &CheckDesc> {
     table.checks.iter().filter(|c| !c.name.starts_with('\0') && !table.is_unfinished(c.oid))
 }
 
+/// A table's foreign keys, with the one that stands for its interleaving unless a declared key says the same.
+fn foreign_keys<'a>(snapshot: &CatalogSnapshot, table: &'a TableRef) -> Vec<Cow<'a, ForeignKeyDesc>> {
+    let declared = table.foreign_keys.iter().filter(|key| !table.is_unfinished(key.oid));
+    let mut keys: Vec<Cow<'a, ForeignKeyDesc>> = declared.map(Cow::Borrowed).collect();
+    let interleaved = table
+        .interleave
+        .and_then(|i| Some(i.foreign_key(table, snapshot.table(i.parent)?, interleave_oid(table))));
+    let Some(nested) = interleaved else { return keys };
+    let mut is_declared = false;
+    for key in &mut keys {
+        let is_twin = key.enforced
+            && (key.parent, &key.columns, &key.referenced)
+                == (nested.parent, &nested.columns, &nested.referenced);
+        // The interleaving's cascade precedes the key's check. After a restore the check could come first, and fail.
+        if is_twin && key.on_delete == KeyAction::NoAction {
+            key.to_mut().on_delete = nested.on_delete;
+        }
+        is_declared |= is_twin && (key.on_delete, key.timing) == (nested.on_delete, nested.timing);
+    }
+    if !is_declared {
+        keys.push(Cow::Owned(nested));
+    }
+    keys
+}
+
 /// The constraints of a table, without those of a change that may still fail.
 pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<Constraint<'a>> {
     let mut out = Vec::new();
@@ -92,19 +117,7 @@ pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<
         out.push(Constraint { oid, name: index.name.clone(), kind });
     }
     out.extend(checks(table).map(|c| Constraint { oid: c.oid, name: c.name.clone(), kind: Kind::Check(c) }));
-    let declared = || table.foreign_keys.iter().filter(|key| !table.is_unfinished(key.oid));
-    let interleaved = table
-        .interleave
-        .and_then(|i| Some(i.foreign_key(table, snapshot.table(i.parent)?, interleave_oid(table))));
-    // A declared key that asks and does the same is shown in its place.
-    let is_declared = |k: &ForeignKeyDesc| {
-        declared().any(|d| {
-            (d.parent, &d.columns, &d.referenced) == (k.parent, &k.columns, &k.referenced)
-                && (d.on_delete, d.timing, d.enforced) == (k.on_delete, k.timing, true)
-        })
-    };
-    let interleaved = interleaved.filter(|k| !is_declared(k)).map(Cow::Owned);
-    for key in interleaved.into_iter().chain(declared().map(Cow::Borrowed)) {
+    for key in foreign_keys(snapshot, table) {
         if let Some(parent) = snapshot.table(key.parent) {
             out.push(Constraint {
                 oid: key.oid,
