@@ -171,7 +171,7 @@ impl DdlServices {
                 let mut notes = catalog.notes((*database).into()).ok_or_else(outdated_plan)?.clone();
                 notes.extension_owners.retain(|name, _| extensions.contains_key(name));
                 // An older node would drop the owners when it next writes the descriptor.
-                if catalog.has(meridian_types::Gate::Replication6) {
+                if catalog.has(meridian_types::Gate::Sql6) {
                     let new = extensions.keys().filter(|name| !notes.extensions.contains_key(*name));
                     let owner = catalog.roles().id_of(&self.owner);
                     notes.extension_owners.extend(new.map(|name| (name.clone(), owner)));

@@ -96,7 +96,7 @@ async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
     run(&mut root, "create table t (n int)").await;
     assert_eq!(value(&mut root, query).await, "y | 0 | 57");
     fails(&mut root, view, "0A000").await;
-    world.factory.services().open_gate(Gate::Replication6).await.unwrap();
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
     assert_eq!(value(&mut root, query).await, "ay | 1 | 58");
     run(&mut root, view).await;
 }

@@ -90,6 +90,8 @@ pub enum Gate {
     Families,
     /// The additions of version 6 to the shards' records, and to the messages between nodes.
     Replication6,
+    /// The additions of version 6 to the language: fields of descriptors, and corrected results that indexes may hold.
+    Sql6,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -121,6 +123,7 @@ impl Gate {
         Gate::Replication5,
         Gate::Families,
         Gate::Replication6,
+        Gate::Sql6,
         Gate::Rehearsal,
     ];
 
@@ -145,7 +148,7 @@ impl Gate {
             | Gate::Sql4
             | Gate::Operations4 => 4,
             Gate::Sql5 | Gate::Migrations5 | Gate::Operations5 | Gate::Replication5 | Gate::Families => 5,
-            Gate::Replication6 => 6,
+            Gate::Replication6 | Gate::Sql6 => 6,
             Gate::Rehearsal => 1_000_000,
         })
     }

@@ -195,7 +195,7 @@ impl Link {
         for (at, (value, (from, to))) in values.iter().zip(self.types()).enumerate() {
             let value = match side {
                 // Older nodes would not find a padded child when they delete its parent.
-                Side::Child if self.ignores_blanks(at) && stmt.catalog.has(Gate::Replication6) => {
+                Side::Child if self.ignores_blanks(at) && stmt.catalog.has(Gate::Sql6) => {
                     let trimmed = value.as_str().map(|text| Datum::from(text.trim_end_matches(' ')));
                     translate(&stmt.eval, &trimmed?, from, to)
                 }

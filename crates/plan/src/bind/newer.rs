@@ -34,7 +34,7 @@ impl Binder<'_> {
 
     /// A function, or its earlier form while some nodes may still compute that.
     pub(super) fn as_all_nodes_have(&self, function: &'static FunctionDef) -> &'static FunctionDef {
-        before_version_6(function).filter(|_| !self.ctx.snapshot.has(Gate::Replication6)).unwrap_or(function)
+        before_version_6(function).filter(|_| !self.ctx.snapshot.has(Gate::Sql6)).unwrap_or(function)
     }
 
     /// Refuses to store a call that nodes of version 5 could not bind.
@@ -42,9 +42,9 @@ impl Binder<'_> {
         let is_new = self.resolver.stored.is_none() && !self.ctx.database.is_empty();
         if (self.only_defines || self.findings.is_some())
             && is_new
-            && !self.ctx.snapshot.has(Gate::Replication6)
+            && !self.ctx.snapshot.has(Gate::Sql6)
         {
-            return Err(until(Gate::Replication6, what).at(at));
+            return Err(until(Gate::Sql6, what).at(at));
         }
         Ok(())
     }
