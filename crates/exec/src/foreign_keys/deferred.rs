@@ -55,8 +55,8 @@ struct BeforeStatement {
     log: LogState,
     moves: Step,
     calls: usize,
-    /// The number of portions, for each constraint.
-    suspects: Vec<usize>,
+    /// The number of portions and their bytes, for each constraint.
+    suspects: Vec<(usize, usize)>,
     notifications: PendingNotifications,
     pending: usize,
     statistics: usize,
@@ -350,7 +350,7 @@ impl Deferred {
             log: log.now.clone(),
             moves: log.tracker.moves.mark(),
             calls: state.calls.len(),
-            suspects: state.suspects.iter().map(|(_, portions, _)| portions.len()).collect(),
+            suspects: state.suspects.iter().map(|(_, portions, bytes)| (portions.len(), *bytes)).collect(),
             notifications: state.notifications.clone(),
             pending: state.pending.len(),
             statistics: state.statistics.len(),
@@ -383,10 +383,10 @@ impl Deferred {
         } = Arc::make_mut(&mut state);
         *call_bytes -= calls.drain(before.calls.min(calls.len())..).map(|(_, bytes)| bytes).sum::<usize>();
         suspects.truncate(before.suspects.len());
-        suspects
-            .iter_mut()
-            .zip(&before.suspects)
-            .for_each(|((_, portions, _), count)| portions.truncate(*count));
+        for ((_, portions, bytes), (count, earlier)) in suspects.iter_mut().zip(&before.suspects) {
+            portions.truncate(*count);
+            *bytes = *earlier;
+        }
         notifications.clone_from(&before.notifications);
         pending.truncate(before.pending);
         statistics.truncate(before.statistics);

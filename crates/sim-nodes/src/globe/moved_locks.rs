@@ -58,10 +58,10 @@ fn commits_by_stale_routes(globe: &mut Globe, [operator, _, writer]: &[Sql; 3]) 
         operator,
         "CREATE TABLE tag (id int PRIMARY KEY, n int, pad text); CREATE INDEX tag_n ON tag (n)",
     )?;
-    // The first block is staged. The second is small, and its advisory lock forbids a replay.
+    // The first block is staged. The second is small, and its release of an advisory lock forbids a replay.
     for (n, setup, first, rows) in [
         (100, "SET transparent_retries = off", "SELECT", 700),
-        (200, "SET transparent_retries = on", "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock(1)", 2),
+        (200, "SET transparent_retries = on; SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)", 2),
     ] {
         globe.run(writer, &format!("{setup}; INSERT INTO tag VALUES (-{n}, {n})"))?;
         globe.run(operator, &format!("SELECT meridian.split_at('tag_n', {n})"))?;
