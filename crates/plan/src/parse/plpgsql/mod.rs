@@ -374,11 +374,17 @@ impl<'a> Parser<'a> {
 
     /// `v`, `r.f`, `a[1]`
     fn target(&mut self) -> Result<Target> {
-        if let Some(Token::Placeholder(place)) = self.c.peek() {
-            self.c.at += 1;
-            return Ok(Target { path: vec![place.clone()], subscripts: Vec::new() });
-        }
-        let path = self.dotted()?;
+        let path = match self.c.peek() {
+            Some(Token::Placeholder(place)) => {
+                self.c.at += 1;
+                let mut path = vec![place.clone()];
+                while self.c.token(&Token::Period) {
+                    path.push(self.ident()?);
+                }
+                path
+            }
+            _ => self.dotted()?,
+        };
         let mut subscripts = Vec::new();
         let ends = |t: &Token| matches!(t, Token::RBracket | Token::Colon);
         let bound = |p: &mut Self| match p.c.peek().is_some_and(ends) {
