@@ -46,7 +46,7 @@ impl Datum {
                 (Datum::Record(row), None) => {
                     // Under a collation a row has sort keys in place of its texts.
                     let fits = |(value, field): (&Datum, &crate::Field)| {
-                        value.is_represented_as(&field.ty) || collated::text(value).is_some()
+                        value.is_represented_as(&field.ty) || holds_sort_key(value)
                     };
                     ty.is_composite()
                         && row.len() <= ty.fields().len()
@@ -88,6 +88,14 @@ impl Datum {
     }
 }
 
+fn holds_sort_key(value: &Datum) -> bool {
+    match value {
+        Datum::Array(array) => array.elements().iter().any(holds_sort_key),
+        Datum::Record(row) => row.iter().any(holds_sort_key),
+        _ => collated::text(value).is_some(),
+    }
+}
+
 fn is_row(ty: &DataType) -> bool {
     *ty == DataType::Record || ty.is_composite()
 }
@@ -113,7 +121,7 @@ fn row_misfit(row: &RecordValue, declared: &DataType) -> Option<String> {
         return Some(format!("a row of {} fields", row.len()));
     }
     // A row that is compared under collations keeps its type, and has sort keys in place of its texts.
-    let mut fields = row.iter().zip(ty.fields()).filter(|(value, _)| collated::text(value).is_none());
+    let mut fields = row.iter().zip(ty.fields()).filter(|(value, _)| !holds_sort_key(value));
     fields.find_map(|(value, field)| Some(format!("{} in field {}", value.misfit(&field.ty)?, field.name)))
 }
 
