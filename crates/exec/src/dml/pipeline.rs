@@ -64,6 +64,19 @@ impl Target<'_> {
         Ok(written)
     }
 
+    /// Like [`Self::apply`], for the updates of an action whose rows trade unique values because their parents have. No
+    /// order could write them one by one, so all BEFORE triggers run first.
+    pub(crate) async fn apply_traded(&self, changes: Changes) -> Result<()> {
+        let (pipeline, mut kept) = (Pipeline::of(self, TriggerEvent::Update), Changes::default());
+        for (old, mut new) in changes.old.into_iter().zip(changes.new) {
+            if pipeline.prepare(Some(&old), Some(&mut new)).await? {
+                kept.old.push(old);
+                kept.new.push(new);
+            }
+        }
+        pipeline.update(&mut kept).await
+    }
+
     async fn insert_all(&self, rows: Vec<TableRow>, out: &mut Vec<Batch>) -> Result<u64> {
         let mut inserter = Inserter::new(self, None);
         for row in rows {
@@ -200,7 +213,7 @@ impl<'t, 'a> Pipeline<'t, 'a> {
         }
         // A write of all columns would need the large values that no trigger has asked for.
         let mut differing = None;
-        if self.has_before_triggers && large::in_row(&old[0]) {
+        if self.has_before_triggers && old.len() == 1 && large::in_row(&old[0]) {
             target.check_unchanged("updated", old)?;
             differing = Some(large::load_changed(target, &mut old[0], &mut new[0]).await?);
         }

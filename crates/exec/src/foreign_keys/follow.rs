@@ -253,6 +253,12 @@ async fn write_children(
             changes.old.push(row);
         }
     }
+    let is_unique = |setter: &Setter<'_>| {
+        target.writer.unique_indexes().any(|index| index.is_constrained_by(setter.changed))
+    };
+    if setter.as_ref().is_some_and(is_unique) && takes_later_key(keys) {
+        return target.apply_traded(changes).await;
+    }
     target.apply(changes, &[], &mut Vec::new()).await.map(drop)
 }
 
