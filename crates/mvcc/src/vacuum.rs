@@ -70,7 +70,7 @@ pub struct Expired {
     pub dead_bytes: usize,
     /// The size of the newest versions of the other rows.
     pub kept_bytes: usize,
-    /// The versions that stay until the horizon has passed the one above them. Of a hot row only the newest count.
+    /// The versions that stay until the horizon has passed the one above them. A row counts with a few at most.
     pub waiting: usize,
     /// Their size.
     pub waiting_bytes: usize,

@@ -40,10 +40,7 @@ impl Binder<'_> {
     /// Refuses to store a call that nodes of version 5 could not bind.
     pub(super) fn check_stored_call(&self, what: &str, at: u32) -> Result<()> {
         let is_new = self.resolver.stored.is_none() && !self.ctx.database.is_empty();
-        if (self.only_defines || self.findings.is_some())
-            && is_new
-            && !self.ctx.snapshot.has(Gate::Sql6)
-        {
+        if (self.only_defines || self.findings.is_some()) && is_new && !self.ctx.snapshot.has(Gate::Sql6) {
             return Err(until(Gate::Sql6, what).at(at));
         }
         Ok(())
