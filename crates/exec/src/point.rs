@@ -248,7 +248,8 @@ impl CompiledPoint {
         if !self.keeps_unique_keys
             || self.writer.exclusions.iter().any(|e| e.is_constrained_by(&self.changed))
         {
-            Box::pin(dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), &new)).await?;
+            let update = Some((&new[..], &self.changed[..]));
+            Box::pin(dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), update)).await?;
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(stmt, &old, &new[0], &self.changed, &mut writes)?;
@@ -311,7 +312,7 @@ impl CompiledPoint {
         }
         ctx.stmt.nested_writes.check("deleted", [Ok(key.clone())])?;
         let stmt = ctx.stmt;
-        dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), &[]).await?;
+        dml::lock_vacated(stmt, &self.writer, std::slice::from_ref(&old), None).await?;
         let mut writes: Vec<KvWrite> = Vec::with_capacity(1 + self.writer.secondary.len());
         self.writer.delete(key, &old, &mut writes)?;
         stmt.note_rows(&p.table, &self.writer, Written::Deleted(std::slice::from_ref(&old))).await?;

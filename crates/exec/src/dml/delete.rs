@@ -70,7 +70,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
     target.check_unchanged("deleted", rows)?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
-        lock_vacated(stmt, &target.writer, chunk, &[]).await?;
+        lock_vacated(stmt, &target.writer, chunk, None).await?;
         if let Some(watch) = &target.watch {
             Box::pin(watch.before_removal(stmt, chunk)).await?;
         }
@@ -97,7 +97,7 @@ pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     target.check_unchanged("updated", rows)?;
     let keys = rows.iter().map(|row| target.writer.primary.key(row)).collect::<Result<_>>()?;
     super::lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
-    lock_vacated(target.ctx.stmt, &target.writer, rows, &[]).await?;
+    lock_vacated(target.ctx.stmt, &target.writer, rows, None).await?;
     target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
@@ -162,7 +162,7 @@ async fn remove_children(target: &Target<'_>, parents: &[TableRow], writes: &mut
             writer.delete(child_key, &child_row, writes)?;
             removed.push(child_row);
         }
-        lock_vacated(stmt, &writer, &removed, &[]).await?;
+        lock_vacated(stmt, &writer, &removed, None).await?;
         stmt.note_rows(&child, &writer, Written::Deleted(&removed)).await?;
         // Their removal is written together with the row's, and what it means is looked at afterwards.
         if target.watch.is_some() {

@@ -38,31 +38,40 @@ pub(crate) async fn lock_rekeyed(stmt: &Statement, writer: &TableWriter, keys: V
 }
 
 /// Locks the entries of unique and exclusion constraints that rows vacate, besides those that are [given up](given_up).
-/// A writer that wants such a value then waits for this transaction. Deleted rows have no `new` ones.
+/// A writer that wants such a value then waits for this transaction. An `update` has the new rows, and the ordinals
+/// that may differ. Other constraints are left alone, because the large values that they read are not loaded.
 ///
 /// At SERIALIZABLE that writer fails at once, as if it had come first, which spares this one a round trip.
 pub(crate) async fn lock_vacated(
     stmt: &Statement,
     writer: &TableWriter,
     old: &[TableRow],
-    new: &[TableRow],
+    update: Option<(&[TableRow], &[usize])>,
 ) -> Result<()> {
-    let unique = || writer.unique_indexes().filter(|index| !index.is_table_primary());
-    if (unique().next().is_none() && writer.exclusions.is_empty())
+    let changed = update.map(|(_, changed)| changed);
+    let unique = || {
+        let secondary = writer.unique_indexes().filter(|index| !index.is_table_primary());
+        secondary.filter(move |index| changed.is_none_or(|changed| index.is_constrained_by(changed)))
+    };
+    let exclusions = || {
+        let all = writer.exclusions.iter();
+        all.filter(move |exclusion| changed.is_none_or(|changed| exclusion.is_constrained_by(changed)))
+    };
+    if (unique().next().is_none() && exclusions().next().is_none())
         || !matches!(stmt.txn.reads(), Reads::Statement | Reads::Snapshot)
     {
         return Ok(());
     }
     let mut keys = Vec::new();
     for (at, old) in old.iter().enumerate() {
-        let new = new.get(at);
+        let new = update.map(|(new, _)| &new[at]);
         for index in unique() {
             if new.is_none_or(|new| !is_rekeyed(index, old, new)) {
                 let kept = new.and_then(|new| index.existing_constrained_key(new));
                 keys.extend(index.existing_constrained_key(old).filter(|key| kept.as_ref() != Some(key)));
             }
         }
-        for index in writer.exclusions.iter().map(|exclusion| exclusion.index()) {
+        for index in exclusions().map(|exclusion| exclusion.index()) {
             let kept = new.map(|new| index.existing_keys(new)).transpose()?.unwrap_or_default();
             keys.extend(index.existing_keys(old)?.into_iter().filter(|key| !kept.contains(key)));
         }

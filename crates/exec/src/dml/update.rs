@@ -184,9 +184,7 @@ pub(crate) async fn write(
 ) -> Result<()> {
     target.check_unchanged("updated", old)?;
     let may_rekey = !keys_stay(target, changed);
-    if may_rekey || target.writer.exclusions.iter().any(|exclusion| exclusion.is_constrained_by(changed)) {
-        lock_vacated(target.ctx.stmt, &target.writer, old, new).await?;
-    }
+    lock_vacated(target.ctx.stmt, &target.writer, old, Some((new, changed))).await?;
     if may_rekey {
         let mut keys = Vec::new();
         for (old, new) in old.iter().zip(new) {
