@@ -171,7 +171,8 @@ fn wire(c: &mut Criterion) {
             data_type: data_type.clone(),
             format,
         };
-        let rows = RowDescription { fields: types.iter().map(field).collect() };
+        let mut rows = RowDescription::default();
+        rows.fields.extend(types.iter().map(field));
         let mut out = BytesMut::new();
         group.bench_function(format!("1,000 rows of two integers and a text, {name}"), |b| {
             b.iter(|| {
