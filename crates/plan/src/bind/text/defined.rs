@@ -133,6 +133,11 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn argument(&mut self, e: &'q ast::Expr, ty: Option<DataType>) -> Result<Node<'q>> {
+        if let Some(to) = ty.clone().filter(DataType::is_composite)
+            && let Some(row) = self.listed_row(e)?
+        {
+            return Ok(Node::Cast { input: Box::new(row), to, implicit: false, by: By::Text });
+        }
         match ty.filter(|ty| ty.polymorphic().is_none() && !self.ty(e).is_composite()) {
             // A cast to the base type would choose another overload when the text is read from a dump.
             Some(ty) if self.findings.domain(e).is_some_and(|own| own.oid() == ty.oid()) => self.expr(e),

@@ -146,8 +146,11 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn test(&mut self, e: &'q ast::Expr, words: &'static str) -> Result<Node<'q>> {
-        let input =
-            if words.ends_with("NULL") { self.settled(e)? } else { self.coerced(e, &DataType::Bool)? };
+        let input = match self.listed_row(e)? {
+            _ if !words.ends_with("NULL") => self.coerced(e, &DataType::Bool)?,
+            Some(row) => row,
+            None => self.settled(e)?,
+        };
         Ok(Node::Test { input: Box::new(input), words })
     }
 

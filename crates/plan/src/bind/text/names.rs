@@ -271,6 +271,15 @@ impl<'q> Writer<'_, 'q> {
             .filter(|_| !is_call)
     }
 
+    /// `ROW(a, b)` for the whole row of a table that stores the value, which a later column must not change. The
+    /// fields lose their names, so this serves only where these do not count.
+    pub(super) fn listed_row(&mut self, e: &ast::Expr) -> Result<Option<Node<'q>>> {
+        match self.row_named_by(crate::bind::expr::strip_nested(e)) {
+            Some(row) if self.rows == Some(Rows::Columns) => Ok(Some(Node::Row(self.columns_of_row(row)?))),
+            _ => Ok(None),
+        }
+    }
+
     /// The columns that `t.*` stands for.
     pub(super) fn columns_of_star(&mut self, star: &ast::Expr) -> Result<Vec<Node<'q>>> {
         self.columns_of_row(self.row_named_by(star).ok_or_else(|| unbound("this *"))?)
@@ -404,7 +413,11 @@ impl<'q> Writer<'_, 'q> {
                 (self.item_named(table).map_or_else(own, |item| item.qualifier.clone()), whole_row_mark())
             }
             Some(Rows::Table | Rows::Trigger) => (own(), "*".to_owned()),
-            Some(_) => return Err(SqlError::unsupported("a whole row in an index or a generated column")),
+            Some(_) => {
+                return Err(SqlError::unsupported(
+                    "this use of a whole row in an index or a generated column",
+                ));
+            }
         };
         Ok(Node::Column { qualifier, name, domain: None })
     }
