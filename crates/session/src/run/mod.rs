@@ -291,4 +291,14 @@ impl Client {
         self.heed_released_locks(txn);
         txn.journal.push(step, self.settings.effective().transparent_retry_limit);
     }
+
+    /// Forbids a retry once the transaction has released an advisory lock from before it, under which it has worked.
+    fn heed_released_locks(&self, txn: &mut Txn) {
+        if txn.lasting.as_ref().is_some_and(|lasting| self.locks.has_released(&lasting.locks)) {
+            txn.journal.lose(Lost::SessionLock);
+            if txn.attempt.deferred.footprint(|footprint| footprint.may_hold_locks) {
+                txn.effects.add(Effect::Session);
+            }
+        }
+    }
 }

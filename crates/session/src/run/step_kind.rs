@@ -2,7 +2,7 @@
 
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
 use crate::commands::routines::is_routine;
@@ -147,5 +147,14 @@ pub(crate) fn restarts_alone(planned: &PlannedStatement) -> bool {
         | SessionStatement::LargeObjects { .. } => true,
         SessionStatement::Copy(_) => !copies_in(planned),
         _ => is_routine(planned),
+    }
+}
+
+/// `false` if the statement's answer depends on no stored row.
+pub(crate) fn may_read_rows(planned: &PlannedStatement) -> bool {
+    match &planned.plan {
+        StatementPlan::Query(_) => !planned.uses.is_empty() || planned.runs_routines || planned.has_effects,
+        StatementPlan::Session(_) => !matches!(planned.tag, CommandTag::Plain("SET" | "RESET" | "SHOW")),
+        _ => true,
     }
 }

@@ -5,15 +5,12 @@ use meridian_services::advisory::LockCounts;
 use meridian_services::sequences::CurrentValues;
 use meridian_services::settings::SettingsMark;
 
-use super::Txn;
-use super::journal::Lost;
-use super::redo::Effect;
 use crate::client::Client;
 
 /// A moment of that state. Taking one copies only pointers.
 pub(crate) struct Lasting {
     values: CurrentValues,
-    locks: LockCounts,
+    pub(crate) locks: LockCounts,
     draws: DrawState,
 }
 
@@ -48,15 +45,5 @@ impl Client {
         self.settings.lock().restore(&mark.settings);
         self.sequences.run_again(mark.drawn);
         self.view.notices.clear();
-    }
-
-    /// Forbids a retry once the transaction has released an advisory lock from before it, under which it has worked.
-    pub(crate) fn heed_released_locks(&self, txn: &mut Txn) {
-        if txn.lasting.as_ref().is_some_and(|lasting| self.locks.has_released(&lasting.locks)) {
-            txn.journal.lose(Lost::SessionLock);
-            if txn.attempt.deferred.footprint(|footprint| footprint.may_hold_locks) {
-                txn.effects.add(Effect::Session);
-            }
-        }
     }
 }

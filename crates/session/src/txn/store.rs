@@ -5,7 +5,6 @@ use std::sync::Arc;
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
-use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::cluster_settings::ClusterSettings;
 use meridian_services::receipts::Floors;
@@ -16,6 +15,7 @@ use meridian_types::{Span, Timestamp, TtInterval};
 
 use super::Txn;
 use super::journal::{Request, Step};
+use crate::run::step_kind::may_read_rows;
 
 shortcut! {
     /// A statement of one read lets the leader choose its timestamp.
@@ -222,15 +222,6 @@ impl Txn {
         let has_read =
             |step: &Step| !matches!(&step.request, Request::Run(call) if !may_read_rows(&call.plan.planned));
         if self.journal.steps().iter().any(has_read) { Err(reads_without_locks()) } else { Ok(()) }
-    }
-}
-
-/// `false` if the statement's answer depends on no stored row.
-fn may_read_rows(planned: &PlannedStatement) -> bool {
-    match &planned.plan {
-        StatementPlan::Query(_) => !planned.uses.is_empty() || planned.runs_routines || planned.has_effects,
-        StatementPlan::Session(_) => !matches!(planned.tag, CommandTag::Plain("SET" | "RESET" | "SHOW")),
-        _ => true,
     }
 }
 
