@@ -111,9 +111,12 @@ async fn a_guard_locks_its_member() {
     let script = format!(
         "begin; alter table a rename v to w; select sum(w) from a
         > select distinct table_name from meridian.locks where table_name is not null
-        {WRITERS}\ncommit"
+        {WRITERS}
+        > select id from a where t = 2 and id = 2 for update
+        commit"
     );
-    assert_eq!(errors(&script).await, ["55P03"]);
+    // The UPDATE waits for the table's lock, and FOR UPDATE only for that of the rows.
+    assert_eq!(errors(&script).await, ["55P03", "55P03"]);
     assert_found(Bug::GuardMissesFamily, &script).await;
 }
 
