@@ -115,7 +115,7 @@ async fn the_transactions_of_one_query_string_differ_in_xmin() {
     assert!(xmins.len() == 2 && xmins[0] != xmins[1], "{out}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_statement_that_meets_a_newer_row_takes_all_of_its_effects_back() {
     let world = World::new().await;
     let (mut session, mut rival) = (world.session().await, world.session().await);
@@ -128,9 +128,8 @@ async fn a_statement_that_meets_a_newer_row_takes_all_of_its_effects_back() {
         with q as (insert into queue select n from t returning set_config('app.runs', current_setting('app.runs') || 'x', false))
         update t set n = n + 1 from q where q.set_config <> ''; commit";
     let ends = async {
-        while !run(&mut rival, "select from pg_locks where not granted").await.contains("SELECT 1") {
-            tokio::task::yield_now().await;
-        }
+        // The store in memory does not list waiters.
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         run(&mut rival, "commit").await;
     };
     tokio::join!(run(&mut session, work), ends);

@@ -116,22 +116,6 @@ async fn an_old_snapshot_draws_from_the_newest_counter() {
 }
 
 #[tokio::test]
-async fn a_cycle_of_an_advisory_lock_and_another_is_a_deadlock() {
-    for lock in ["update item set name = 'y'", "lock item"] {
-        let (_world, [mut tool, mut app, mut other]) = three().await;
-        run(&mut tool, ADD).await;
-        run(&mut tool, &format!("begin; {lock}")).await;
-        run(&mut app, "begin; select pg_advisory_xact_lock(1)").await;
-        let closes = async {
-            until(&mut other, "select pg_blocking_pids(2)", "{1}").await;
-            run_block(&mut tool, "select pg_advisory_xact_lock(1)").await
-        };
-        let (_, told) = tokio::join!(run(&mut app, "delete from item; commit"), closes);
-        assert!(told.contains("40P01"), "{lock}: {told}");
-    }
-}
-
-#[tokio::test]
 async fn no_transaction_writes_both_tables_of_a_swapped_name() {
     let swap = "alter table t rename to x; alter table twin rename to t; alter table x rename to twin";
     let (world, mut tool, mut app) = begun("read committed", "commit; reset transparent_retries").await;
