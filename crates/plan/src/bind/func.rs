@@ -376,12 +376,6 @@ impl Binder<'_> {
             self.chose(|| Choice::Cast(to.clone()));
             return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
         }
-        // Otherwise `int4(2.5)` would be rounded as a float, to an even number.
-        if let ([value], [DataType::Numeric(_)]) = (args.as_slice(), types.as_slice())
-            && let Some(to) = DataType::from_name(name).filter(|ty| ty.is_integer() && ty.pg_name() == name)
-        {
-            return self.coerce(value.clone(), &to, CastContext::Explicit, at);
-        }
         // Otherwise `date(day)` would go through the session's time zone, and could not be indexed.
         if name == "date" && types == [DataType::Date] {
             return Ok(args.into_iter().next().expect("there is one"));
