@@ -45,7 +45,8 @@ impl DdlBinder<'_> {
         let own = ast::Expr::Identifier(plain_ident(&desc.name));
         let value = using.unwrap_or(&own);
         let mut bound = self.with_binder(|b| b.transformed(table, value, &ty));
-        if ty.is_commit_timestamp() && (using.is_some() || desc.ty != ty) {
+        let checks_times = ty.is_commit_timestamp() && (using.is_some() || desc.ty != ty);
+        if checks_times {
             bound = bound.map(crate::bind::commit_timestamp::only_passed);
         }
         let is_relabel = bound.as_ref().is_ok_and(|bound| self.only_relabels(table, column, bound, &ty));
@@ -76,7 +77,8 @@ impl DdlBinder<'_> {
         })?;
         self.check_default_as(&d.columns[column], &ty)?;
         (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
-        let text = self.text_for_writers(table, value, &ty);
+        // No text has the test that commit timestamps have passed.
+        let text = if checks_times { None } else { self.text_for_writers(table, value, &ty) };
         Ok(AlterAction::SetType { column, ty, using: bound, text, is_relabel })
     }
 

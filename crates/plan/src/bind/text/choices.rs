@@ -71,7 +71,9 @@ impl Signature {
         let formal = function.def.args;
         let taken = given.iter().zip(&function.arg_types).enumerate().map(|(at, (from, to))| {
             let takes_any = formal.get(at).or(formal.last()) == Some(&Ty::Any);
-            if takes_any && *from == DataType::Unknown { from.clone() } else { to.clone() }
+            // The constructor of a range declares any type too, but reads its literals as the range's subtype.
+            let stays_untyped = takes_any && *from == DataType::Unknown && *to == DataType::Text;
+            if stays_untyped { from.clone() } else { to.clone() }
         });
         let (name, taken, result) = (function.def.name, taken.collect(), function.result_type.clone());
         Signature { name, given, taken, result }
