@@ -25,62 +25,41 @@ pub(crate) fn spare_young_files(options: &mut Options) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use meridian_storage::Family;
-    use rocksdb::{ColumnFamilyDescriptor, CompactOptions, DB, WaitForCompactOptions};
+    use rocksdb::{ColumnFamilyDescriptor, DB, WaitForCompactOptions};
 
     use crate::SharedCache;
     use crate::tests::Folder;
 
-    const FAMILY: &str = "tied";
-
-    /// Level 1 has many files, which one range deletion ties together. Only the last overlaps level 6.
-    fn tied_files(folder: &Folder, family: Family) -> DB {
+    /// True if the release of a snapshot makes RocksDB rewrite a new bottommost file.
+    fn rewrites(family: Family, changes: &[(&str, &str)]) -> bool {
+        let folder = Folder::new();
         let mut options = crate::Options::data(SharedCache::new(1 << 20)).family(family);
         options.create_if_missing(true);
         options.create_missing_column_families(true);
-        options.set_level_compaction_dynamic_level_bytes(false);
-        options.set_level_zero_file_num_compaction_trigger(2);
-        options.set_target_file_size_base(1 << 10);
-        let families = [ColumnFamilyDescriptor::new(FAMILY, options.clone())];
+        let families = [ColumnFamilyDescriptor::new("rows", options.clone())];
         let db = DB::open_cf_descriptors(&options, &folder.0, families).unwrap();
-        let tied = db.cf_handle(FAMILY).unwrap();
+        let rows = db.cf_handle("rows").unwrap();
+        changes.iter().for_each(|change| db.set_options_cf(rows, &[*change]).unwrap());
+        let files = || {
+            db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+            db.live_files().unwrap().into_iter().map(|file| file.name).collect::<Vec<_>>()
+        };
 
-        db.put_cf(tied, "y", "").unwrap();
-        let mut to_last_level = CompactOptions::default();
-        to_last_level.set_change_level(true);
-        to_last_level.set_target_level(6);
-        db.compact_range_cf_opt(tied, None::<&[u8]>, None::<&[u8]>, &to_last_level);
-        for _ in 0..2 {
-            db.delete_range_cf(tied, "a", "z").unwrap();
-            (0..2_000).for_each(|row| db.put_cf(tied, format!("b{row:04}"), [7; 40]).unwrap());
-            db.flush_cf(tied).unwrap();
-        }
-        assert!(comes_to_rest(&db, Duration::from_secs(20)));
-        db.put_cf(tied, "z", "").unwrap();
-        db
-    }
-
-    fn comes_to_rest(db: &DB, patience: Duration) -> bool {
-        let mut options = WaitForCompactOptions::default();
-        options.set_timeout(patience.as_micros() as u64);
-        db.wait_for_compact(&options).is_ok()
+        let snapshot = db.snapshot();
+        db.put_cf(rows, "a", "").unwrap();
+        db.compact_range_cf(rows, None::<&[u8]>, None::<&[u8]>);
+        let before = files();
+        db.put_cf(rows, "b", "").unwrap();
+        drop(snapshot);
+        files() != before
     }
 
     #[test]
-    fn files_that_a_range_deletion_ties_together_come_to_rest() {
+    fn a_new_bottommost_file_is_not_rewritten() {
         for family in [Family::Data, Family::State] {
-            let folder = Folder::new();
-            let db = tied_files(&folder, family);
-            drop(db.snapshot());
-            assert!(comes_to_rest(&db, Duration::from_secs(20)), "{family:?}");
-
-            let no_delay = [("bottommost_file_compaction_delay", "0")];
-            db.set_options_cf(db.cf_handle(FAMILY).unwrap(), &no_delay).unwrap();
-            db.put("a", "").unwrap();
-            drop(db.snapshot());
-            assert!(!comes_to_rest(&db, Duration::from_millis(300)), "RocksDB no longer needs the delay");
+            assert!(!rewrites(family, &[]), "{family:?}");
+            assert!(rewrites(family, &[("bottommost_file_compaction_delay", "0")]), "{family:?}");
         }
     }
 }
