@@ -1,8 +1,8 @@
 //! The actions of ALTER TABLE, and what they ask of rows and of writers.
 
 use meridian_catalog::{
-    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull, RoutineVolatility,
-    SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing,
+    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull, SchemaId, SequenceDesc,
+    TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 
@@ -382,18 +382,6 @@ impl AlterAction {
         matches!(self, AlterAction::AddColumn { column, default: Some(_) } if column.sequence.is_some())
     }
 
-    /// `true` if the work on rows calls functions that may write, or read the session's temporary tables.
-    fn uses_tables(&self) -> bool {
-        match self {
-            AlterAction::AddColumn { default: Some(e), .. }
-            | AlterAction::SetType { using: e, .. }
-            | AlterAction::SetExpression { value: Some(e), .. }
-            | AlterAction::AddCheck(NewCheck { condition: e, not_valid: false, .. })
-            | AlterAction::ValidateCheck { condition: e, .. } => uses_tables(e),
-            _ => false,
-        }
-    }
-
     /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
     pub fn is_of_session(&self) -> bool {
         match self {
@@ -419,24 +407,15 @@ fn is_of_session(e: &Expr) -> bool {
         | Expr::Unplanned(_) => true,
         Expr::Const(value, ty @ DataType::Plain(_)) => crate::bind::text_search::is_users(value, ty),
         Expr::Const(_, ty) => ty.is_oid_like() && *ty != DataType::Oid,
-        Expr::Domain { rules, .. } => has_check(rules, is_of_session),
+        Expr::Domain { rules, .. } => checks_by_session(rules),
         _ => false,
     })
 }
 
-/// `true` if it calls a user's function that may read or write tables.
-fn uses_tables(e: &Expr) -> bool {
-    e.any(&mut |e| match e {
-        Expr::Routine { routine, .. } => routine.desc.volatility != RoutineVolatility::Immutable,
-        Expr::Domain { rules, .. } => has_check(rules, uses_tables),
-        _ => false,
-    })
-}
-
-/// `true` if a check of a domain, or of one of its fields, is of a kind. The checks are no operands of their expression.
-fn has_check(rules: &DomainRules, is_of_kind: fn(&Expr) -> bool) -> bool {
-    rules.checks.iter().any(|(_, check)| is_of_kind(check))
-        || rules.fields.iter().any(|(_, field)| has_check(field, is_of_kind))
+/// `true` if a check of a domain, or of one of its fields, needs the session. The checks are no operands.
+fn checks_by_session(rules: &DomainRules) -> bool {
+    rules.checks.iter().any(|(_, check)| is_of_session(check))
+        || rules.fields.iter().any(|(_, field)| checks_by_session(field))
 }
 
 /// Whether writers wait while rows are looked at or rewritten. Otherwise they heed new constraints and maintain new indexes
@@ -504,10 +483,6 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
     };
     let moves_rows = || actions.iter().any(AlterAction::rewrites) || writers_wait(table, actions);
     let is_job = || moves_rows() || actions.iter().any(AlterAction::reads_rows);
-    // A job's functions can't write, and don't see the session's temporary tables.
-    if actions.iter().any(AlterAction::rewrites) && actions.iter().any(AlterAction::uses_tables) {
-        return true;
-    }
     actions.iter().any(|action| match action {
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),

@@ -31,7 +31,7 @@ impl Settings {
     }
 
     /// As in PostgreSQL, the setting describes the session's own role, also within a SECURITY DEFINER routine.
-    pub(super) fn derive_superuser(&mut self) {
+    pub fn derive_superuser(&mut self) {
         let Some(is_superuser) = &self.followers.is_superuser else { return };
         let role = self.lookup("role").filter(|role| &***role != "none");
         let role = role.or_else(|| self.lookup("session_authorization"));

@@ -131,5 +131,7 @@ impl Client {
             self.settings.lock().restore(settings);
             self.note_modes(txn);
         }
+        // The statement may have failed because its role has changed.
+        self.settings.lock().derive_superuser();
     }
 }
