@@ -45,7 +45,8 @@ impl DdlBinder<'_> {
         let own = ast::Expr::Identifier(plain_ident(&desc.name));
         let value = using.unwrap_or(&own);
         let mut bound = self.with_binder(|b| b.transformed(table, value, &ty));
-        if ty.is_commit_timestamp() && (using.is_some() || desc.ty != ty) {
+        let refuses_future = ty.is_commit_timestamp() && (using.is_some() || desc.ty != ty);
+        if refuses_future {
             bound = bound.map(crate::bind::commit_timestamp::only_passed);
         }
         let is_relabel = bound.as_ref().is_ok_and(|bound| self.only_relabels(table, column, bound, &ty));
@@ -76,7 +77,8 @@ impl DdlBinder<'_> {
         })?;
         self.check_default_as(&d.columns[column], &ty)?;
         (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
-        let text = self.text_for_writers(table, value, &ty);
+        // No text has the test for future times, so only the session can convert to commit timestamps.
+        let text = if refuses_future { None } else { self.text_for_writers(table, value, &ty) };
         Ok(AlterAction::SetType { column, ty, using: bound, text, is_relabel })
     }
 
