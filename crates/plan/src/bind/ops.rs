@@ -382,11 +382,14 @@ impl Binder<'_> {
         let mut types = vec![left.ty()];
         types.extend(items.iter().map(|(i, _)| i.ty()));
         let Ok(ty) = super::types::common_type("IN", &types) else { return Ok(None) };
-        // A set compares datums, but boxes, for one, are equal if their areas are.
-        if !ty.is_comparable() || self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
+        if self.user_operator(None, "=", &[ty.clone(), ty.clone()]).at(at)?.is_some() {
             return Ok(None);
         }
         let function = lookup_operator("=", Some(&ty), &ty).at(at)?;
+        // A set compares datums, but boxes, for one, are equal if their areas are.
+        if !ty.is_comparable() {
+            return Ok(None);
+        }
         // `regclass` and its kin compare as oids, but their literals are names.
         let named = Some(ty.clone()).filter(DataType::is_oid_like);
         let common = ty;
