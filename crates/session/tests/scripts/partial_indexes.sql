@@ -277,7 +277,7 @@ ALTER TABLE t RENAME COLUMN s TO "State"; ALTER TABLE t RENAME TO u; SELECT inde
 ALTER TABLE
 ALTER TABLE
 [indexdef]
-CREATE INDEX t_a_idx ON public.u USING btree (a) WHERE ((id IS NOT NULL) AND (a IS NOT NULL) AND (b IS NOT NULL) AND ("State" IS NOT NULL) AND (flag IS NOT NULL))
+CREATE INDEX t_a_idx ON public.u USING btree (a) WHERE (ROW(id, a, b, "State", flag) IS NOT NULL)
 CREATE UNIQUE INDEX t_one ON public.u USING btree (a) WHERE (flag AND (b > 100) AND ("State" IS NOT NULL))
 CREATE INDEX t_open ON public.u USING btree (b) WHERE ("State" = 'open'::text)
 CREATE UNIQUE INDEX t_pkey ON public.u USING btree (id)
