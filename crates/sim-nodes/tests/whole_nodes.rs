@@ -90,8 +90,8 @@ fn sequences_keep_their_order_under_faults() {
     }
 }
 
-/// Wherever the clients are, the shard that holds their rows is led there a minute later, and no commit is lost on the
-/// way. A hand-over needs a moment without locks, which contended transactions over two shards seldom leave.
+/// Wherever the clients are, the shard that holds their rows is led there half a minute later, and no commit is lost on the
+/// way.
 #[test]
 fn leaders_follow_their_clients() {
     listen();
@@ -99,7 +99,7 @@ fn leaders_follow_their_clients() {
         let at = Some(NodeId::new(node));
         let options = Options {
             nodes: Some(3),
-            time: Duration::from_secs(60),
+            time: Duration::from_secs(30),
             workload: Some("register"),
             clients: 20,
             at,
