@@ -132,7 +132,7 @@ impl Slots {
     /// Makes a slot for a statement, and drops it again if the statement is cancelled meanwhile.
     ///
     /// # Errors
-    /// Those of [`Slots::create`]; 57014 if no slot is left; 40003 if that is unknown.
+    /// The errors of [`Slots::create`]; 57014 if no slot is left; 40003 if that is unknown.
     #[boxed]
     pub async fn create_unless_cancelled(&self, slot: &Slot, cancel: &CancelHandle) -> Result<()> {
         let create = async {

@@ -3,7 +3,7 @@
 //! Each struct of a session's state lists its fields in [`declare_parts!`](crate::declare_parts). A new field does not
 //! compile until it is listed there.
 
-/// What a retry does with a part.
+/// A part's fate in a retry.
 pub enum OnRedo {
     /// It returns to its state from before the work.
     Restored,
@@ -19,7 +19,7 @@ pub enum OnRedo {
     ByParts,
 }
 
-/// What a request that is sent to another node does with a part.
+/// A part's fate in a request that is sent to another node.
 pub enum OnVisit {
     /// It travels with the request, and its changes come back.
     Carried,

@@ -1,4 +1,4 @@
-//! What holds between two Syncs, and settings that take effect within a statement.
+//! Guarantees between two Syncs, and settings that take effect within a statement.
 
 use meridian_session::{BindParams, Session, SessionParams};
 

@@ -1,6 +1,6 @@
 //! MERGE.
 //!
-//! What happens to each row is worked out before the first is written, so that no clause sees what another has done. Rows
+//! Each row's fate is worked out before the first is written, so that no clause sees what another has done. Rows
 //! are then written in the order in which they were read, or clause by clause where that gives the same result.
 
 use std::collections::HashSet;

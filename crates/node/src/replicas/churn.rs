@@ -15,7 +15,7 @@ pub(crate) struct Churn {
 }
 
 impl Churn {
-    /// Stands for an amount that nobody has counted.
+    /// Stands for an amount that was not counted.
     pub(crate) const UNKNOWN: Churn = Churn { versions: usize::MAX, bytes: usize::MAX };
 
     /// The versions that a batch writes. Each may shadow an older one.

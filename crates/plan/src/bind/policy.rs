@@ -31,7 +31,7 @@ impl Binder<'_> {
         Scope { from, ..Scope::default() }
     }
 
-    /// What the parts of such an expression resolve to.
+    /// The resolved parts of such an expression.
     pub(super) fn kept_findings(&mut self, sql: &Sql, table: &TableRef) -> Result<Box<Findings>> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = self.kept_scope(sql, table, &cols);

@@ -560,7 +560,7 @@ impl Resolver<'_> {
         prefer_for_literals(&mut fits);
         let best = fits.iter().map(|f| f.domains).max();
         fits.retain(|f| Some(f.domains) == best);
-        // What is built in comes first, unless it fits worse. So does an extension's function in its schema.
+        // A built-in function comes first, unless it fits worse. So does an extension's function in its schema.
         let (shown, (schema, bare)) = (name, dotted::split(name));
         let name = if schema.is_some_and(|schema| self.is_of_extension(&schema, &bare)) {
             bare.as_str()

@@ -317,7 +317,7 @@ impl Binder<'_> {
                 return Err(ambiguous(name, position));
             }
             found = Some(c);
-            // Of a record's fields with one name, PL/pgSQL takes the first.
+            // PL/pgSQL takes the first of a record's fields with one name.
             if matches!(c.expr, Expr::Param { .. }) {
                 break;
             }

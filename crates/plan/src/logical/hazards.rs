@@ -1,4 +1,4 @@
-//! What evaluating an expression or a tree does besides yielding values. [`super::motion`] decides by it.
+//! The effects of an expression or a tree, besides yielding values. [`super::motion`] decides by it.
 //!
 //! Both matches here name every variant, so that a new one does not compile until it is classified. Errors are the
 //! subject of [`super::risk`].

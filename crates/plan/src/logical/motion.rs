@@ -1,4 +1,4 @@
-//! What a rewrite may do with an expression or a tree (docs/decisions/0170).
+//! The rules for copying, dropping and moving an expression or a tree (docs/decisions/0170).
 //!
 //! [`Hazards`] are private to `logical`, so a rewrite names its operation here instead of testing for volatility.
 //! Conditions on their way to the tables are [`Conjuncts`], which ask by themselves.

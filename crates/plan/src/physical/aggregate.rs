@@ -30,7 +30,7 @@ pub struct Aggregate {
     pub twins: Arc<Twins>,
 }
 
-/// What an argument before WITHIN GROUP is in one grouping set.
+/// The form of an argument before WITHIN GROUP in one grouping set.
 #[derive(Clone, Debug)]
 pub struct DirectArgument {
     /// The position in `grouping_sets`.

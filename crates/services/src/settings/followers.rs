@@ -1,4 +1,4 @@
-//! What follows the settings at once, whichever way they change: by SET, `set_config`, a SET clause or a rollback.
+//! State that follows the settings at once, however they change: by SET, `set_config`, a SET clause or a rollback.
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -29,7 +29,7 @@ pub(super) struct Found {
     choices: Vec<Choice>,
 }
 
-/// What the names of catalog objects have resolved to. Within one definition, a name has one meaning.
+/// The catalog objects that names have resolved to. Within one definition, a name has one meaning.
 #[derive(Debug, Default)]
 pub(in crate::bind) struct Lookups {
     pub(in crate::bind) types: HashMap<ast::DataType, DataType>,

@@ -66,7 +66,7 @@ pub(super) struct Writer<'b, 'q> {
     levels: Vec<Level<'q>>,
 }
 
-/// What the columns of a stored expression belong to.
+/// The owner of the columns in a stored expression.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rows {
     /// A default has none.

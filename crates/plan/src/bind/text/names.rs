@@ -315,7 +315,7 @@ impl<'q> Writer<'_, 'q> {
         Node::Column { qualifier, name, domain }
     }
 
-    /// What a name with or without a qualifier was bound to. `last` is its last part.
+    /// The meaning of a name with or without a qualifier. `last` is its last part.
     pub(super) fn named(&mut self, e: &ast::Expr, last: &ast::Ident) -> Result<Node<'q>> {
         let (choices, name) = (self.choices, name_of(last));
         let is_call = choices.has(|choice| matches!(choice, Choice::Routine(_)));
