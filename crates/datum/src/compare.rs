@@ -114,16 +114,19 @@ impl Ord for Datum {
 #[cold]
 fn incomparable(a: &Datum, b: &Datum) -> ! {
     // The message goes to the log, so it names types and no values.
-    let (a, b) = (crate::format::natural_type(a), crate::format::natural_type(b));
+    let (a, b) = (a.representation(), b.representation());
     panic!("a value of type {a} is compared with one of type {b} without a cast")
 }
 
 /// The planner does not know the types of an anonymous row's fields, so rows that differ in them are the statement's
 /// mistake. `Ord` has no errors: this one unwinds, without the panic hook, to where the statement's panics are caught.
-fn compare_fields(a: &[Datum], b: &[Datum]) -> Ordering {
-    for (at, (x, y)) in a.iter().zip(b).enumerate() {
+fn compare_fields(a: &crate::RecordValue, b: &crate::RecordValue) -> Ordering {
+    for (at, (x, y)) in a.iter().zip(b.iter()).enumerate() {
         if x.rank() != y.rank() && !x.is_null() && !y.is_null() {
-            let (x, y) = (crate::format::natural_type(x), crate::format::natural_type(y));
+            let [x, y] = [a, b].map(|row| {
+                let own = row.typed(&crate::DataType::Record).nth(at);
+                own.map(|(_, ty)| ty.without_modifier().to_string()).unwrap_or_default()
+            });
             mismatch(format!(
                 "cannot compare dissimilar column types {x} and {y} at record column {}",
                 at + 1

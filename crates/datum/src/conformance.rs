@@ -5,7 +5,6 @@
 
 use crate::array::ArrayValue;
 use crate::datum::Datum;
-use crate::format::natural_type;
 use crate::large::StandIn;
 use crate::plain::collated;
 use crate::record::RecordValue;
@@ -83,7 +82,7 @@ impl Datum {
         (!fits).then(|| match self {
             Datum::Int(n) => format!("the integer {n}"),
             Datum::Text(text) => format!("text of {} characters", text.chars().count()),
-            value => natural_type(value).to_string(),
+            value => value.representation(),
         })
     }
 }

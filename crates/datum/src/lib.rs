@@ -56,11 +56,12 @@ pub use decimal::Decimal;
 pub use draws::{DrawState, Draws};
 pub use encoding::{CodePage, Encoding};
 pub use error::{Result, SqlError, SqlErrorFields, Wounder};
-pub use format::{client_text, natural_type, parse_binary, parse_text, to_text, write_binary, write_text};
+pub use format::{client_text, parse_binary, parse_text, to_text, write_binary, write_text};
 pub use formats::{Formats, IntervalStyle, Thresholds};
 pub use func::{
-    FunctionDef, Operand, ResolvedFunction, ScalarFn, SetDef, Ty, Volatility, is_function, is_set_function,
-    json_records, lookup_function, lookup_operator, lookup_set_function, resolve_common_type,
+    Code, FunctionDef, Operand, ResolvedFunction, ScalarFn, SetDef, Ty, Volatility, is_function,
+    is_set_function, json_records, lookup_function, lookup_operator, lookup_set_function,
+    resolve_common_type,
 };
 pub use interrupt::{attempt, fold, interruptible};
 pub use interval::Interval;

@@ -6,7 +6,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::datum::Datum;
-use crate::format::natural_type;
 use crate::types::{DataType, Field, UserKind, UserType};
 
 /// The fields of a row. An expression of type `record` does not tell their names and types, so the value carries them.
@@ -53,7 +52,7 @@ impl RecordValue {
         let fields = self.type_within(declared).fields();
         self.iter().enumerate().map(move |(at, value)| match fields.get(at) {
             Some(field) => (value, Cow::Borrowed(&field.ty)),
-            None => (value, Cow::Owned(natural_type(value))),
+            None => (value, Cow::Owned(value.natural_type())),
         })
     }
 }

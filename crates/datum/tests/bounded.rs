@@ -100,6 +100,14 @@ fn texts(ty: &DataType) -> Vec<String> {
     }
 }
 
+/// The type that the test passes for one in a signature.
+fn type_for(ty: Ty) -> DataType {
+    match ty {
+        Ty::AnyArray => DataType::array(DataType::Text),
+        other => other.data_type().unwrap_or(DataType::Text),
+    }
+}
+
 struct Walk {
     values: HashMap<String, Vec<Datum>>,
     progress: Sender<String>,
@@ -109,11 +117,10 @@ struct Walk {
 
 impl Walk {
     fn values(&mut self, ty: Ty) -> Vec<Datum> {
-        let ty = match ty {
-            Ty::AnyEnum | Ty::Record => return Vec::new(),
-            Ty::AnyArray => DataType::array(DataType::Text),
-            other => other.data_type().unwrap_or(DataType::Text),
-        };
+        if matches!(ty, Ty::AnyEnum | Ty::Record) {
+            return Vec::new();
+        }
+        let ty = type_for(ty);
         let read = || {
             texts(&ty).iter().filter_map(|text| parse_text(&EvalContext::default(), text, &ty).ok()).collect()
         };
@@ -153,7 +160,11 @@ fn walk(progress: Sender<String>) {
     let mut walk = Walk { values: HashMap::new(), progress, greedy: Vec::new(), stopped: Vec::new() };
     let ctx = EvalContext::default();
     for def in all_functions().chain(all_operators()) {
-        let function = ResolvedFunction { def, arg_types: Vec::new(), result_type: DataType::Unknown };
+        let function = ResolvedFunction {
+            def,
+            arg_types: def.args.iter().copied().map(type_for).collect(),
+            result_type: DataType::Unknown,
+        };
         walk.function(def.name, def.args, |args| function.call(&ctx, args));
     }
     for def in all_set_functions() {

@@ -5,8 +5,8 @@
 
 use meridian_datum::func::{all_functions, all_operators};
 use meridian_datum::{
-    ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, Interval, TimeZone, Ty, can_cast,
-    cast, parse_binary, parse_text, to_text,
+    ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, Interval, ResolvedFunction, TimeZone,
+    Ty, can_cast, cast, parse_binary, parse_text, to_text,
 };
 use meridian_types::SeededRng;
 
@@ -223,7 +223,8 @@ fn every_function_answers_or_fails() {
                 continue;
             }
             let ctx = pick(&mut rng, &contexts);
-            if let Ok(result) = (def.eval)(ctx, &values) {
+            let call = ResolvedFunction { def, arg_types: types.clone(), result_type: DataType::Unknown };
+            if let Ok(result) = call.evaluate(ctx, &values) {
                 let shown_as = def.result.data_type().unwrap_or(DataType::Text);
                 to_text(ctx, &result, &shown_as);
             }

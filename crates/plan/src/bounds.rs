@@ -2,7 +2,7 @@
 //! of its column. They are functions, because parameters and the time zone are known only when a plan runs.
 
 use meridian_datum::calendar::US_PER_DAY;
-use meridian_datum::{CastContext, DataType, Datum, EvalContext, FunctionDef, Ty, Volatility, cast};
+use meridian_datum::{CastContext, Code, DataType, Datum, EvalContext, FunctionDef, Ty, Volatility, cast};
 
 use crate::collated::call;
 use crate::expr::Expr;
@@ -187,14 +187,14 @@ static LIKE_PREFIX: FunctionDef = FunctionDef {
     result: Ty::Text,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: |_, args| Ok(Datum::text(Pattern::Like.prefix(&args[0]))),
+    eval: Code::Plain(|_, args| Ok(Datum::text(Pattern::Like.prefix(&args[0])))),
     kernel: None,
     extension: "",
 };
 
 static REGEX_PREFIX: FunctionDef = FunctionDef {
     name: "regex_prefix",
-    eval: |_, args| Ok(Datum::text(Pattern::Regex.prefix(&args[0]))),
+    eval: Code::Plain(|_, args| Ok(Datum::text(Pattern::Regex.prefix(&args[0])))),
     ..LIKE_PREFIX
 };
 
@@ -203,13 +203,15 @@ static EARLIEST: FunctionDef = FunctionDef {
     args: &[Ty::Any, Ty::Text],
     result: Ty::Any,
     volatility: Volatility::Stable,
-    eval: |eval, args| Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), false)),
+    eval: Code::Plain(|eval, args| {
+        Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), false))
+    }),
     ..LIKE_PREFIX
 };
 
 static LATEST: FunctionDef = FunctionDef {
     name: "latest",
-    eval: |eval, args| Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), true)),
+    eval: Code::Plain(|eval, args| Ok(time_edge(eval, &args[0], args[1].as_str().unwrap_or_default(), true))),
     ..EARLIEST
 };
 
@@ -218,7 +220,7 @@ static LAST_ROW: FunctionDef = FunctionDef {
     args: &[Ty::Int8, Ty::Int8],
     result: Ty::Int8,
     strict: false,
-    eval: |_, args| Ok(sum_of_rows(&args[0], &args[1])),
+    eval: Code::Plain(|_, args| Ok(sum_of_rows(&args[0], &args[1]))),
     ..LIKE_PREFIX
 };
 

@@ -7,7 +7,7 @@ use meridian_datum::collation::{
 };
 use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction, Result};
 
-use crate::bind::OWN_KEY;
+use crate::bind::{OWN_KEY, own_key};
 use crate::expr::Expr;
 use crate::optimize::strip_relabel;
 
@@ -53,21 +53,15 @@ impl Keying {
                 } else {
                     DataType::Record
                 };
-                let constant =
-                    |value: &Datum| Expr::Const(value.clone(), meridian_datum::natural_type(value));
-                call(
-                    &OWN_KEY,
-                    vec![value, constant(layout), Expr::bool(*is_for_order), constant(collators)],
-                    ty,
-                )
+                let collators = Expr::Const(collators.clone(), DataType::Record);
+                call(&OWN_KEY, vec![value, layout_constant(layout), Expr::bool(*is_for_order), collators], ty)
             }
             Keying::Parts(layout) => {
                 let own = value.ty().base();
                 let is_text = own.element().as_ref().unwrap_or(&own).is_collatable();
                 let one = if is_text { key_type() } else { DataType::Record };
                 let ty = if own.is_array() { DataType::array(one) } else { one };
-                let layout_type = meridian_datum::natural_type(layout);
-                call(&PARTS_KEY, vec![value, Expr::Const(layout.clone(), layout_type)], ty)
+                call(&PARTS_KEY, vec![value, layout_constant(layout)], ty)
             }
         }
     }
@@ -78,10 +72,20 @@ impl Keying {
             Keying::Parts(layout) => key_of_parts(value, layout),
             Keying::Own { layout, is_for_order, collators } => {
                 let args = [value.clone(), layout.clone(), Datum::Bool(*is_for_order), collators.clone()];
-                (OWN_KEY.eval)(&meridian_datum::EvalContext::default(), &args)
+                own_key(&args)
             }
         }
     }
+}
+
+/// A layout is a row of layouts, the mark of a row that carries its own, or the name of a collator.
+fn layout_constant(layout: &Datum) -> Expr {
+    let ty = match layout {
+        Datum::Record(_) => DataType::Record,
+        Datum::Bool(_) => DataType::Bool,
+        _ => DataType::Text,
+    };
+    Expr::Const(layout.clone(), ty)
 }
 
 /// The inverse of [`Keying::of`], for a value of type `ty`.

@@ -6,7 +6,7 @@ use std::path::Path;
 use chrono::{DateTime, SecondsFormat};
 use futures::future::BoxFuture;
 use meridian_datum::row::last_column;
-use meridian_datum::{DataType, Datum, EvalContext, RowDecoder, natural_type, to_text};
+use meridian_datum::{DataType, Datum, EvalContext, RowDecoder, to_text};
 use meridian_keys::Pretty;
 use meridian_node::odd_rows::{self, OddCopy, OddVersion};
 use meridian_rpc::admin::AdminError;
@@ -127,7 +127,7 @@ fn columns(context: &EvalContext, row: &[u8]) -> Option<Map<String, Value>> {
         };
         let text = match read(DataType::Text).or_else(|| read(DataType::Bytea)) {
             Some([Datum::Null]) => return None,
-            Some([value]) => to_text(context, &value, &natural_type(&value)),
+            Some([value]) => to_text(context, &value, &value.natural_type()),
             None => "(see value_hex)".to_owned(),
         };
         Some((id.to_string(), Value::String(text)))

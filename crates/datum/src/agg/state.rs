@@ -13,7 +13,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
-use crate::func::{ScalarFn, add_spans, divided, lookup_operator};
+use crate::func::{Code, ScalarFn, add_spans, divided, lookup_operator};
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
 use crate::plain::{common, united};
@@ -267,7 +267,10 @@ impl AggregateFn {
             Kind::Pairs(_) => State::Pairs(Box::default()),
             Kind::Fold(symbol) => {
                 let operator = lookup_operator(symbol, Some(&self.result_type), &self.result_type);
-                State::Folded(Datum::Null, operator.expect("the aggregate's type has its operator").def.eval)
+                match operator.map(|operator| operator.def.eval) {
+                    Ok(Code::Plain(join)) => State::Folded(Datum::Null, join),
+                    _ => unreachable!("the aggregate's type has its own operator"),
+                }
             }
             Kind::AnyValue => State::Folded(Datum::Null, |_, a| Ok(a[0].clone())),
             Kind::Min => State::Min(Datum::Null),

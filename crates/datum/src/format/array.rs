@@ -72,31 +72,6 @@ fn write_element<B: BufMut>(ctx: &EvalContext, value: &Datum, element_type: &Dat
     out.put_u8(b'"');
 }
 
-/// The element type to print a value as, where only its representation is known.
-pub fn natural_type(value: &Datum) -> DataType {
-    match value {
-        Datum::Bool(_) => DataType::Bool,
-        Datum::Int(_) => DataType::Int8,
-        Datum::Float4(_) => DataType::Float4,
-        Datum::Float8(_) => DataType::Float8,
-        Datum::Numeric(_) => DataType::Numeric(None),
-        Datum::Null | Datum::Text(_) => DataType::Text,
-        Datum::Char(_) => DataType::Char(None),
-        Datum::Bytea(_) => DataType::Bytea,
-        Datum::Date(_) => DataType::Date,
-        Datum::Time(_) => DataType::Time,
-        Datum::Timestamp(_) => DataType::Timestamp,
-        Datum::TimestampTz(_) => DataType::TimestampTz,
-        Datum::Interval(_) => DataType::Interval,
-        Datum::Uuid(_) => DataType::Uuid,
-        Datum::Array(a) => DataType::array(a.element_type().clone()),
-        Datum::Record(_) => DataType::Record,
-        Datum::Enum(v) => v.data_type(),
-        Datum::Jsonb(_) => DataType::Jsonb,
-        Datum::Plain(v) => v.data_type(),
-    }
-}
-
 /// What counts as a blank around elements and braces: ASCII's, no others.
 fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0b' | '\x0c')

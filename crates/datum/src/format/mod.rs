@@ -20,7 +20,6 @@ mod number;
 mod output;
 mod record;
 
-pub use array::natural_type;
 pub use binary::{client_text, parse_binary, write_binary};
 pub(crate) use datetime_in::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub(crate) use datetime_out::write_timetz;

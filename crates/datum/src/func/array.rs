@@ -12,7 +12,6 @@ use crate::error::{Result, SqlError};
 use crate::func::access::{array, int, text};
 use crate::func::registry::Ty::{AnyArray, AnyElement, Bool, Int4, Text};
 use crate::func::registry::{FunctionDef, Ty, def};
-use crate::func::string::output;
 use crate::interrupt::is_among;
 use crate::state::SqlState;
 use crate::types::DataType;
@@ -127,13 +126,15 @@ fn to_string(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         return Ok(Datum::Null);
     }
     let null_text = a.get(2).filter(|d| !d.is_null()).map(text);
-    let elements = array(&a[0]).elements();
+    let (elements, ty) = (array(&a[0]).elements(), array(&a[0]).element_type());
     let nulls = elements.iter().filter(|e| e.is_null()).count();
     let shown = if null_text.is_some() { elements.len() } else { elements.len() - nulls };
     ctx.allow(shown.saturating_sub(1) * text(&a[1]).len() + nulls * null_text.map_or(0, str::len))?;
     let parts: Vec<String> = elements
         .iter()
-        .filter_map(|e| if e.is_null() { null_text.map(str::to_owned) } else { Some(output(ctx, e)) })
+        .filter_map(|e| {
+            if e.is_null() { null_text.map(str::to_owned) } else { Some(crate::format::to_text(ctx, e, ty)) }
+        })
         .collect();
     Ok(Datum::from(parts.join(text(&a[1]))))
 }

@@ -3,11 +3,11 @@
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::format::parse_text;
+use crate::format::{parse_text, to_text};
 use crate::func::access::{int, text};
 use crate::func::registry::Ty::{Any, Text};
-use crate::func::registry::{FunctionDef, def};
-use crate::func::string::{output, quote_identifier, quote_literal};
+use crate::func::registry::{FunctionDef, ResolvedFunction, typed};
+use crate::func::string::{quote_identifier, quote_literal};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -26,6 +26,7 @@ fn bad_specifier(message: String) -> SqlError {
 struct Reader<'a> {
     rest: &'a str,
     args: &'a [Datum],
+    types: &'a [DataType],
     /// The argument of a specifier that names none.
     next: usize,
 }
@@ -41,14 +42,17 @@ impl<'a> Reader<'a> {
         if digits.is_empty() { Ok(None) } else { digits.parse().map(Some).map_err(|_| out_of_range()) }
     }
 
-    fn argument(&mut self, position: Option<i32>) -> Result<&'a Datum> {
+    /// The text of an argument; `None` for NULL.
+    fn argument(&mut self, ctx: &EvalContext, position: Option<i32>) -> Result<Option<String>> {
         if position == Some(0) {
             let message = "format specifies argument 0, but arguments are numbered from 1";
             return Err(SqlError::invalid_parameter(message));
         }
         let at = position.map_or(self.next, |position| position as usize);
         self.next = at + 1;
-        self.args.get(at).ok_or_else(|| SqlError::invalid_parameter("too few arguments for format()"))
+        let value =
+            self.args.get(at).ok_or_else(|| SqlError::invalid_parameter("too few arguments for format()"))?;
+        Ok((!value.is_null()).then(|| to_text(ctx, value, &self.types[at])))
     }
 
     /// `-`, then `10`, `*` or `*2$`. Answers the width, and `true` if the text stands at the left.
@@ -62,9 +66,9 @@ impl<'a> Reader<'a> {
             if position.is_some() && !self.skip('$') {
                 return Err(SqlError::invalid_parameter("width argument position must be ended by \"$\""));
             }
-            match self.argument(position)? {
-                Datum::Null => 0,
-                value => int(&parse_text(ctx, &output(ctx, value), &DataType::Int4)?) as i32,
+            match self.argument(ctx, position)? {
+                None => 0,
+                Some(width) => int(&parse_text(ctx, &width, &DataType::Int4)?) as i32,
             }
         } else {
             self.number()?.unwrap_or(0)
@@ -84,16 +88,15 @@ impl<'a> Reader<'a> {
             return Err(bad_specifier(format!("unrecognized format() type specifier \"{kind}\"")));
         }
         self.skip(kind);
-        let shown = match (kind, self.argument(position)?) {
-            ('s', Datum::Null) => String::new(),
-            ('s', value) => output(ctx, value),
-            ('I', Datum::Null) => {
+        let shown = match (kind, self.argument(ctx, position)?) {
+            ('s', shown) => shown.unwrap_or_default(),
+            ('I', None) => {
                 let message = "null values cannot be formatted as an SQL identifier";
                 return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
             }
-            ('I', value) => quote_identifier(ctx, &output(ctx, value)),
-            (_, Datum::Null) => "NULL".to_owned(),
-            (_, value) => quote_literal(&output(ctx, value)),
+            ('I', Some(name)) => quote_identifier(ctx, &name),
+            (_, None) => "NULL".to_owned(),
+            (_, Some(value)) => quote_literal(&value),
         };
         let padding = (width as usize).saturating_sub(shown.chars().count());
 
@@ -107,12 +110,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn format(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn format(ctx: &EvalContext, call: &ResolvedFunction, args: &[Datum]) -> Result<Datum> {
     if args[0].is_null() {
         return Ok(Datum::Null);
     }
     let mut out = String::new();
-    let mut reader = Reader { rest: text(&args[0]), args, next: 1 };
+    let mut reader = Reader { rest: text(&args[0]), args, types: &call.arg_types, next: 1 };
     while let Some((plain, rest)) = reader.rest.split_once('%') {
         out.push_str(plain);
         reader.rest = rest;
@@ -126,6 +129,6 @@ fn format(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("format", &[Text], Text, format).on_null().stable(),
-    def("format", &[Text, Any], Text, format).variadic().on_null().stable(),
+    typed("format", &[Text], Text, format).on_null().stable(),
+    typed("format", &[Text, Any], Text, format).variadic().on_null().stable(),
 ];

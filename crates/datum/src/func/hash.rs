@@ -4,14 +4,14 @@
 
 use super::access::{int, text};
 use super::registry::Ty::{self, *};
-use super::registry::{FunctionDef, def};
+use super::registry::{FunctionDef, ResolvedFunction, typed};
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::format::{char_to_byte, natural_type};
+use crate::format::char_to_byte;
 use crate::jsonb::{Kind, Node};
 use crate::partition_hash::{has_partition_hash, seeded_bytes, seeded_hash};
 use crate::plain::signature::{ACLITEM, CID, CIDR, INET, LSN, MACADDR, MACADDR8, TID, TIMETZ, XID, XID8};
-use crate::plain::{flagged_bounds, range_in};
+use crate::plain::{element_of, flagged_bounds, range_in};
 use crate::types::{DataType, TypeCategory};
 
 fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
@@ -25,13 +25,13 @@ fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
             let bytes = oids.elements().iter().flat_map(|oid| (int(oid) as u32).to_le_bytes());
             seeded_bytes(&bytes.collect::<Vec<_>>(), seed)
         }
-        Datum::Record(fields) => fields.iter().try_fold(0, |all: u64, field| {
-            let own = if field.is_null() { 0 } else { hash(field, &natural_type(field), seed)? };
+        Datum::Record(fields) => fields.typed(ty).try_fold(0, |all: u64, (field, ty)| {
+            let own = if field.is_null() { 0 } else { hash(field, &ty.of_values(), seed)? };
             Ok::<_, SqlError>(all.wrapping_mul(31).wrapping_add(own))
         })?,
         Datum::Jsonb(document) => of_document(document.root(), seed),
         Datum::Plain(v) if v.data_type().category() == TypeCategory::Range => {
-            of_ranges(value, range_in(&v.data_type()).is_some(), seed)?
+            of_ranges(value, &v.data_type(), seed)?
         }
         // PostgreSQL hashes the oids of a label and of roles, which differ between databases.
         Datum::Enum(label) => seeded_bytes(label.place(), seed),
@@ -55,7 +55,7 @@ fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
             let wire = v.send();
             seeded_bytes(&[&wire[..2], &wire[4..]].concat(), seed)
         }
-        _ if has_partition_hash(&ty.of_values()) => seeded_hash(value, seed),
+        _ if has_partition_hash(&ty.of_values()) || ty.is_oid_like() => seeded_hash(value, seed),
         _ if !ty.is_comparable() || ty.category() == TypeCategory::BitString => {
             let message = format!("could not identify a hash function for type {ty}");
             return Err(SqlError::new(crate::SqlState::UNDEFINED_FUNCTION, message));
@@ -69,9 +69,10 @@ fn rotated(hash: u64) -> u64 {
     u64::from(((hash >> 32) as u32).rotate_left(1)) << 32 | u64::from((hash as u32).rotate_left(1))
 }
 
-fn of_ranges(value: &Datum, is_multirange: bool, seed: u64) -> Result<u64> {
+fn of_ranges(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
     const EMPTY: i64 = 1;
-    let bound = |bound: &Option<Datum>| bound.as_ref().map_or(Ok(0), |v| hash(v, &natural_type(v), seed));
+    let (is_multirange, element) = (range_in(ty).is_some(), element_of(ty).expect("a range has a subtype"));
+    let bound = |bound: &Option<Datum>| bound.as_ref().map_or(Ok(0), |v| hash(v, &element, seed));
     let mut all: u64 = if is_multirange { 1 } else { rotated(seeded_hash(&Datum::Int(EMPTY), seed)) };
     for (flags, [lower, upper]) in flagged_bounds(value) {
         let own = rotated(seeded_hash(&Datum::Int(flags.into()), seed) ^ bound(&lower)?) ^ bound(&upper)?;
@@ -108,23 +109,25 @@ fn of_document(root: Node<'_>, seed: u64) -> u64 {
     }
 }
 
-fn of(a: &[Datum], ty: Ty) -> Result<u64> {
+fn of(call: &ResolvedFunction, a: &[Datum]) -> Result<u64> {
+    let ty = &call.arg_types[0];
     // Signatures have no type that stands for all ranges.
-    if ty == AnyNonArray && natural_type(&a[0]).category() != TypeCategory::Range {
+    if call.def.args[0] == AnyNonArray && ty.category() != TypeCategory::Range {
         return Err(SqlError::new(
             crate::SqlState::DATATYPE_MISMATCH,
             "the argument must be a range or a multirange",
         ));
     }
-    // An array knows the type of its elements.
-    hash(&a[0], &ty.data_type().unwrap_or(DataType::Unknown), a.get(1).map_or(0, int) as u64)
+    hash(&a[0], ty, a.get(1).map_or(0, int) as u64)
 }
 
 macro_rules! hashes {
     ($($name:literal $extended:literal $ty:expr),+ $(,)?) => {
         &[$(
-            def($name, &[$ty], Int4, |_, a| of(a, $ty).map(|hash| Datum::from(hash as i32))),
-            def(concat!($name, $extended), &[$ty, Int8], Int8, |_, a| of(a, $ty).map(|hash| Datum::Int(hash as i64))),
+            typed($name, &[$ty], Int4, |_, call, a| of(call, a).map(|hash| Datum::from(hash as i32))),
+            typed(concat!($name, $extended), &[$ty, Int8], Int8, |_, call, a| {
+                of(call, a).map(|hash| Datum::Int(hash as i64))
+            }),
         )+]
     };
 }

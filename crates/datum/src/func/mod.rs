@@ -65,12 +65,12 @@ mod unicode;
 mod uuid;
 mod zoned;
 
-pub(crate) use crate::format::natural_type as untyped;
 pub(crate) use date_part::of_timetz;
 pub(crate) use datetime::{add_spans, check_finite_zone, divided, scaled_by, time_shift, zone_named};
 pub use earlier::before_version_6;
 pub(crate) use float::apply as float_op;
 pub use json::built_of_array;
+pub(crate) use json::to_json;
 pub(crate) use json_access::json_texts;
 pub(crate) use json_strings::{EachString, Leaves, changed_strings, each_string, flags};
 pub use newer::is_newer_than_15;
@@ -78,8 +78,8 @@ pub(crate) use pattern::LikePattern;
 pub(crate) use populate::populated;
 pub use populate::{json_records, populating};
 pub(crate) use regexp::{operator_regex, regex_with};
-pub(crate) use registry::def;
-pub use registry::{FunctionDef, Operand, ResolvedFunction, ScalarFn, Ty, Volatility};
+pub use registry::{Code, FunctionDef, Operand, ResolvedFunction, ScalarFn, Ty, TypedFn, Volatility};
+pub(crate) use registry::{def, typed};
 pub use resolve::{
     all_functions, all_operators, extension_of_function, is_function, lookup_function, lookup_operator,
     resolve_common_type,

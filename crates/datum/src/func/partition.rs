@@ -3,9 +3,8 @@
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::format::natural_type;
 use crate::func::registry::Ty::{Any, Bool, Int4, Oid};
-use crate::func::registry::{FunctionDef, def};
+use crate::func::registry::{FunctionDef, ResolvedFunction, def, typed};
 use crate::partition_hash::{has_partition_hash, partition_hash};
 
 /// `meridian_hash_partition(modulus, remainder, key, ...)`
@@ -23,11 +22,12 @@ fn is_in(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// `satisfies_hash_partition(table, modulus, remainder, key, ...)`. A value has one hash in all tables.
-fn satisfies(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+fn satisfies(ctx: &EvalContext, call: &ResolvedFunction, args: &[Datum]) -> Result<Datum> {
     if args[..3].iter().any(Datum::is_null) {
         return Ok(Datum::Bool(false));
     }
-    if let Some(ty) = args[3..].iter().map(natural_type).find(|ty| !has_partition_hash(ty)) {
+    let has_hash = |ty: &crate::DataType| has_partition_hash(&ty.of_values()) || ty.is_oid_like();
+    if let Some((_, ty)) = call.typed(args).skip(3).find(|(value, ty)| !value.is_null() && !has_hash(ty)) {
         return Err(SqlError::unsupported(format!("a hash of type {ty}")));
     }
     if args[1] > Datum::Int(0) && !(Datum::Int(0) <= args[2] && args[2] < args[1]) {
@@ -38,5 +38,5 @@ fn satisfies(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_hash_partition", &[Int4, Int4, Any], Bool, is_in).variadic().on_null(),
-    def("satisfies_hash_partition", &[Oid, Int4, Int4, Any], Bool, satisfies).variadic().on_null(),
+    typed("satisfies_hash_partition", &[Oid, Int4, Int4, Any], Bool, satisfies).variadic().on_null(),
 ];

@@ -180,7 +180,8 @@ fn element_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Array(array.into()))
 }
 
-fn slice_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+/// The code of [`WITH_SLICE`].
+pub fn slice_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let bounds = numbers(&args[2]).ok_or_else(|| null_subscript("array"))?;
     let Some(source) = args[1].as_array() else { return Ok(args[0].clone()) };
     let array = with_slice(args[0].as_array(), &element_type(args), &pairs(&bounds), source)?;
@@ -272,7 +273,8 @@ fn field_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Record(fields.into()))
 }
 
-fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+/// The code of [`WITH_MEMBER`].
+pub fn member_assigned(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let path = args[2].as_array().map_or(&[][..], |a| a.elements());
     let path: Option<Vec<&str>> = path.iter().map(Datum::as_str).collect();
     let path = path.ok_or_else(|| null_subscript("jsonb"))?;

@@ -20,6 +20,28 @@ shortcut! {
 /// none of them is NULL.
 pub type ScalarFn = fn(&EvalContext, &[Datum]) -> Result<Datum>;
 
+/// The code of a function that takes several types. A value tells neither `integer` from `oid`, nor `text` from `json`,
+/// so the code also gets the call, with the types that the binder has resolved.
+pub type TypedFn = fn(&EvalContext, &ResolvedFunction, &[Datum]) -> Result<Datum>;
+
+/// The code of a function for one row.
+#[derive(Clone, Copy)]
+pub enum Code {
+    /// It needs only the values.
+    Plain(ScalarFn),
+    /// It needs their types too.
+    Typed(TypedFn),
+}
+
+impl std::fmt::Debug for Code {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Code::Plain(code) => std::fmt::Debug::fmt(code, f),
+            Code::Typed(code) => std::fmt::Debug::fmt(code, f),
+        }
+    }
+}
+
 /// `pg_proc.provolatile`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Volatility {
@@ -107,7 +129,7 @@ pub struct FunctionDef {
     /// How constant the result is.
     pub volatility: Volatility,
     /// The code for one row.
-    pub eval: ScalarFn,
+    pub eval: Code,
     /// The code for columns, where there is one.
     pub kernel: Option<Kernel>,
     /// The extension that it comes from; empty for what every database has.
@@ -116,6 +138,15 @@ pub struct FunctionDef {
 
 /// A strict, immutable function in the making.
 pub(crate) const fn def(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {
+    with_code(name, args, result, Code::Plain(eval))
+}
+
+/// Like [`def`], for code that needs the types of its call.
+pub(crate) const fn typed(name: &'static str, args: &'static [Ty], result: Ty, eval: TypedFn) -> FunctionDef {
+    with_code(name, args, result, Code::Typed(eval))
+}
+
+const fn with_code(name: &'static str, args: &'static [Ty], result: Ty, eval: Code) -> FunctionDef {
     FunctionDef {
         name,
         args,
@@ -263,7 +294,7 @@ impl ResolvedFunction {
         }
         // Most functions take time and memory in proportion to their arguments. The others ask for the rest themselves.
         meridian_budget::reserve(CALL_UNITS + args.iter().map(Datum::shallow_size).sum::<usize>());
-        let mut value = (self.def.eval)(ctx, args)?;
+        let mut value = self.evaluate(ctx, args)?;
         if let Datum::Array(array) = &mut value
             && *array.element_type() == DataType::Unknown
             && let Some(element) = self.result_type.element()
@@ -275,6 +306,21 @@ impl ResolvedFunction {
             meridian_budget::reserve(value.heap_size());
         }
         Ok(value)
+    }
+
+    /// Runs the code alone. The caller has dealt with NULLs, and accounts for time and memory.
+    #[inline]
+    pub fn evaluate(&self, ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+        match self.def.eval {
+            Code::Plain(code) => code(ctx, args),
+            Code::Typed(code) => code(ctx, self, args),
+        }
+    }
+
+    /// The arguments of a call, each with its type.
+    pub(crate) fn typed<'a>(&'a self, args: &'a [Datum]) -> impl Iterator<Item = (&'a Datum, &'a DataType)> {
+        assert_eq!(args.len(), self.arg_types.len(), "each argument of {} has a type", self.def.name);
+        args.iter().zip(&self.arg_types)
     }
 
     /// Calls the function for `rows` rows.

@@ -1,9 +1,11 @@
 //! The binary form of each type as a function: `int4send`, `uuid_send`.
 
-use super::registry::Ty::{self, *};
-use super::registry::{FunctionDef, def};
+use super::registry::Ty::*;
+use super::registry::{FunctionDef, ResolvedFunction, typed};
+use crate::context::EvalContext;
 use crate::datum::Datum;
-use crate::format::{natural_type, write_binary};
+use crate::error::Result;
+use crate::format::write_binary;
 use crate::plain::check_binary_tids;
 use crate::plain::geometry::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON};
 use crate::plain::signature::{
@@ -11,15 +13,16 @@ use crate::plain::signature::{
     TXID_SNAPSHOT, VARBITS, XID, XID8,
 };
 
-fn sent(value: &Datum, ty: Ty) -> Datum {
+fn sent(_: &EvalContext, call: &ResolvedFunction, args: &[Datum]) -> Result<Datum> {
+    check_binary_tids(&args[0])?;
     let mut bytes = Vec::new();
-    write_binary(value, &ty.data_type().unwrap_or_else(|| natural_type(value)), &mut bytes);
-    Datum::bytea(bytes)
+    write_binary(&args[0], &call.arg_types[0], &mut bytes);
+    Ok(Datum::bytea(bytes))
 }
 
 macro_rules! senders {
     ($($name:literal $ty:expr),+ $(,)?) => {
-        &[$(def($name, const { &[$ty] }, Bytea, |_, a| check_binary_tids(&a[0]).map(|()| sent(&a[0], $ty))),)+]
+        &[$(typed($name, const { &[$ty] }, Bytea, sent),)+]
     };
 }
 

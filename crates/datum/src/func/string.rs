@@ -7,8 +7,7 @@ use crate::error::{Result, SqlError};
 use crate::format::to_text;
 use crate::func::access::{bytes, int, text};
 use crate::func::registry::Ty::{Any, Bool, Bytea, Char, Int4, Text, TextArray};
-use crate::func::registry::{FunctionDef, Ty, def};
-use crate::func::untyped;
+use crate::func::registry::{FunctionDef, ResolvedFunction, Ty, def, typed};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -33,28 +32,23 @@ fn joined(a: &str, b: &str) -> Result<Datum> {
     string(s)
 }
 
-fn concat_any(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    joined(&plain(ctx, &a[0]), &plain(ctx, &a[1]))
+fn concat_any(ctx: &EvalContext, call: &ResolvedFunction, a: &[Datum]) -> Result<Datum> {
+    joined(&plain(ctx, &a[0], &call.arg_types[0]), &plain(ctx, &a[1], &call.arg_types[1]))
 }
 
 /// A value's text as a cast to `text` has it.
-fn plain(ctx: &EvalContext, d: &Datum) -> String {
+fn plain(ctx: &EvalContext, d: &Datum, ty: &DataType) -> String {
     match d {
         Datum::Text(s) => s.to_string(),
         Datum::Char(s) => s.trim_end_matches(' ').to_owned(),
         Datum::Bool(b) => b.to_string(),
-        other => to_text(ctx, other, &untyped(other)),
+        other => to_text(ctx, other, ty),
     }
 }
 
 /// A double's text as its output function has it.
 pub(super) fn output_f64(v: f64) -> String {
-    output(&EvalContext::default(), &Datum::Float8(v))
-}
-
-/// A value's text as its output function has it, which `concat` uses.
-pub(super) fn output(ctx: &EvalContext, d: &Datum) -> String {
-    to_text(ctx, d, &untyped(d))
+    to_text(&EvalContext::default(), &Datum::Float8(v), &DataType::Float8)
 }
 
 /// A `char(n)` as it is compared.
@@ -73,8 +67,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("~>=~", &[Text, Text], Bool, |_, a| Ok(Datum::Bool(text(&a[0]).cmp(text(&a[1])).is_ge()))),
     def("~>=~", &[Char, Char], Bool, |_, a| Ok(Datum::Bool(padded(&a[0]).cmp(padded(&a[1])).is_ge()))),
     def("||", &[Text, Text], Text, |_, a| joined(text(&a[0]), text(&a[1]))),
-    def("||", &[Text, Ty::AnyNonArray], Text, concat_any).stable(),
-    def("||", &[Ty::AnyNonArray, Text], Text, concat_any).stable(),
+    typed("||", &[Text, Ty::AnyNonArray], Text, concat_any).stable(),
+    typed("||", &[Ty::AnyNonArray, Text], Text, concat_any).stable(),
     def("||", &[Bytea, Bytea], Bytea, |_, a| Ok(Datum::bytea([bytes(&a[0]), bytes(&a[1])].concat()))),
     def("^@", &[Text, Text], Bool, |_, a| Ok(Datum::Bool(text(&a[0]).starts_with(text(&a[1]))))),
 ];
@@ -265,15 +259,16 @@ fn chr(a: &[Datum]) -> Result<Datum> {
     }
 }
 
-fn concat(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    string(a.iter().filter(|d| !d.is_null()).map(|d| output(ctx, d)).collect::<String>())
+fn concat(ctx: &EvalContext, call: &ResolvedFunction, a: &[Datum]) -> Result<Datum> {
+    string(call.typed(a).filter(|(d, _)| !d.is_null()).map(|(d, ty)| to_text(ctx, d, ty)).collect::<String>())
 }
 
-fn concat_ws(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
+fn concat_ws(ctx: &EvalContext, call: &ResolvedFunction, a: &[Datum]) -> Result<Datum> {
     if a[0].is_null() {
         return Ok(Datum::Null);
     }
-    let parts: Vec<String> = a[1..].iter().filter(|d| !d.is_null()).map(|d| output(ctx, d)).collect();
+    let parts: Vec<String> =
+        call.typed(a).skip(1).filter(|(d, _)| !d.is_null()).map(|(d, ty)| to_text(ctx, d, ty)).collect();
     string(parts.join(text(&a[0])))
 }
 
@@ -549,18 +544,24 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         Ok(Datum::Int(text(&a[0]).chars().next().map_or(0, |c| i64::from(u32::from(c)))))
     }),
     def("chr", &[Int4], Text, |_, a| chr(a)),
-    def("concat", &[Any], Text, concat).variadic().on_null().stable(),
-    def("concat_ws", &[Text, Any], Text, concat_ws).variadic().on_null().stable(),
+    typed("concat", &[Any], Text, concat).variadic().on_null().stable(),
+    typed("concat_ws", &[Text, Any], Text, concat_ws).variadic().on_null().stable(),
     def("quote_ident", &[Text], Text, |ctx, a| string(quote_identifier(ctx, text(&a[0])))),
     def("quote_literal", &[Text], Text, |_, a| string(quote_literal(text(&a[0])))),
-    def("quote_literal", &[Ty::AnyElement], Text, |ctx, a| string(quote_literal(&plain(ctx, &a[0]))))
-        .stable(),
+    typed("quote_literal", &[Ty::AnyElement], Text, |ctx, call, a| {
+        string(quote_literal(&plain(ctx, &a[0], &call.arg_types[0])))
+    })
+    .stable(),
     def("quote_nullable", &[Text], Text, |_, a| {
         string(if a[0].is_null() { "NULL".to_owned() } else { quote_literal(text(&a[0])) })
     })
     .on_null(),
-    def("quote_nullable", &[Ty::AnyElement], Text, |ctx, a| {
-        string(if a[0].is_null() { "NULL".to_owned() } else { quote_literal(&plain(ctx, &a[0])) })
+    typed("quote_nullable", &[Ty::AnyElement], Text, |ctx, call, a| {
+        string(if a[0].is_null() {
+            "NULL".to_owned()
+        } else {
+            quote_literal(&plain(ctx, &a[0], &call.arg_types[0]))
+        })
     })
     .on_null()
     .stable(),

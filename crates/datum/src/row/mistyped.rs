@@ -10,9 +10,41 @@ use crate::cast::{CastContext, can_cast, cast};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
-use crate::format::{natural_type, to_text};
+use crate::format::to_text;
 use crate::record::RecordValue;
 use crate::types::DataType;
+
+impl Datum {
+    /// The widest type with this representation. It is a guess, for stored values whose type is wrong or not at hand.
+    pub fn natural_type(&self) -> DataType {
+        match self {
+            Datum::Bool(_) => DataType::Bool,
+            Datum::Int(_) => DataType::Int8,
+            Datum::Float4(_) => DataType::Float4,
+            Datum::Float8(_) => DataType::Float8,
+            Datum::Numeric(_) => DataType::Numeric(None),
+            Datum::Null | Datum::Text(_) => DataType::Text,
+            Datum::Char(_) => DataType::Char(None),
+            Datum::Bytea(_) => DataType::Bytea,
+            Datum::Date(_) => DataType::Date,
+            Datum::Time(_) => DataType::Time,
+            Datum::Timestamp(_) => DataType::Timestamp,
+            Datum::TimestampTz(_) => DataType::TimestampTz,
+            Datum::Interval(_) => DataType::Interval,
+            Datum::Uuid(_) => DataType::Uuid,
+            Datum::Array(a) => DataType::array(a.element_type().clone()),
+            Datum::Record(_) => DataType::Record,
+            Datum::Enum(v) => v.data_type(),
+            Datum::Jsonb(_) => DataType::Jsonb,
+            Datum::Plain(v) => v.data_type(),
+        }
+    }
+
+    /// The name of the representation, for messages about a value that is not of its type.
+    pub(crate) fn representation(&self) -> String {
+        self.natural_type().to_string()
+    }
+}
 
 /// The value that an assignment would have stored.
 ///
@@ -42,7 +74,7 @@ pub(super) fn converted(value: &Datum, ty: &DataType) -> Result<Datum> {
 
 fn assigned(value: &Datum, to: &DataType) -> Result<Datum> {
     // Every node must read the same value, so no setting of a session applies.
-    let (ctx, from, context) = (EvalContext::default(), natural_type(value), CastContext::Assignment);
+    let (ctx, from, context) = (EvalContext::default(), value.natural_type(), CastContext::Assignment);
     if can_cast(&from, to, context) {
         return cast(&ctx, value.clone(), &from, to, context);
     }

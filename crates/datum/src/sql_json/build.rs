@@ -9,7 +9,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::json::{Lexer, Token};
-use crate::format::{check_json, client_text, natural_type, write_json};
+use crate::format::{check_json, client_text};
 use crate::func::{FunctionDef, Ty, def};
 use crate::jsonb::Kind;
 use crate::jsonb::parse::{Written, unescaped};
@@ -60,7 +60,7 @@ pub static OBJECT: FunctionDef = def("JSON_OBJECT", &[], Ty::Json, object).on_nu
 pub static ARRAY: FunctionDef = def("JSON_ARRAY", &[], Ty::Json, array).on_null();
 
 /// `to_json` for the types whose JSON depends on no setting.
-pub static SCALAR: FunctionDef = def("JSON_SCALAR", &[], Ty::Json, scalar);
+pub static SCALAR: FunctionDef = crate::func::typed("JSON_SCALAR", &[], Ty::Json, crate::func::to_json);
 
 /// `JSON(text WITH UNIQUE KEYS)`
 pub static UNIQUE_KEYS: FunctionDef = def("JSON", &[], Ty::Json, with_unique_keys);
@@ -130,12 +130,6 @@ fn array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let kept = args[1..].iter().filter(|value| !(skips_nulls && value.is_null()));
     let elements: Vec<&str> = kept.map(|value| value.as_str().unwrap_or("null")).collect();
     Ok(Datum::from(format!("[{}]", elements.join(", "))))
-}
-
-fn scalar(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let mut out = String::new();
-    write_json(ctx, &args[0], &natural_type(&args[0]), &mut out);
-    Ok(Datum::from(out))
 }
 
 /// `true` if no object in a valid JSON text has a key twice.

@@ -9,15 +9,15 @@ use super::{X, flag, text, value};
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::format::{natural_type, to_text, write_json};
-use crate::func::{FunctionDef, Ty, def};
+use crate::format::{to_text, write_json};
+use crate::func::{FunctionDef, ResolvedFunction, Ty, def, typed};
 use crate::plain::textual::text_of;
 use crate::state::SqlState;
 
 /// The text that a value has in XML, of the value and whether to escape it. The second function is for the types whose
 /// text depends on settings.
 pub static VALUES: [FunctionDef; 2] =
-    [def("XMLVALUE", &[], Ty::Text, mapped), def("XMLVALUE", &[], Ty::Text, mapped).stable()];
+    [typed("XMLVALUE", &[], Ty::Text, mapped), typed("XMLVALUE", &[], Ty::Text, mapped).stable()];
 
 /// `XMLELEMENT`, of the name, the number of attributes, their names and unescaped values in turn, and the content.
 pub static ELEMENT: FunctionDef = def("XMLELEMENT", &[], X, element).on_null();
@@ -64,18 +64,19 @@ pub fn xml_name(name: &str, is_derived: bool) -> String {
     out
 }
 
-fn mapped(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    value_text(ctx, &args[0], flag(&args[1])).map(Datum::from)
+fn mapped(ctx: &EvalContext, call: &ResolvedFunction, args: &[Datum]) -> Result<Datum> {
+    value_text(ctx, &args[0], &call.arg_types[0], flag(&args[1])).map(Datum::from)
 }
 
 /// Dates and booleans have the forms of XML Schema, and bytes follow `xmlbinary`.
-fn value_text(ctx: &EvalContext, datum: &Datum, escapes: bool) -> Result<String> {
-    let ty = natural_type(datum);
+fn value_text(ctx: &EvalContext, datum: &Datum, ty: &crate::DataType, escapes: bool) -> Result<String> {
+    let ty = ty.of_values();
     Ok(match datum {
         Datum::Array(array) => {
             let elements = array.elements().iter().filter(|element| !element.is_null());
             let tagged = |element: &Datum| {
-                value_text(ctx, element, true).map(|own| format!("<element>{own}</element>"))
+                value_text(ctx, element, array.element_type(), true)
+                    .map(|own| format!("<element>{own}</element>"))
             };
             elements.map(tagged).collect::<Result<String>>()?
         }

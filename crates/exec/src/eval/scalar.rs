@@ -100,7 +100,7 @@ impl Scope<'_> {
             // Arithmetic and comparisons of integers take no memory that would have to be announced.
             [Datum::Int(_), Datum::Int(_)] if function.def.kernel.is_some() => {
                 meridian_budget::tick(8);
-                (function.def.eval)(self.eval, &args)
+                function.evaluate(self.eval, &args)
             }
             _ => function.call(self.present_eval(), &args),
         }

@@ -164,7 +164,7 @@ impl Run<'_, '_> {
         let slice = self.convert(value.0, &value.1, &ty).await?;
         let args = [array, slice, list(DataType::Int8, bounds), list(element, Vec::new())];
         let eval = &self.host.statement().eval;
-        eval.interruptible(|| (parts::WITH_SLICE.eval)(eval, &args))
+        eval.interruptible(|| parts::slice_assigned(eval, &args))
     }
 
     fn with_element(&self, array: &Datum, element: &DataType, at: &[i64], value: Datum) -> Result<Datum> {
@@ -193,7 +193,7 @@ impl Run<'_, '_> {
         let path = Datum::Array(Arc::new(ArrayValue::new(DataType::Text, path)));
         let args = [document, value, path, Datum::Bool(begins_with_number)];
         let eval = &self.host.statement().eval;
-        eval.interruptible(|| (parts::WITH_MEMBER.eval)(eval, &args))
+        eval.interruptible(|| parts::member_assigned(eval, &args))
     }
 
     /// The values of subscripts without a slice.

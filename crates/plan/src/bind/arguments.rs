@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility, lookup_function,
+    CastContext, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, lookup_function,
 };
 use sqlparser::ast;
 
@@ -195,13 +195,16 @@ static FORMAT_ARRAY: FunctionDef = FunctionDef {
     result: Ty::Text,
     strict: false,
     volatility: Volatility::Stable,
-    eval: format_array,
+    eval: Code::Plain(format_array),
     kernel: None,
     extension: "",
 };
 
 fn format_array(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    let mut all = vec![args[0].clone()];
-    all.extend(args[1].as_array().into_iter().flat_map(|a| a.elements().iter().cloned()));
-    lookup_function("format", &vec![DataType::Text; all.len()])?.call(ctx, &all)
+    let (mut all, mut types) = (vec![args[0].clone()], vec![DataType::Text]);
+    if let Some(array) = args[1].as_array() {
+        all.extend_from_slice(array.elements());
+        types.resize(all.len(), array.element_type().clone());
+    }
+    lookup_function("format", &types)?.call(ctx, &all)
 }

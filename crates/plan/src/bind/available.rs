@@ -6,8 +6,8 @@ use meridian_catalog::{
     ColumnDesc, ColumnId, MergeRule, PolicyCommand, ROW_STAMPS, StampsRecord, TableId, TableRef, ViewDesc,
 };
 use meridian_datum::{
-    ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
-    SqlState, Ty, Volatility, decode_values,
+    ArrayValue, CastContext, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result,
+    SqlError, SqlState, Ty, Volatility, decode_values,
 };
 use sqlparser::ast;
 
@@ -39,7 +39,7 @@ const fn over_stamps(
         result,
         strict: false,
         volatility,
-        eval,
+        eval: Code::Plain(eval),
         kernel: None,
         extension: "",
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    ArrayValue, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, Ty, Volatility,
+    ArrayValue, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, Ty, Volatility,
     lookup_function,
 };
 
@@ -31,7 +31,7 @@ const fn counter(name: &'static str, eval: meridian_datum::ScalarFn) -> Function
         result: Ty::Int4,
         strict: true,
         volatility,
-        eval,
+        eval: Code::Plain(eval),
         kernel: None,
         extension: "",
     }

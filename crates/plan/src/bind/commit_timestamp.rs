@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meridian_catalog::{CatalogSnapshot, ColumnId, TableId};
 use meridian_datum::commit_timestamp::{NAME, SCHEMA, data_type, misplaced, placeholder};
 use meridian_datum::{
-    DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
+    Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty, Volatility,
 };
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -31,7 +31,7 @@ static PENDING: FunctionDef = FunctionDef {
     result: Ty::TimestampTz,
     strict: false,
     volatility: Volatility::Stable,
-    eval: |ctx, _| Ok(placeholder(ctx)),
+    eval: Code::Plain(|ctx, _| Ok(placeholder(ctx))),
     kernel: None,
     extension: "",
 };
@@ -43,13 +43,13 @@ static PASSED: FunctionDef = FunctionDef {
     result: Ty::TimestampTz,
     strict: true,
     volatility: Volatility::Stable,
-    eval: |ctx, args| match args[0] {
+    eval: Code::Plain(|ctx, args| match args[0] {
         Datum::TimestampTz(value) if value > ctx.clock_timestamp() => {
             Err(SqlError::invalid_parameter("an existing row would get a commit timestamp in the future")
                 .with_hint("Give it NULL, or a time that has passed."))
         }
         _ => Ok(args[0].clone()),
-    },
+    }),
     kernel: None,
     extension: "",
 };

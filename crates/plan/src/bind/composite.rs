@@ -1,7 +1,7 @@
 //! Composite types: rows that are cast to them, and fields that are taken out of them.
 
 use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, Field, FunctionDef, ResolvedFunction, Result, SqlError,
+    CastContext, Code, DataType, Datum, EvalContext, Field, FunctionDef, ResolvedFunction, Result, SqlError,
     SqlState, Ty, TypeCategory, Volatility, to_text,
 };
 
@@ -196,7 +196,7 @@ static TEXT: FunctionDef = FunctionDef {
     result: Ty::Text,
     strict: true,
     volatility: Volatility::Stable,
-    eval: |ctx, args| Ok(Datum::from(to_text(ctx, &args[0], &DataType::Record))),
+    eval: Code::Plain(|ctx, args| Ok(Datum::from(to_text(ctx, &args[0], &DataType::Record)))),
     kernel: None,
     extension: "",
 };
@@ -209,7 +209,7 @@ static FIELD: FunctionDef = FunctionDef {
     result: Ty::Any,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: field,
+    eval: Code::Plain(field),
     kernel: None,
     extension: "",
 };

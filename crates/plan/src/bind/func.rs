@@ -3,8 +3,8 @@
 
 use meridian_catalog::{FUNCTION_MARK, ObjectId, extension_of};
 use meridian_datum::{
-    CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
-    TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
+    CastContext, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
 };
 use meridian_introspection::lookup_catalog_function;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
@@ -510,7 +510,7 @@ pub(super) fn next_row_id() -> Expr {
         result: Ty::Int8,
         strict: false,
         volatility: Volatility::Volatile,
-        eval: |ctx, _| Ok(Datum::Int(ctx.next_row_id())),
+        eval: Code::Plain(|ctx, _| Ok(Datum::Int(ctx.next_row_id()))),
         kernel: None,
         extension: "",
     };
@@ -527,7 +527,7 @@ static UNIQUE_ROWID: FunctionDef = FunctionDef {
     result: Ty::Int8,
     strict: false,
     volatility: Volatility::Volatile,
-    eval: unique_rowid,
+    eval: Code::Plain(unique_rowid),
     kernel: None,
     extension: "",
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{ColumnDesc, TableDesc, in_buckets};
-use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Ty, Volatility};
+use meridian_datum::{Code, DataType, FunctionDef, ResolvedFunction, Ty, Volatility};
 use meridian_introspection::CatalogFunction;
 
 use crate::expr::Expr;
@@ -15,11 +15,11 @@ static IN_BUCKETS: FunctionDef = FunctionDef {
     result: Ty::Int8,
     strict: true,
     volatility: Volatility::Volatile,
-    eval: |_, args| {
+    eval: Code::Plain(|_, args| {
         let bounds = args[1].as_array().map_or(&[][..], |array| array.elements());
         let bound = |at: usize| bounds.get(at).and_then(|bound| bound.as_int()).unwrap_or_default() as u32;
         Ok(in_buckets(&args[0], bound(0)..bound(1)))
-    },
+    }),
     kernel: None,
     extension: "",
 };

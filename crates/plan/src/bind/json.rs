@@ -9,7 +9,7 @@ use meridian_catalog::CastDesc;
 use meridian_datum::func::built_of_array;
 use meridian_datum::sql_json::BuildOptions;
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, SqlError,
+    CastContext, Code, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, SqlError,
     SqlState, Ty, Volatility, can_cast, is_aggregate, lookup_function, lookup_operator,
 };
 use sqlparser::ast;
@@ -398,13 +398,13 @@ static IN_LINES: FunctionDef = FunctionDef {
     result: Ty::Json,
     strict: true,
     volatility: Volatility::Stable,
-    eval: |ctx, args| {
+    eval: Code::Plain(|ctx, args| {
         if args[1].as_bool() != Some(true) {
             return Ok(args[0].clone());
         }
         let text = meridian_datum::to_text(ctx, &args[0], &DataType::Json);
         meridian_datum::parse_text(ctx, &in_lines(&text), &DataType::Json)
-    },
+    }),
     kernel: None,
     extension: "",
 };

@@ -151,7 +151,7 @@ use resolver::Resolver;
 use text::Findings;
 use view_write::WrittenView;
 
-pub(crate) use collation::OWN_KEY;
+pub(crate) use collation::{OWN_KEY, own_key};
 pub use ddl::with_columns_replaced;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};

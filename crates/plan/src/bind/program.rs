@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, Returns, RoutineDesc, quote_ident};
 use meridian_datum::{
-    DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
+    Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
 };
 use meridian_introspection::CatalogFunction;
 use meridian_types::Gate;
@@ -94,7 +94,7 @@ fn role_named(snapshot: &CatalogSnapshot, mut args: Vec<Expr>) -> Expr {
         result: Ty::Any,
         strict: true,
         volatility: Volatility::Stable,
-        eval: |_, args| {
+        eval: Code::Plain(|_, args| {
             let name = args[0].as_str().unwrap_or_default().trim();
             let quoted = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
             let name = quoted.map_or_else(|| name.to_ascii_lowercase(), |name| name.replace("\"\"", "\""));
@@ -104,7 +104,7 @@ fn role_named(snapshot: &CatalogSnapshot, mut args: Vec<Expr>) -> Expr {
             found.ok_or_else(|| {
                 SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
             })
-        },
+        }),
         kernel: None,
         extension: "",
     };

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, Ty, Volatility,
+    CastContext, Code, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, Ty,
+    Volatility,
 };
 use sqlparser::ast;
 
@@ -205,14 +206,14 @@ static HAS_ONLY_NULLS: FunctionDef = FunctionDef {
     result: Ty::Bool,
     strict: false,
     volatility: Volatility::Immutable,
-    eval: |_, args| Ok(Datum::Bool(fields_of(&args[0]).iter().all(Datum::is_null))),
+    eval: Code::Plain(|_, args| Ok(Datum::Bool(fields_of(&args[0]).iter().all(Datum::is_null)))),
     kernel: None,
     extension: "",
 };
 
 static HAS_NO_NULL: FunctionDef = FunctionDef {
     name: "record_is_not_null",
-    eval: |_, args| Ok(Datum::Bool(!fields_of(&args[0]).iter().any(Datum::is_null))),
+    eval: Code::Plain(|_, args| Ok(Datum::Bool(!fields_of(&args[0]).iter().any(Datum::is_null)))),
     ..HAS_ONLY_NULLS
 };
 
@@ -222,13 +223,13 @@ static WITH_TYPE: FunctionDef = FunctionDef {
     args: &[Ty::Record, Ty::Record],
     result: Ty::Record,
     strict: true,
-    eval: |_, args| match args {
+    eval: Code::Plain(|_, args| match args {
         [Datum::Record(row), Datum::Record(pattern)] => {
             let ty = pattern.type_within(&DataType::Record).clone();
             Ok(Datum::Record(RecordValue::of_type(row.to_vec(), ty)))
         }
         _ => Ok(Datum::Null),
-    },
+    }),
     ..HAS_ONLY_NULLS
 };
 

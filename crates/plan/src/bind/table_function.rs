@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use meridian_datum::plain::{range_in, ranges_of};
 use meridian_datum::{
-    ArrayValue, CastContext, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility, is_set_function, lookup_function, lookup_set_function, natural_type,
+    ArrayValue, CastContext, Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, is_set_function, lookup_function, lookup_set_function,
 };
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
@@ -80,11 +80,10 @@ static RANGES: FunctionDef = FunctionDef {
     result: Ty::Any,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: |_, args| {
-        let ranges = ranges_of(&args[0]);
-        let ty = ranges.first().map_or(DataType::Text, natural_type);
-        Ok(Datum::Array(Arc::new(ArrayValue::new(ty, ranges))))
-    },
+    eval: Code::Typed(|_, call, args| {
+        let ty = call.result_type.element().expect("the result is an array");
+        Ok(Datum::Array(Arc::new(ArrayValue::new(ty, ranges_of(&args[0])))))
+    }),
     kernel: None,
     extension: "",
 };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use meridian_catalog::TableRef;
 use meridian_datum::row::update_mark::Mark;
-use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility};
+use meridian_datum::{Code, DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility};
 use meridian_types::Gate;
 
 use super::Binder;
@@ -83,7 +83,7 @@ fn own_mark() -> Expr {
         result: Ty::Int4,
         strict: true,
         volatility: Volatility::Stable,
-        eval: |eval, _| Ok(Mark::of_transaction(eval).into()),
+        eval: Code::Plain(|eval, _| Ok(Mark::of_transaction(eval).into())),
         kernel: None,
         extension: "",
     };

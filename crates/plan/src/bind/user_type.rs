@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use meridian_catalog::{Object, ObjectId, Relation, Returns, RoutineDesc, system_row_type};
 use meridian_datum::{
-    ArrayValue, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility,
+    ArrayValue, Code, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility,
 };
 
 use super::{At, Binder, Resolver};
@@ -106,7 +106,7 @@ static ENUM_RANGE: FunctionDef = FunctionDef {
     result: Ty::AnyArray,
     strict: false,
     volatility: Volatility::Immutable,
-    eval: enum_range,
+    eval: Code::Plain(enum_range),
     kernel: None,
     extension: "",
 };

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 
 use meridian_datum::{
-    CastContext, DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility,
+    CastContext, Code, DataType, FunctionDef, ResolvedFunction, Result, SqlError, Ty, Volatility,
 };
 use meridian_introspection::CatalogFunction;
 
@@ -90,7 +90,7 @@ static REFUSE: FunctionDef = FunctionDef {
     result: Ty::Bool,
     strict: true,
     volatility: Volatility::Stable,
-    eval: |_, _| Err(refusal("ordering by")),
+    eval: Code::Plain(|_, _| Err(refusal("ordering by"))),
     kernel: None,
     extension: "",
 };

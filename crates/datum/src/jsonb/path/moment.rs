@@ -7,7 +7,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
-use crate::format::{natural_type, parse_text, to_text, write_json};
+use crate::format::{parse_text, to_text, write_json};
 use crate::func::read_exactly;
 use crate::state::SqlState;
 use crate::types::DataType;
@@ -35,6 +35,10 @@ impl MomentType {
             Self::TimestampTz => "timestamp_tz",
         }
     }
+}
+
+fn time_tz() -> DataType {
+    DataType::from_name("timetz").expect("a built-in type")
 }
 
 fn needs_zone(from: &str, to: &str) -> SqlError {
@@ -132,9 +136,7 @@ impl Moment {
             Datum::Time(time) => Moment { day: None, time: Some(*time), zone: None },
             Datum::Timestamp(us) => Moment::at(*us, None),
             Datum::TimestampTz(us) => Moment::at(*us, Some(0)),
-            zoned => {
-                Moment::read(&to_text(&EvalContext::default(), zoned, &natural_type(zoned)), None, false)?
-            }
+            zoned => Moment::read(&to_text(&EvalContext::default(), zoned, &time_tz()), None, false)?,
         })
     }
 
@@ -167,16 +169,16 @@ impl Moment {
 
     /// The text that the output function of its type gives.
     pub(super) fn sql_text(self, ctx: &EvalContext) -> Result<String> {
-        let value = match (self.day, self.time, self.zone) {
-            (Some(day), None, _) => Datum::Date(day),
-            (Some(_), _, None) => Datum::Timestamp(self.local() as i64),
-            (Some(_), _, Some(east)) => Datum::TimestampTz(self.local() as i64 - east),
-            (None, time, None) => Datum::Time(time.unwrap_or(0)),
-            (None, _, Some(_)) => {
-                parse_text(ctx, &self.text(), &DataType::from_name("timetz").expect("a built-in type"))?
+        let (value, ty) = match (self.day, self.time, self.zone) {
+            (Some(day), None, _) => (Datum::Date(day), DataType::Date),
+            (Some(_), _, None) => (Datum::Timestamp(self.local() as i64), DataType::Timestamp),
+            (Some(_), _, Some(east)) => {
+                (Datum::TimestampTz(self.local() as i64 - east), DataType::TimestampTz)
             }
+            (None, time, None) => (Datum::Time(time.unwrap_or(0)), DataType::Time),
+            (None, _, Some(_)) => (parse_text(ctx, &self.text(), &time_tz())?, time_tz()),
         };
-        Ok(to_text(ctx, &value, &natural_type(&value)))
+        Ok(to_text(ctx, &value, &ty))
     }
 
     fn by_template(text: &str, template: &str, reads_zone_names: bool) -> Result<Moment> {
@@ -211,13 +213,13 @@ impl Moment {
 
     /// The string that stands for it in a document.
     pub(super) fn text(self) -> String {
-        let value = match (self.day, self.time) {
-            (Some(day), None) => Datum::Date(day),
-            (Some(_), Some(_)) => Datum::Timestamp(self.local() as i64),
-            (None, time) => Datum::Time(time.unwrap_or(0)),
+        let (value, ty) = match (self.day, self.time) {
+            (Some(day), None) => (Datum::Date(day), DataType::Date),
+            (Some(_), Some(_)) => (Datum::Timestamp(self.local() as i64), DataType::Timestamp),
+            (None, time) => (Datum::Time(time.unwrap_or(0)), DataType::Time),
         };
         let mut json = String::new();
-        write_json(&EvalContext::default(), &value, &natural_type(&value), &mut json);
+        write_json(&EvalContext::default(), &value, &ty, &mut json);
         let text = json.trim_matches('"');
         let Some(east) = self.zone else { return text.to_owned() };
         let (sign, hours) = (if east < 0 { '-' } else { '+' }, east.abs() / US_PER_HOUR);

@@ -6,7 +6,7 @@
 use meridian_catalog::collation::{DEFAULT, is_collatable, predefined_locale};
 use meridian_catalog::{Object, Part};
 use meridian_datum::collation::{Collator, has_keys, key_of_parts};
-use meridian_datum::{DataType, Datum, Field, FunctionDef, RecordValue, Result, Ty, Volatility};
+use meridian_datum::{Code, DataType, Datum, Field, FunctionDef, RecordValue, Result, Ty, Volatility};
 
 use super::Need;
 use super::shape::Shape;
@@ -27,7 +27,7 @@ static DESCRIBED: FunctionDef = FunctionDef {
     result: Ty::Any,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: |_, args| Ok(described(&args[0], &args[1])),
+    eval: Code::Plain(|_, args| Ok(described(&args[0], &args[1]))),
     kernel: None,
     extension: "",
 };
@@ -36,12 +36,15 @@ static DESCRIBED: FunctionDef = FunctionDef {
 pub(crate) static OWN_KEY: FunctionDef = FunctionDef {
     name: "own_sort_keys",
     args: &[Ty::Any, Ty::Any, Ty::Bool, Ty::Any],
-    eval: |_, args| {
-        let collators = Collators { is_for_order: args[2].as_bool() == Some(true), known: parts(&args[3]) };
-        key_of_parts(&args[0], &collators.completed(&args[0], &args[1])?)
-    },
+    eval: Code::Plain(|_, args| own_key(args)),
     ..DESCRIBED
 };
+
+/// The code of [`OWN_KEY`].
+pub(crate) fn own_key(args: &[Datum]) -> Result<Datum> {
+    let collators = Collators { is_for_order: args[2].as_bool() == Some(true), known: parts(&args[3]) };
+    key_of_parts(&args[0], &collators.completed(&args[0], &args[1])?)
+}
 
 fn parts(value: &Datum) -> &[Datum] {
     match value {

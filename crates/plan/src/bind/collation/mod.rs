@@ -22,7 +22,7 @@ use meridian_datum::collation::{Collator, LABEL};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
-pub(crate) use self::carried::OWN_KEY;
+pub(crate) use self::carried::{OWN_KEY, own_key};
 pub(super) use self::cases::{below_mark, marked_like, unmarked};
 use self::shape::{Shape, has_rows};
 use super::definition::{Definition, row_scope};
