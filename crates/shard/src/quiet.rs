@@ -6,7 +6,8 @@
 //!             --> none is left: the request runs       the time is up: it is refused
 //!             --> the held requests run, or are sent on to the new leader
 //! ```
-//! A held transaction may have locks at another shard that a registered one needs. The time limit ends that deadlock.
+//! A held transaction may have locks at another shard that a registered one needs. Under wound-wait only an older one
+//! is waited for, so the few that are older than a registered one are let in. The time limit ends all other deadlocks.
 //!
 //! `WithLocks` waits in the same way, but only for the transactions that `passing` would not save, and then runs anyway.
 
@@ -57,17 +58,20 @@ impl Leader {
 
     /// `true` for the first request of a transaction while the leader waits for a quiet moment.
     pub(crate) fn holds_back(&self, request: &Request) -> bool {
+        let Some(quieting) = &self.quieting else { return false };
         let txn = match request {
-            _ if self.quieting.is_none() => return false,
             Request::Read { mode: ReadMode::Locking { txn, .. }, .. }
             | Request::Commit { txn, .. }
             | Request::Prepare { txn, .. }
             | Request::Decide { txn, .. } => &txn.id,
             // A rollback must not overtake the held request, whose locks would stay until they expire.
-            Request::Rollback { id } => id,
+            Request::Rollback { id } => return !self.txns.contains_key(id),
             _ => return false,
         };
-        !self.txns.contains_key(txn)
+        if quieting.passes_locks {
+            return !self.txns.contains_key(txn);
+        }
+        self.txns.last_key_value().is_none_or(|(youngest, _)| txn > youngest)
     }
 }
 

@@ -35,6 +35,20 @@ fn a_quiet_split_lets_a_short_transaction_end_and_holds_new_ones_back() {
 }
 
 #[test]
+fn a_quiet_split_lets_in_an_older_transaction_for_which_a_holder_may_wait_elsewhere() {
+    let mut shard = Shard::new();
+    let (holder, _) = shard.reads(20, "x");
+    let split = shard.ask(quiet_split());
+    let (older, _) = shard.reads(10, "y");
+    let younger = shard.lock(blind(30), LockMode::Exclusive, get("z"));
+    shard.commit(older, vec![put("y", "1")]).unwrap();
+    shard.commit(holder, vec![put("x", "1")]).unwrap();
+    shard.pass(Duration::from_millis(50));
+    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
+    assert!(matches!(shard.answer(younger), Err(ShardError::WrongShard { .. })));
+}
+
+#[test]
 fn a_quiet_split_gives_way_to_a_long_transaction() {
     let mut shard = Shard::new();
     let (holder, _) = shard.reads(10, "x");
