@@ -42,6 +42,10 @@ pub(crate) struct Cli {
     #[arg(long, env = "MERIDIAN_MEMORY_MB", global = true, value_parser = clap::value_parser!(u32).range(256..))]
     pub(crate) memory_mb: Option<u32>,
 
+    /// The cores by which the process sizes its threads. The default is those of its machine or control group.
+    #[arg(long, env = "MERIDIAN_CORES", global = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) cores: Option<u16>,
+
     /// For tests: the variants under which the process runs, such as `small,checked`. A release refuses them.
     #[arg(long, env = "MERIDIAN_VARIANTS", global = true, hide = true)]
     pub(crate) variants: Option<meridian_tuning::Choice>,

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use meridian_server::{Priority, Runtimes, ServerError};
+use meridian_types::cores;
 use tokio::runtime::Builder;
 
 use crate::args::{Cli, ClockCommand, Command, DemoCommand, NodeCommand, UpgradeCommand};
@@ -44,6 +45,9 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.to_string()),
     };
     let cli = Cli::parse_from(args);
+    if let Some(cores) = cli.cores.and_then(|cores| std::num::NonZeroUsize::new(cores.into())) {
+        meridian_types::set_cores(cores);
+    }
     let _log = match logging::start(&cli) {
         Ok(log) => log,
         Err(error) => return fail(&format!("cannot start the log: {error}")),
@@ -78,8 +82,8 @@ fn main() -> ExitCode {
     let started = (
         threads("meridian", main_workers(), SQL_STACK).build(),
         threads("replication", 1, REPLICATION_STACK).build(),
-        // One reads rows while the other encodes them. Expressions of a schema change are as deep as those of any statement.
-        threads("jobs", 2, SQL_STACK).on_thread_start(meridian_server::give_way).build(),
+        // Expressions of a schema change are as deep as those of any statement.
+        threads("jobs", job_workers(), SQL_STACK).on_thread_start(meridian_server::give_way).build(),
         long_statements(),
     );
     let (main, replication, jobs, long) = match started {
@@ -128,6 +132,11 @@ fn main_workers() -> usize {
     (cores() / 2).max(1)
 }
 
+/// Threads for index builds, backups and restores. A job needs two: one reads rows while the other encodes them.
+fn job_workers() -> usize {
+    (cores() / 2).max(2)
+}
+
 /// The threads of long statements, for each priority.
 fn long_statements() -> std::io::Result<[tokio::runtime::Runtime; 3]> {
     let build = |name: &str, priority: Priority| {
@@ -140,10 +149,6 @@ fn long_statements() -> std::io::Result<[tokio::runtime::Runtime; 3]> {
         build("long", Priority::Normal)?,
         build("long-high", Priority::High)?,
     ])
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get)
 }
 
 fn threads(name: &str, workers: usize, stack: usize) -> Builder {

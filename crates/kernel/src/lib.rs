@@ -3,6 +3,7 @@
 //! This crate is the named exception to the workspace's ban on unsafe code.
 
 mod alarm;
+pub mod cgroups;
 pub mod clock;
 mod counters;
 mod exit;
@@ -21,5 +22,5 @@ pub use folders::sync_with_parents;
 pub use heap::{CountingAllocator, release_freed_memory, use_small_pages};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};
-pub use processors::ProcessorTimes;
+pub use processors::{ProcessorTimes, ThreadClock};
 pub use threads::{give_way, give_way_as, give_way_to_jobs, is_low_thread, thread_time};

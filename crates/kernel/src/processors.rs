@@ -31,12 +31,40 @@ impl ProcessorTimes {
         Some(ProcessorTimes { at: Instant::now(), used, idle: two_fields(&machine, 4).unwrap_or_default() })
     }
 
-    /// The used share, in per cent, of the time that was to be had since `earlier`. That is at most `cores`, and less if
-    /// other processes keep the machine busy.
-    pub fn share_since(&self, earlier: &ProcessorTimes, cores: u32) -> u64 {
+    /// The used share, in per cent, of the time that was to be had since `earlier`. That is at most `quota`, in
+    /// thousandths of a core, and less if other processes keep the machine busy.
+    pub fn share_since(&self, earlier: &ProcessorTimes, quota: u32) -> u64 {
         let used = self.used.saturating_sub(earlier.used);
-        let offered = (used + self.idle.saturating_sub(earlier.idle)).min((self.at - earlier.at) * cores);
+        let offered =
+            (used + self.idle.saturating_sub(earlier.idle)).min((self.at - earlier.at) * quota / 1_000);
         (100 * used.as_micros()).checked_div(offered.as_micros()).unwrap_or_default() as u64
+    }
+}
+
+/// Tells other threads how busy one thread is.
+#[derive(Debug)]
+pub struct ThreadClock {
+    id: libc::clockid_t,
+    /// When it was last read, and the thread's processor time then.
+    last: (Instant, Duration),
+}
+
+impl ThreadClock {
+    /// The clock of the calling thread.
+    pub fn of_this_thread() -> ThreadClock {
+        let mut id = 0;
+        // SAFETY: the calling thread is alive, and the library writes one id, which outlives the call.
+        let code = unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut id) };
+        assert_eq!(code, 0, "every thread has a clock");
+        ThreadClock { id, last: (Instant::now(), crate::thread_time()) }
+    }
+
+    /// The share of the time since the last call for which the thread has run, in per cent. It is 0 after its end.
+    pub fn share(&mut self) -> u64 {
+        let Some(used) = crate::threads::processor_time(self.id) else { return 0 };
+        let (at, earlier) = std::mem::replace(&mut self.last, (Instant::now(), used));
+        let share = (100 * used.saturating_sub(earlier).as_micros()).checked_div(at.elapsed().as_micros());
+        share.unwrap_or_default() as u64
     }
 }
 
@@ -47,17 +75,27 @@ mod tests {
     #[test]
     fn a_quota_and_busy_neighbours_both_bound_the_offered_time() {
         let start = ProcessorTimes::read().unwrap();
-        let share = |used: u32, idle: u32, cores| {
+        let share = |used: u32, idle: u32, quota| {
             let later = ProcessorTimes {
                 at: start.at + 100 * TICK,
                 used: start.used + used * TICK,
                 idle: start.idle + idle * TICK,
             };
-            later.share_since(&start, cores)
+            later.share_since(&start, quota)
         };
         assert_eq!(
-            [share(100, 300, 4), share(100, 6_300, 2), share(90, 10, 4), share(0, 0, 4)],
+            [share(100, 300, 4_000), share(100, 6_300, 2_000), share(90, 10, 4_000), share(0, 0, 4_000)],
             [25, 50, 90, 0]
         );
+        assert_eq!(share(45, 6_300, 500), 90, "half a core is no whole one");
+    }
+
+    #[test]
+    fn another_thread_reads_the_time_of_a_thread() {
+        let mut clock = ThreadClock::of_this_thread();
+        let spent = clock.last.1 + TICK;
+        while crate::thread_time() < spent {}
+        std::thread::scope(|scope| drop(scope.spawn(|| clock.share())));
+        assert!((spent..=crate::thread_time()).contains(&clock.last.1));
     }
 }

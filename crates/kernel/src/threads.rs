@@ -71,12 +71,16 @@ pub fn is_low_thread() -> bool {
 
 /// The processor time that the calling thread has used.
 pub fn thread_time() -> Duration {
+    processor_time(libc::CLOCK_THREAD_CPUTIME_ID).expect("every thread has this clock")
+}
+
+/// Reads a thread's clock. Returns `None` if the thread has ended.
+pub(crate) fn processor_time(clock: libc::clockid_t) -> Option<Duration> {
     // SAFETY: `timespec` is a C structure of integers, for which all zeroes is a value.
     let mut time: libc::timespec = unsafe { std::mem::zeroed() };
     // SAFETY: the kernel writes one `timespec`, which outlives the call.
-    let code = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
-    assert_eq!(code, 0, "every thread has this clock");
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
+    let code = unsafe { libc::clock_gettime(clock, &raw mut time) };
+    (code == 0).then(|| Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32))
 }
 
 fn behave(manner: Manner) {

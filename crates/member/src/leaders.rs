@@ -50,7 +50,7 @@ impl Leading {
             self.gateway.probe_own_replicas(own_replicas(&self.node, &policies)).await;
             let limit = LoadLimit {
                 rows: self.settings.shard_requests_max(),
-                heeds_processors: !self.settings.limits_requests(),
+                heeds_resources: !self.settings.limits_requests(),
             };
             for (group, remedy) in self.node.look_at_load(limit) {
                 if let Err(error) = self.ease(group, remedy).await {

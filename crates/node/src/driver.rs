@@ -73,7 +73,8 @@ pub trait Driver: Send + Sync {
     /// The number of cores that background work may count on.
     fn cores(&self) -> usize;
 
-    /// The used share of the processor time that was to be had since the last call, in per cent.
+    /// The used share of the processor time that was to be had since the last call, in per cent: by the whole process,
+    /// or by its busiest worker if that is more.
     fn processor_share(&self) -> u64;
 
     /// Ends the workers of a node that has stopped. Returns once no disk job runs, and background work `is_quiet`

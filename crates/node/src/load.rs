@@ -10,16 +10,16 @@ use crate::node::Node;
 use crate::planted::Planted;
 use crate::replicas::cell::{Core, Phase};
 
-/// Per cent. Queues grow quickly above this, and moving a shard takes processor time too.
-const PROCESSOR_SHARE_MAX: u64 = 60;
+/// Per cent of the scarcest resource. Queues grow quickly above this, and moving a shard takes resources too.
+const SHARE_MAX: u64 = 60;
 
 /// The load above which a node is overloaded.
 #[derive(Clone, Copy, Debug)]
 pub struct LoadLimit {
     /// The rows that its leaders read and write in a second. A shard is hot above the same number.
     pub rows: u64,
-    /// The node must also be short of processor time.
-    pub heeds_processors: bool,
+    /// The node must also be short of a resource: its processors, one of its threads, or its disk.
+    pub heeds_resources: bool,
 }
 
 impl Node {
@@ -36,8 +36,9 @@ impl Node {
             rows += heat.rows();
         }
         inner.replicas.cells().set_warm(warm);
-        let is_short = || inner.driver.processor_share() > PROCESSOR_SHARE_MAX;
-        let is_overloaded = (rows > limit.rows && (!limit.heeds_processors || is_short()))
+        let disk_share = inner.disk.saturation();
+        let is_short = || inner.driver.processor_share().max(disk_share) > SHARE_MAX;
+        let is_overloaded = (rows > limit.rows && (!limit.heeds_resources || is_short()))
             || inner.planted.has(Planted::AlwaysOverloaded);
         let remedies = leaders.iter().filter_map(|cell| {
             let core = &mut *cell.core.lock();

@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use futures::future::BoxFuture;
-use meridian_kernel::{Poller, ProcessorTimes};
+use meridian_kernel::{Poller, ProcessorTimes, ThreadClock};
 use meridian_rpc::peer::{Links, Transport, set_current_turn};
 use meridian_storage::StorageError;
 use meridian_types::Duration;
@@ -77,8 +77,9 @@ pub struct Threads {
     /// `None` once the node has stopped.
     pools: Mutex<Option<BTreeMap<DiskOp, Arc<Pool>>>>,
     starter: Starter,
-    cores: usize,
     processor_times: Mutex<Option<ProcessorTimes>>,
+    /// The clocks of the workers. No other thread can take a worker's part, so one of them can be the bottleneck.
+    worker_clocks: Mutex<Vec<ThreadClock>>,
 }
 
 impl Threads {
@@ -96,7 +97,7 @@ impl Threads {
             pools: Mutex::new(Some(BTreeMap::new())),
             starter: Starter::new(),
             processor_times: Mutex::default(),
-            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            worker_clocks: Mutex::default(),
         })
     }
 
@@ -171,6 +172,7 @@ impl Threads {
         let (threads, work) = (self.clone(), work.clone());
         let run = move || {
             meridian_kernel::wake_on_time();
+            threads.worker_clocks.lock().push(ThreadClock::of_this_thread());
             body(&threads, &work);
         };
         self.workers.lock().push(thread.spawn(run).expect("the operating system has a thread"));
@@ -271,16 +273,18 @@ impl Driver for Threads {
     }
 
     fn cores(&self) -> usize {
-        self.cores
+        meridian_types::cores()
     }
 
     fn processor_share(&self) -> u64 {
         // Without the kernel's counters, rows alone decide whether the node is overloaded.
         let Some(now) = ProcessorTimes::read() else { return 100 };
-        self.processor_times
-            .lock()
-            .replace(now)
-            .map_or(0, |earlier| now.share_since(&earlier, self.cores as u32))
+        // A quota can change while the process runs.
+        let quota = meridian_kernel::cgroups::processor_quota().unwrap_or(u64::MAX);
+        let quota = quota.min(1_000 * self.cores() as u64) as u32;
+        let earlier = self.processor_times.lock().replace(now);
+        let of_all = earlier.map_or(0, |earlier| now.share_since(&earlier, quota));
+        self.worker_clocks.lock().iter_mut().map(ThreadClock::share).fold(of_all, u64::max)
     }
 
     fn stop(&self, is_quiet: &dyn Fn() -> bool) {

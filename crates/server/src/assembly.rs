@@ -212,7 +212,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     let mut described = pg.settings();
     described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
     // The nodes of a demo share the cores.
-    let cores = std::thread::available_parallelism().map_or(1, usize::from) / crate::open_files::nodes();
+    let cores = meridian_types::cores() / crate::open_files::nodes();
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),

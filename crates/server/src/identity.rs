@@ -225,7 +225,7 @@ impl Folder {
         }
         let log = Folder::open_log(unlocked, &cache)?;
         let open_files = OpenFiles::of_node().data;
-        let usual = Options::data(cache);
+        let usual = Options::data(cache).for_memory(crate::memory::of_process() / crate::open_files::nodes());
         let data_memtable_bytes = crate::memory::share(usual.data_memtable_bytes, 64);
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
         let options =

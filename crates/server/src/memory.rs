@@ -1,6 +1,5 @@
 //! How much memory this process may use, and how much it does.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicIsize, Ordering};
 use std::sync::{OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -100,29 +99,12 @@ impl ProcessMemory for Gauge {
 
 /// The least of the machine's memory and the limits of the process and its control groups, in bytes.
 fn of_system() -> usize {
-    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let machine = kilobytes(&read(Path::new("/proc/meminfo")), "MemTotal:").unwrap_or(ASSUMED);
+    let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let machine = kilobytes(&memory, "MemTotal:").unwrap_or(ASSUMED);
     let limits =
         [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current);
-    usize::try_from(limits.chain(of_groups(read)).fold(machine, u64::min)).unwrap_or(usize::MAX)
-}
-
-/// The lowest limit of the process's control group and of those above it, in either version of the interface.
-fn of_groups(read: impl Fn(&Path) -> String) -> Option<u64> {
-    let groups = read(Path::new("/proc/self/cgroup"));
-    let places = [
-        ("0::/", "", "memory.max"),
-        ("0::/", "", "memory.high"),
-        (":memory:/", "memory", "memory.limit_in_bytes"),
-    ];
-    let files = places.into_iter().flat_map(|(mark, mount, file)| {
-        let own = groups.lines().find_map(|line| Some(line.split_once(mark)?.1)).unwrap_or_default();
-        Path::new(own)
-            .ancestors()
-            .map(move |group| Path::new("/sys/fs/cgroup").join(mount).join(group).join(file))
-    });
-    // Without a limit a file says "max".
-    files.filter_map(|file| read(&file).trim().parse().ok()).min()
+    usize::try_from(limits.chain(meridian_kernel::cgroups::memory_limit()).fold(machine, u64::min))
+        .unwrap_or(usize::MAX)
 }
 
 /// A field of a file in /proc, in bytes.
@@ -139,16 +121,5 @@ mod tests {
     fn the_total_is_in_kilobytes() {
         assert_eq!(kilobytes("MemTotal:        2048 kB\nMemFree:  12 kB\n", "MemTotal:"), Some(2 << 20));
         assert_eq!(kilobytes("", "MemTotal:"), None);
-    }
-
-    #[test]
-    fn each_limit_of_a_control_group_counts() {
-        for file in ["slice/unit/memory.high", "slice/memory.max", "memory/old/memory.limit_in_bytes"] {
-            let read = |path: &Path| match path.strip_prefix("/sys/fs/cgroup") {
-                Ok(path) => if path == Path::new(file) { "4096\n" } else { "max\n" }.to_owned(),
-                Err(_) => "4:memory:/old\n0::/slice/unit\n".to_owned(),
-            };
-            assert_eq!(of_groups(read), Some(4096), "{file}");
-        }
     }
 }

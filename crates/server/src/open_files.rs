@@ -126,7 +126,7 @@ pub(crate) fn nodes() -> usize {
 }
 
 fn cores() -> u64 {
-    std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64)
+    meridian_types::cores() as u64
 }
 
 /// The limit, raised.

@@ -58,6 +58,7 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         let security = certificates::of_node(options.certs.as_deref())?;
         // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
         let stop = shutdown::on_signal();
+        let http = http::EarlyPort::open(options.http).await;
         // Whoever has nobody to rebuild from keeps what is left.
         let has_peers = options.join.iter().any(|address| *address != options.advertise);
         let unlocked = crate::encryption::unlock(&options.data, &options.keys).await?;
@@ -68,7 +69,7 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         let folder = Arc::new(folder);
         let detail = tokio::select! {
             // A node that must not vote ends by itself, too.
-            ended = run(options, runtimes, security, folder.clone(), stop) => match folder.went_back() {
+            ended = run(options, runtimes, security, folder.clone(), http, stop) => match folder.went_back() {
                 Some(detail) => detail,
                 None => {
                     if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
@@ -145,6 +146,7 @@ async fn run(
     runtimes: &Runtimes,
     security: NodeSecurity,
     folder: Arc<Folder>,
+    http: http::EarlyPort,
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let replication = &runtimes.replication;
@@ -162,7 +164,7 @@ async fn run(
     let logins = Logins::new(security.clients.clone(), rules.clone(), options.http_login);
     shutdown::reload_on_hangup(move || [renew(), login_rules::reload(&rules)]);
     let security = security.peers;
-    let http = http::bind(options.http).await?;
+    let http = http.into_listener().await?;
     let address = options.listen;
     let rpc = replication.spawn(TcpListener::bind(address)).await.expect("binding a port does not panic");
     let rpc = rpc.map_err(|error| ServerError::Listen { what: "other nodes", address, error })?;

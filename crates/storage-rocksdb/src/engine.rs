@@ -460,8 +460,8 @@ impl Engine for RocksEngine {
         self.db.compact_range_cf_opt(self.handle(family), Some(span.start.as_bytes()), end, &options);
     }
 
-    fn merge_small_files(&self) {
-        small_files::merge(&self.db, self.handle(Family::Data));
+    fn merge_small_files(&self) -> bool {
+        small_files::merge(&self.db, self.handle(Family::Data))
     }
 
     fn drop_files(&self, family: Family, first: &[u8], last: &[u8]) {

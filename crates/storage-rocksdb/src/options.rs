@@ -22,6 +22,10 @@ const SMALL_DEVICE: u64 = 4 << 30;
 /// A memtable takes at most one part of so many of a small device.
 const SMALL_PART: u64 = 128;
 
+/// The data engine's sizes grow once for each such amount of memory, up to a limit.
+const LARGE_MEMORY: usize = 16 << 30;
+const SCALE_MAX: usize = 4;
+
 /// More than memtables have there.
 const SMALL_MEMTABLE: usize = 65 * MIB;
 
@@ -113,6 +117,8 @@ pub struct Options {
     pub background_jobs: i32,
     /// Bytes of a memtable of the Data family.
     pub data_memtable_bytes: usize,
+    /// Files of rows, and the levels that hold them, are this many times their usual size.
+    pub level_scale: usize,
     /// Bytes of a memtable of the State, Staged and Node families. One of the Log family has half as many.
     pub state_memtable_bytes: usize,
     /// And of any family at most.
@@ -139,7 +145,7 @@ pub struct Options {
 
 /// A job for each core, within bounds. RocksDB gives a quarter of them to flushes and the rest to compactions, at least one each.
 fn background_jobs() -> i32 {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = meridian_types::cores();
     i32::try_from(cores).unwrap_or(i32::MAX).clamp(2, 16)
 }
 
@@ -152,6 +158,7 @@ impl Options {
             cache,
             background_jobs: background_jobs(),
             data_memtable_bytes: 64 * MIB,
+            level_scale: 1,
             state_memtable_bytes: 16 * MIB,
             memtable_bytes_max: usize::MAX,
             reserve_bytes: 128 * MIB as u64,
@@ -180,6 +187,21 @@ impl Options {
         }
     }
 
+    /// Grows the data engine's buffers and files for a node with much memory. Larger flushes need fewer compactions,
+    /// and larger files fewer descriptors. The reserve must hold what concurrent compactions write.
+    #[must_use]
+    pub fn for_memory(self, bytes: usize) -> Self {
+        let scale = (bytes / LARGE_MEMORY).clamp(1, SCALE_MAX);
+        let writers = (self.background_jobs as usize / 2).max(scale);
+        Options {
+            data_memtable_bytes: self.data_memtable_bytes * scale,
+            level_scale: scale,
+            wal_bytes_max: self.wal_bytes_max * scale as u64,
+            reserve_bytes: self.reserve_bytes * writers as u64,
+            ..self
+        }
+    }
+
     pub(crate) fn reserve(&self) -> Reserve {
         Reserve { bytes: self.reserve_bytes, part: self.reserve_part }
     }
@@ -200,6 +222,8 @@ impl Options {
         db.create_if_missing(true);
         db.create_missing_column_families(true);
         db.set_max_background_jobs(self.background_jobs);
+        // A compaction out of level 0 runs alone, so on a large machine it is divided.
+        db.set_max_subcompactions((self.background_jobs / 4).max(1).unsigned_abs());
         db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         // Overwriting a file's blocks spares the sync a commit of the file system's journal.
         db.set_recycle_log_file_num(self.wal_recycled);
@@ -338,8 +362,9 @@ impl Options {
         // Rows of all tables are written all the time, so that a compaction from level 0 rewrites the whole next level: it is
         // better small. So are files, of which a compaction further down takes as few as it must, and which take the disk the
         // longer to delete the larger they are.
-        options.set_max_bytes_for_level_base(4 * FILE_BYTES.get() as u64);
-        options.set_target_file_size_base(FILE_BYTES.get() as u64);
+        let file_bytes = (FILE_BYTES.get() * self.level_scale) as u64;
+        options.set_max_bytes_for_level_base(4 * file_bytes);
+        options.set_target_file_size_base(file_bytes);
         options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES.get());
         options.set_target_file_size_multiplier(2);
 

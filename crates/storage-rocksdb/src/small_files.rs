@@ -22,16 +22,22 @@ tunable! {
     const RUN_MAX: usize = 128, small = 4;
 }
 
-/// Merges one run of small files, if there is one.
-pub(crate) fn merge(db: &DB, data: &ColumnFamily) {
-    let mut files = db.live_files().unwrap_or_default();
-    files.retain(|file| file.level == LAST_LEVEL && file.column_family_name == Family::Data.name());
+/// Merges one run of small files, if there is one. Returns `true` if the last level has fewer files afterwards.
+pub(crate) fn merge(db: &DB, data: &ColumnFamily) -> bool {
+    let mut files = last_level(db);
     files.sort_by(|a, b| a.start_key.cmp(&b.start_key));
-    let Some([first, .., last]) = run_of_small(&files, |file: &LiveFile| file.size) else { return };
+    let Some([first, .., last]) = run_of_small(&files, |file: &LiveFile| file.size) else { return false };
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     db.compact_range_cf_opt(data, first.start_key.as_ref(), last.end_key.as_ref(), &options);
+    last_level(db).len() < files.len()
+}
+
+fn last_level(db: &DB) -> Vec<LiveFile> {
+    let mut files = db.live_files().unwrap_or_default();
+    files.retain(|file| file.level == LAST_LEVEL && file.column_family_name == Family::Data.name());
+    files
 }
 
 /// The neighbours that are to be merged next.

@@ -285,7 +285,10 @@ pub trait Engine: Reader {
     fn reclaim(&self, _family: Family, _span: &Span) {}
 
     /// Merges some of the sorted files that were taken in, where they have become too many. Takes as long as writing them.
-    fn merge_small_files(&self) {}
+    /// Returns `true` if there are fewer files now, so that another call may find more.
+    fn merge_small_files(&self) -> bool {
+        false
+    }
 
     /// Removes the files that hold nothing but rows from `first` to `last`, both included: it takes no room, as to merge them would.
     /// Only for rows that were deleted and that nobody reads any more, even if some come back, in a span that is not written again.

@@ -10,6 +10,7 @@
 
 mod by_member;
 mod changes;
+mod cores;
 mod derived;
 mod family;
 mod ids;
@@ -29,6 +30,7 @@ pub mod version;
 
 pub use by_member::ByMember;
 pub use changes::{Change, ChangePosition, ChangesPage, ChangesRequest, FirstChanges};
+pub use cores::{cores, set_cores};
 pub use derived::{Derived, HeldBytes};
 pub use family::{FamilyKey, FamilyMember};
 pub use ids::{Ballot, ClusterId, FolderId, GroupId, NodeId, Slot, TxnId};

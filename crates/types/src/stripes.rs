@@ -10,9 +10,7 @@ use std::sync::{Arc, LazyLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 /// A writer visits every stripe, so on larger machines a few cores share one.
 const STRIPES_MAX: usize = 16;
 
-static STRIPES: LazyLock<usize> = LazyLock::new(|| {
-    std::thread::available_parallelism().map_or(1, usize::from).next_power_of_two().min(STRIPES_MAX)
-});
+static STRIPES: LazyLock<usize> = LazyLock::new(|| crate::cores().next_power_of_two().min(STRIPES_MAX));
 
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 

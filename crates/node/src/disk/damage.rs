@@ -324,8 +324,8 @@ impl Engine for Fenced {
         self.engine.reclaim(family, span);
     }
 
-    fn merge_small_files(&self) {
-        self.engine.merge_small_files();
+    fn merge_small_files(&self) -> bool {
+        self.engine.merge_small_files()
     }
 
     fn drop_files(&self, family: Family, first: &[u8], last: &[u8]) {

@@ -122,6 +122,11 @@ impl Disk {
         self.health.look(now, |throttled| self.timings.look(now, throttled))
     }
 
+    /// See [`Timings::saturation`].
+    pub(crate) fn saturation(&self) -> u64 {
+        self.timings.saturation()
+    }
+
     /// Carries out a probe that was begun as `timed`.
     pub(crate) fn probe(&self, side: Side, timed: Timed) -> Result<(), StorageError> {
         let probed = match side {
@@ -384,9 +389,9 @@ impl Disk {
         self.data.reclaim(family, span);
     }
 
-    pub(crate) fn merge_small_files(&self) {
+    pub(crate) fn merge_small_files(&self) -> bool {
         let _timed = self.enter(Operation::Background);
-        self.data.merge_small_files();
+        self.data.merge_small_files()
     }
 
     /// Stores one chunk of a snapshot beside the data.

@@ -24,7 +24,7 @@ use meridian_types::{GroupId, Key, Span};
 
 tunable! {
     /// Bytes of one chunk, about.
-    const CHUNK_BYTES: usize = 256 << 10, small = 1 << 10;
+    pub(crate) const CHUNK_BYTES: usize = 256 << 10, small = 1 << 10;
 
     /// Bytes of versions that make one sorted file. What is left at an end is written as it is, unless that is much,
     /// too.

@@ -13,6 +13,9 @@ use crate::{Counters, NodeClock};
 /// The most that an operation ages from one look to the next. Looks are 100 ms apart.
 const LOOK_GAP_MAX: Duration = Duration::from_millis(300);
 
+/// A lookup that takes this long is waiting in the device's queue. Volumes on a network answer in a few milliseconds.
+const QUEUED_READ: Duration = Duration::from_millis(20);
+
 /// A kind of work on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Operation {
@@ -51,8 +54,18 @@ struct Stripe {
     under_way: Mutex<(u64, Vec<UnderWay>)>,
 }
 
-/// The operations under way, in a stripe for each core.
-pub(crate) struct Timings(Striped<Arc<Stripe>>);
+/// Counts of looks.
+#[derive(Default)]
+struct Looks {
+    all: u64,
+    saturated: u64,
+}
+
+/// The operations under way.
+pub(crate) struct Timings {
+    stripes: Striped<Arc<Stripe>>,
+    looks: Mutex<Looks>,
+}
 
 /// An operation, which ends when this is dropped.
 #[must_use]
@@ -88,11 +101,11 @@ impl Timings {
     pub(crate) fn new(clock: &Arc<NodeClock>, counters: &Arc<Counters>) -> Timings {
         let stripe =
             || Stripe { clock: clock.clone(), counters: counters.clone(), under_way: Mutex::default() };
-        Timings(Striped::new(|| Arc::new(stripe())))
+        Timings { stripes: Striped::new(|| Arc::new(stripe())), looks: Mutex::default() }
     }
 
     pub(crate) fn begin(&self, kind: Operation) -> Timed {
-        let stripe = self.0.own().clone();
+        let stripe = self.stripes.own().clone();
         let begun = stripe.clock.mono();
         let mut under_way = stripe.under_way.lock();
         under_way.0 += 1;
@@ -106,9 +119,9 @@ impl Timings {
     /// not count.
     pub(crate) fn look(&self, now: Timestamp, throttled: Throttled) -> Duration {
         let is_large = |operation: &UnderWay| operation.kind == Operation::LargeWrite;
-        let has_large = self.0.iter().any(|stripe| stripe.under_way.lock().1.iter().any(is_large));
-        let mut oldest = Duration::ZERO;
-        for stripe in self.0.iter() {
+        let has_large = self.stripes.iter().any(|stripe| stripe.under_way.lock().1.iter().any(is_large));
+        let (mut oldest, mut is_saturated) = (Duration::ZERO, throttled.log || throttled.data);
+        for stripe in self.stripes.iter() {
             for operation in &mut stripe.under_way.lock().1 {
                 let ages = match operation.kind {
                     Operation::LogWrite => !throttled.log,
@@ -121,9 +134,20 @@ impl Timings {
                 }
                 operation.seen = operation.seen.max(now);
                 oldest = oldest.max(operation.age);
+                is_saturated |= operation.kind == Operation::Read && operation.age >= QUEUED_READ;
             }
         }
+        let mut looks = self.looks.lock();
+        looks.all += 1;
+        looks.saturated += u64::from(is_saturated);
         oldest
+    }
+
+    /// The share of the looks since the last call, in per cent, at which reads queued or an engine held writes back.
+    /// Syncs of the log do not count: batching keeps one under way at any load.
+    pub(crate) fn saturation(&self) -> u64 {
+        let looks = std::mem::take(&mut *self.looks.lock());
+        (100 * looks.saturated).checked_div(looks.all).unwrap_or_default()
     }
 }
 
@@ -158,6 +182,21 @@ mod tests {
         drop(write);
         assert_eq!(after(100, free), 200);
         assert_eq!(after(60_000, free), 500);
+    }
+
+    #[test]
+    fn a_disk_is_saturated_while_reads_queue_or_writes_are_held_back() {
+        let ((timings, after), free) = (timings(), Throttled::default());
+        let _sync = timings.begin(Operation::LogWrite);
+        let read = timings.begin(Operation::Read);
+        after(5, free);
+        assert_eq!(timings.saturation(), 0);
+        after(100, free);
+        drop(read);
+        after(100, free);
+        after(100, Throttled { data: true, log: false });
+        after(100, free);
+        assert_eq!([timings.saturation(), timings.saturation()], [50, 0]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! ```text
 //!   sender (a stream each)                           receiver
 //!     offer(descriptor, applied) ------------------->  wanted? refused or received(0)
-//!     chunk 0..n, at most WINDOW unanswered -------->  kept aside, received(k)
+//!     chunk 0..n, up to a window unanswered -------->  kept aside, received(k)
 //!     last chunk ----------------------------------->  install, installed
 //! ```
 //! The rows come from one engine snapshot, so they match its applied slot. The receiver refuses a snapshot that it does

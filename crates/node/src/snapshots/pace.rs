@@ -12,6 +12,9 @@ use meridian_types::{Duration, GroupId, NodeId, Timestamp};
 /// Copies that are remembered.
 const COPIES_MAX: usize = 4_096;
 
+/// The most bytes that all copies have under way to distant nodes. Half of a peer's queue stays free for the logs.
+const IN_FLIGHT_MAX: usize = meridian_rpc::peer::QUEUE_BYTES_MAX / 2;
+
 /// The pace of all copies of a node together.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
@@ -31,6 +34,14 @@ impl Pace {
         }
         shard.replicas.contains(&(to, MemberKind::ReadOnly))
             && self.sent.insert((shard.group, shard.generation, to))
+    }
+
+    /// The bytes that must be under way to keep the pace over a link of this round trip: its bandwidth-delay product.
+    pub(crate) fn in_flight(&self, round_trip: Duration) -> usize {
+        const UNLIMITED: u64 = 1 << 30;
+        let rate = if self.rate == 0 { UNLIMITED } else { self.rate };
+        let bytes = u128::from(rate) * u128::from(round_trip.as_nanos()) / 1_000_000_000;
+        bytes.min(IN_FLIGHT_MAX as u128) as usize
     }
 
     /// How long to wait before so many bytes are sent.
@@ -59,6 +70,13 @@ mod tests {
         assert_eq!(pace.delay(100, at(5_050)), Duration::from_millis(250));
         assert_eq!(pace.delay(100, at(9_000)), Duration::ZERO);
         assert_eq!(pace.delay(100, at(9_000)), Duration::from_millis(100));
+    }
+
+    #[test]
+    fn the_bytes_under_way_follow_the_rate_and_the_distance() {
+        let in_flight = |rate, ms| Pace { rate, ..Pace::default() }.in_flight(Duration::from_millis(ms));
+        assert_eq!([in_flight(64_000_000, 1), in_flight(64_000_000, 150)], [64_000, 9_600_000]);
+        assert_eq!([in_flight(u64::MAX, 150), in_flight(0, 150)], [IN_FLIGHT_MAX; 2]);
     }
 
     #[test]

@@ -17,13 +17,13 @@ use super::listener::Listener;
 use super::{STREAM_TIMEOUT, Sending, Snapshots, StreamEvent, place_of};
 use crate::background::Hurry;
 use crate::disk::Disk;
-use crate::disk::snapshot_rows::{Chunks, Contents, Place};
+use crate::disk::snapshot_rows::{CHUNK_BYTES, Chunks, Contents, Place};
 use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::Cell;
 
 tunable! {
-    /// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
+    /// Chunks that a stream may always have unacknowledged: 4 MiB.
     const WINDOW: u32 = 16, small = 2;
 
     /// Streams that one node sends at a time.
@@ -151,6 +151,7 @@ impl Snapshots {
         let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&self.disk)).sum();
         let mut size: u64 = bytes(&parts);
         self.offer(host, to, id, main.clone(), None, size);
+        let mut offered = self.clock.mono();
         // Start positions of the chunks that the receiver may ask for: the first, and all after the last acknowledged.
         let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
         let mut received = loop {
@@ -172,15 +173,22 @@ impl Snapshots {
                 StreamEvent::Reply(SnapshotVerdict::Installed) | StreamEvent::PeerLost => {
                     return Err(StreamError::Lost);
                 }
-                StreamEvent::Silence => self.offer(host, to, id, main.clone(), None, size),
+                StreamEvent::Silence => {
+                    self.offer(host, to, id, main.clone(), None, size);
+                    offered = self.clock.mono();
+                }
             }
         };
+        let in_flight = self.pace.lock().in_flight(self.clock.mono().since(offered));
         let mut chunks = Chunks::new(&*snapshot, parts);
         let is_paced = self.pace.lock().holds_back(&main.descriptor, to);
         let mut sequence: u32 = 0;
         let mut is_waiting = beside.is_some();
         loop {
-            let is_open = !is_waiting && !WINDOW.is_reached_by(sequence.saturating_sub(received));
+            let unanswered = sequence.saturating_sub(received);
+            let share = || in_flight / self.sending.lock().len().max(1) / CHUNK_BYTES.usual();
+            let is_open =
+                !is_waiting && (!WINDOW.is_reached_by(unanswered) || (unanswered as usize) < share());
             if is_open && let Some((rows, last)) = chunks.next()? {
                 if is_paced {
                     self.keep_pace(&rows).await;

@@ -131,8 +131,9 @@ impl Upkeep {
             return;
         }
         let upkeep = self.clone();
-        host.in_background("merge-files".to_owned(), Hurry::None, move |_| async move {
-            upkeep.disk.merge_small_files();
+        host.in_background("merge-files".to_owned(), Hurry::None, move |host| async move {
+            let may_go_on = || !host.is_stopped() && upkeep.disk.rooms().room() == Room::Ample;
+            while upkeep.disk.merge_small_files() && may_go_on() {}
             upkeep.is_merging_files.store(false, Ordering::Release);
         });
     }

@@ -70,7 +70,7 @@ pub(crate) fn describe_process() -> Value {
         "kernel": read("/proc/sys/kernel/osrelease"),
         "clock_source": read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         "load": read("/proc/loadavg"),
-        "cores": std::thread::available_parallelism().map_or(1, usize::from),
+        "cores": meridian_types::cores(),
         "memory_limit_bytes": crate::memory::of_process(),
         "flags": FLAGS.get(),
     })

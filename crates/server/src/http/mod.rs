@@ -18,6 +18,7 @@ mod commands;
 mod connections;
 mod copies;
 mod debug;
+mod early;
 mod encryption;
 mod history;
 mod login;
@@ -56,6 +57,7 @@ use site::SiteSeen;
 
 pub(crate) use cluster::{hide_key_values, view as cluster_json};
 pub(crate) use debug::report as debug_report;
+pub(crate) use early::EarlyPort;
 pub(crate) use login::Logins;
 
 /// Views that are asked at once: the console must not take the node from its clients.
