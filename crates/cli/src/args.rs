@@ -286,6 +286,9 @@ pub(crate) struct StartArgs {
     /// No TLS, any password.
     #[arg(long, env = "MERIDIAN_INSECURE")]
     insecure: bool,
+    /// With `--certs`: SQL clients without TLS may log in by a role's password. Their statements travel in clear text.
+    #[arg(long, env = "MERIDIAN_ALLOW_UNENCRYPTED", conflicts_with = "insecure")]
+    allow_unencrypted: bool,
     /// A file of rules, as in PostgreSQL's pg_hba.conf, for which users may connect from where, and how they show who they
     /// are. It is read again when it changes, and at SIGHUP.
     #[arg(long, env = "MERIDIAN_HBA")]
@@ -360,6 +363,7 @@ impl TryFrom<StartArgs> for StartOptions {
             hba: args.hba,
             ident: args.ident,
             http_login: args.http_login,
+            allows_unencrypted: args.allow_unencrypted,
             shards_per_table: u32::from(args.shards_per_table),
             turns: args.turns,
             drain_on_stop: args.drain_on_stop,

@@ -1,4 +1,4 @@
-//! The messages by which a client proves who it is, over the encrypted connection: a password in clear text, a token by
+//! The messages by which a client proves who it is: a password in clear text, a token by
 //! OAUTHBEARER (RFC 7628), or SCRAM-SHA-256 (RFC 5802, RFC 7677):
 //!
 //! ```text
@@ -13,7 +13,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_datum::SqlError;
-use meridian_login::{SECRET_BYTES_MAX, bearer};
+use meridian_login::{Client, SECRET_BYTES_MAX, bearer};
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
@@ -54,7 +54,7 @@ pub(crate) async fn scram<S>(
     stream: &mut S,
     input: &mut BytesMut,
     keys: &Keys,
-    user: &str,
+    client: &Client<'_>,
     verifier: Option<&str>,
 ) -> Result<Option<String>, Stop>
 where
@@ -62,12 +62,13 @@ where
 {
     let known = verifier.and_then(parse_verifier);
     let is_known = known.is_some();
-    let secret = known.unwrap_or_else(|| decoy(keys, user));
-    let mechanisms: &[&str] = if keys.scram.supports_channel_binding() { &[BOUND, PLAIN] } else { &[PLAIN] };
+    let secret = known.unwrap_or_else(|| decoy(keys, client.user));
+    let binds = client.is_encrypted && keys.scram.supports_channel_binding();
+    let mechanisms: &[&str] = if binds { &[BOUND, PLAIN] } else { &[PLAIN] };
     offer(stream, mechanisms).await?;
     let too_long = || protocol_violation("invalid length of SASL response");
     let first = read_response(stream, input).await?.ok_or_else(too_long)?;
-    let first = initial_response(first, &[BOUND, PLAIN])?;
+    let first = initial_response(first, mechanisms)?;
     let malformed =
         |error: pgwire::error::PgWireError| protocol_violation(format!("malformed SCRAM message: {error}"));
     let (challenge, waiting) =

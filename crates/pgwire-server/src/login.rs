@@ -6,12 +6,12 @@ use bytes::BytesMut;
 use meridian_datum::{SqlError, SqlState};
 use meridian_login::{AccessRules, Client, Demand, Examiner, bearer};
 use meridian_session::{SessionFactory, SessionParams};
-use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
 
 use crate::attempt::{Attempt, password_outcome};
 use crate::auth::{self, Stop};
 use crate::errors::protocol_violation;
-use crate::server::SqlStream;
+use crate::server::{SqlStream, Stream};
 use crate::tls::{Keys, certified_user};
 
 /// A client that has sent its start-up packet.
@@ -68,26 +68,33 @@ impl<'a> Login<'a> {
         self.attempt.refuse(error).await
     }
 
-    /// Has the client prove who it is.
+    /// Has the client prove who it is. Without TLS it is never asked for a secret that a listener could use.
     pub(crate) async fn authenticate<S: SqlStream>(
         mut self,
         keys: &Keys,
-        stream: &mut TlsStream<S>,
+        stream: &mut Stream<S>,
         input: &mut BytesMut,
     ) -> Result<(), Stop> {
-        let (roles, certified) = (self.roles().await?, certified_user(stream));
-        let client = self.client(true, certified.as_deref(), &roles);
+        let (is_encrypted, certified) = match stream {
+            Either::Left(_) => (false, None),
+            Either::Right(stream) => (true, certified_user(stream)),
+        };
+        let roles = self.roles().await?;
+        let client = self.client(is_encrypted, certified.as_deref(), &roles);
         let role = self.sessions.role(client.user).await?;
         let demand = self.attempt.demand(&client, role.is_some()).await?;
         match demand {
             Demand::Certificate { .. } => Ok(()),
             Demand::Password => {
                 let verifier = role.as_ref().and_then(|role| role.verifier.as_deref());
-                let proof = auth::scram(stream, input, keys, client.user, verifier).await?;
+                let proof = auth::scram(stream, input, keys, &client, verifier).await?;
                 let outcome = password_outcome(client.user, proof.is_some(), verifier.is_some());
                 self.attempt.examine(&client, ready(outcome)).await?;
                 let proof = proof.expect("a login without a proof is refused");
                 auth::finish_scram(stream, &proof).await
+            }
+            Demand::Secret(_) | Demand::Bearer(_) if !is_encrypted => {
+                Err(self.refuse_clear_text().await.into())
             }
             Demand::Secret(examiner) => {
                 let secret = auth::clear_password(stream, input).await?;

@@ -130,7 +130,7 @@ impl SqlStream for DuplexStream {
 }
 
 /// In clear text or encrypted.
-type Stream<S> = Either<S, TlsStream<S>>;
+pub(crate) type Stream<S> = Either<S, TlsStream<S>>;
 
 /// Serves single connections, however they have come about.
 #[derive(Clone)]
@@ -415,11 +415,13 @@ impl Shared {
             input.put_u8(first);
             match negotiate(&mut stream, input, Encryption::Demanded).await {
                 Ok(Opening::Encrypt) => {}
-                Ok(Opening::Session(params, _)) => {
+                Ok(Opening::Session(params, _)) if !security.allows_unencrypted() => {
                     let login = Login::new(&self.sessions, &self.rules, &params, attempt);
                     return Some((Either::Left(stream), Err(login.refuse_clear_text().await)));
                 }
-                opening => return Some((Either::Left(stream), opening)),
+                opening => {
+                    return self.prove(Either::Left(stream), opening, &security.keys(), attempt, input).await;
+                }
             }
         }
         let keys = security.keys();
@@ -439,10 +441,23 @@ impl Shared {
                 return None;
             }
         };
-        let opening = match negotiate(&mut stream, input, Encryption::On).await {
+        let opening = negotiate(&mut stream, input, Encryption::On).await;
+        self.prove(Either::Right(stream), opening, &keys, attempt, input).await
+    }
+
+    /// Authenticates the client, if it wants a session.
+    async fn prove<S: SqlStream>(
+        &self,
+        mut stream: Stream<S>,
+        opening: Result<Opening, SqlError>,
+        keys: &crate::tls::Keys,
+        attempt: &mut Attempt,
+        input: &mut BytesMut,
+    ) -> Option<(Stream<S>, Result<Opening, SqlError>)> {
+        let opening = match opening {
             Ok(Opening::Session(params, protocol)) => {
                 let login = Login::new(&self.sessions, &self.rules, &params, attempt);
-                let proven = login.authenticate(&keys, &mut stream, input).await;
+                let proven = login.authenticate(keys, &mut stream, input).await;
                 match proven {
                     Ok(()) => {
                         let system_user = attempt.system_user();
@@ -454,7 +469,7 @@ impl Shared {
             }
             opening => opening,
         };
-        Some((Either::Right(stream), opening))
+        Some((stream, opening))
     }
 
     async fn session<R, W>(

@@ -1,6 +1,7 @@
 //! Encryption of the SQL port, and who a client's certificate says it is.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_revocation::Revocations;
 use parking_lot::RwLock;
@@ -33,6 +34,7 @@ fn bad(file: &'static str) -> impl Fn(&dyn std::fmt::Display) -> CertificateErro
 /// What the SQL port needs to demand encryption and to know its clients. The certificates can be replaced while it serves.
 pub struct PgSecurity {
     keys: RwLock<Arc<Keys>>,
+    allows_unencrypted: AtomicBool,
 }
 
 /// The certificates of one time.
@@ -115,7 +117,16 @@ impl PgSecurity {
         web.alpn_protocols = vec![b"http/1.1".to_vec()];
         let (acceptor, browsers) = (TlsAcceptor::from(Arc::new(config)), TlsAcceptor::from(Arc::new(web)));
         let keys = Keys { acceptor, browsers, scram, decoy: rand::random(), revocations };
-        Ok(PgSecurity { keys: RwLock::new(Arc::new(keys)) })
+        Ok(PgSecurity { keys: RwLock::new(Arc::new(keys)), allows_unencrypted: AtomicBool::new(false) })
+    }
+
+    /// Lets SQL clients without TLS log in by SCRAM, which sends no password.
+    pub fn allow_unencrypted(&self) {
+        self.allows_unencrypted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn allows_unencrypted(&self) -> bool {
+        self.allows_unencrypted.load(Ordering::Relaxed)
     }
 
     /// Uses the certificates of `other` for clients that connect from now on.

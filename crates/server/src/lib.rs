@@ -168,6 +168,8 @@ pub struct StartOptions {
     pub ident: Option<PathBuf>,
     /// HTTP asks who it is before it tells of nodes and shards, too.
     pub http_login: bool,
+    /// SQL clients without TLS may log in by SCRAM.
+    pub allows_unencrypted: bool,
     /// Into how many shards a new table is split.
     pub shards_per_table: u32,
     /// The turns of each node: a power of two up to [`TURNS_MAX`], or `None` for half of its cores.

@@ -153,6 +153,9 @@ async fn run(
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
     crate::otlp::start(options.otlp.as_ref());
+    if let Some(clients) = security.clients.as_ref().filter(|_| options.allows_unencrypted) {
+        clients.allow_unencrypted();
+    }
     let rules = Arc::new(login_rules::read(&options)?);
     meridian_loops::spawn_permanent(login_rules::watch(rules.clone()));
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;

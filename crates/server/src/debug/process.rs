@@ -38,6 +38,7 @@ pub(crate) fn note_start(options: &StartOptions) {
         "hba": options.hba.is_some(),
         "ident": options.ident.is_some(),
         "http_login": options.http_login,
+        "allow_unencrypted": options.allows_unencrypted,
         "shards_per_table": options.shards_per_table,
         "turns": options.turns,
         "drain_on_stop": options.drain_on_stop.map(|time| time.as_secs_f64()),
