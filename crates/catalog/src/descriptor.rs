@@ -43,6 +43,11 @@ impl DatabaseDesc {
         !self.notes.hints.contains_key(&(Part::Whole, Hint::Closed))
     }
 
+    /// With `transaction_ids = dense`, a number that differs after each switch to it.
+    pub fn dense_era(&self) -> Option<u64> {
+        self.notes.hints.get(&(Part::Whole, Hint::DenseIds))?.parse().ok()
+    }
+
     /// `CONNECTION LIMIT`: how many sessions a node may have in it; any number without one.
     pub fn connection_limit(&self) -> Option<usize> {
         self.notes.hints.get(&(Part::Whole, Hint::Connections))?.parse().ok()

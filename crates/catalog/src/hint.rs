@@ -7,6 +7,9 @@ use crate::ids::{ColumnId, IndexId};
 use crate::notes::{Part, PartRecord};
 use crate::store::CodecError;
 
+/// The setting of a database that [`Hint::DenseIds`] stores.
+pub const TRANSACTION_IDS: &str = "transaction_ids";
+
 /// A kind of hint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Hint {
@@ -47,10 +50,16 @@ pub enum Hint {
     Available = 280,
     /// A column's merge rule.
     Merge = 281,
+    /// Of a database: the slots for which it logs all tables, as `name=creation`, in the form of the settings.
+    WholeLog = 400,
+    /// A database's `transaction_ids = dense`, with the version of the catalog on which that was set.
+    DenseIds = 401,
 }
 
 impl Hint {
-    const ALL: [Hint; 18] = [
+    const ALL: [Hint; 20] = [
+        Hint::WholeLog,
+        Hint::DenseIds,
         Hint::Available,
         Hint::Merge,
         Hint::Inherited,

@@ -79,7 +79,7 @@ impl IndexId {
 }
 
 impl ObjectId {
-    /// Stands for the numbering of rows by `ctid`, which changes with cluster version 5. A transaction that has used it
-    /// cannot go on across that change. The value is the oid of the type `tid`.
+    /// Stands for the numbering of rows by `ctid`, which changes with cluster versions 5 and 6. A transaction that has
+    /// used it cannot go on across such a change. The value is the oid of the type `tid`.
     pub const CTIDS: ObjectId = ObjectId(27);
 }

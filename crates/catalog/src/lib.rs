@@ -89,6 +89,7 @@ mod ttl;
 pub mod types;
 mod update_mark;
 mod virtual_table;
+mod whole_log;
 
 pub use access_method::{AccessMethod, NearDesc};
 pub use available::{
@@ -111,7 +112,7 @@ pub use extensions::{
 };
 pub use family::{Family, FamilyObstacle, family_obstacle};
 pub use foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
-pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
+pub use hint::{Hint, TRANSACTION_IDS, hint_pairs, index_parameters_text, settings_in};
 pub use ident::quote_ident;
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use impact::{Impact, REWRITE_LOCK};
@@ -164,7 +165,8 @@ pub use row_region::{RegionalSpan, RowRegion, in_buckets};
 pub use scaffold::{Numbered, Scaffold};
 pub use shown_regions::SHOW_REGIONS;
 pub use slot::{
-    PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
+    PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, TEST_DECODING, WAL2JSON, check_may_replicate,
+    check_slot_name, check_slot_plugin,
 };
 pub use snapshot::{CatalogReads, CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, Stated, StatedColumn, StatedSize, TableStatistics};
@@ -191,3 +193,4 @@ pub use virtual_table::{
     ClusterTable, SessionTable, ShownColumn, VirtualColumn, VirtualKey, VirtualSource, VirtualTable,
     system_row_type, virtual_table, virtual_tables,
 };
+pub use whole_log::{LoggedSlot, WHOLE_LOG};

@@ -59,8 +59,10 @@ impl CatalogSnapshot {
         if !self.has_publications() || !self.logs_changes() || table.partitioning.is_some() {
             return Vec::new();
         }
-        let all =
-            self.schema_by_id(table.schema).into_iter().flat_map(|schema| self.publications(schema.database));
+        let all = self
+            .schema_by_id(table.schema)
+            .into_iter()
+            .flat_map(|schema| self.logged_publications(schema.database));
         all.filter_map(|publication| Some((&**publication, publication.publishes(self, table)?))).collect()
     }
 

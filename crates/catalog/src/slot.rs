@@ -25,8 +25,12 @@ use crate::privilege::Authority;
 /// For how long a session holds a slot that it does not renew.
 pub const SLOT_LEASE: Duration = Duration::from_secs(10);
 
-/// The only output plugin.
+/// The output plugin that sends the tables of publications.
 pub const PGOUTPUT: &str = "pgoutput";
+/// The plugin that sends all tables as JSON.
+pub const WAL2JSON: &str = "wal2json";
+/// The plugin that sends all tables as lines of text.
+pub const TEST_DECODING: &str = "test_decoding";
 
 /// Longest name, in bytes.
 const NAME_BYTES_MAX: usize = 63;
@@ -113,11 +117,12 @@ pub fn check_slot_name(name: &str) -> Result<(), SqlError> {
 /// # Errors
 /// 58P01, as where PostgreSQL finds no such library.
 pub fn check_slot_plugin(plugin: &str) -> Result<(), SqlError> {
-    if plugin == PGOUTPUT {
+    if [PGOUTPUT, WAL2JSON, TEST_DECODING].contains(&plugin) {
         return Ok(());
     }
     let message = format!("could not access file \"{plugin}\": No such file or directory");
-    Err(SqlError::new(SqlState::UNDEFINED_FILE, message).with_hint("The only output plugin is \"pgoutput\"."))
+    Err(SqlError::new(SqlState::UNDEFINED_FILE, message)
+        .with_hint("The output plugins are pgoutput, wal2json and test_decoding."))
 }
 
 impl Slot {
@@ -362,7 +367,7 @@ mod tests {
         assert_eq!(state(""), Err(SqlState::INVALID_NAME));
         assert_eq!(state("A"), Err(SqlState::INVALID_NAME));
         assert_eq!(state(&"a".repeat(64)), Err(SqlState::NAME_TOO_LONG));
-        assert_eq!(check_slot_plugin("test_decoding").unwrap_err().state, SqlState::UNDEFINED_FILE);
+        assert_eq!(check_slot_plugin("decoderbufs").unwrap_err().state, SqlState::UNDEFINED_FILE);
     }
 
     #[test]

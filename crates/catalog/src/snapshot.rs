@@ -118,6 +118,8 @@ pub struct CatalogSnapshot {
     event_triggers: BTreeSet<ObjectId>,
     /// Those that are publications: each write asks for them.
     publications: BTreeSet<ObjectId>,
+    /// For each database that logs all of its tables, the publication that stands for this.
+    whole_logs: BTreeMap<DatabaseId, Arc<PublicationDesc>>,
     /// Those that are operators or casts: expressions ask for them, and most catalogs have none.
     operators_and_casts: BTreeSet<ObjectId>,
     /// What users' types are. Wherever a table or a view names one, it is one of these.
@@ -400,10 +402,20 @@ impl CatalogSnapshot {
         gate.version() <= self.cluster().max(if self.logs_changes { ChangeLog } else { Versions }.version())
     }
 
-    /// Whether there are publications, in whatever database.
+    /// Whether there are [logged publications](Self::logged_publications), in whatever database.
     pub fn has_publications(&self) -> bool {
         self.note(Topic::Publications);
-        !self.publications.is_empty()
+        !self.publications.is_empty() || !self.whole_logs.is_empty()
+    }
+
+    /// The publications for which a database logs changes: its own, and [`crate::WHOLE_LOG`].
+    pub fn logged_publications(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<PublicationDesc>> {
+        self.publications(database).chain(self.whole_logs.get(&database))
+    }
+
+    /// `true` if a database logs changes for subscribers.
+    pub fn is_logged(&self, database: DatabaseId) -> bool {
+        self.logs_changes() && self.logged_publications(database).next().is_some()
     }
 
     /// The publications of a database, in order of id.
@@ -496,7 +508,9 @@ impl CatalogSnapshot {
     pub fn means_the_same(&self, other: &CatalogSnapshot, id: ObjectId) -> bool {
         match (self.object(id), other.object(id)) {
             (Some(object), Some(other)) => object.means_the_same(other),
-            (None, None) if id == ObjectId::CTIDS => self.has(Gate::Sql5) == other.has(Gate::Sql5),
+            (None, None) if id == ObjectId::CTIDS => {
+                [Gate::Sql5, Gate::Sql6].into_iter().all(|gate| self.has(gate) == other.has(gate))
+            }
             (None, None) if self.roles().get(RoleId(id.0)).or(other.roles.get(RoleId(id.0))).is_some() => {
                 Arc::ptr_eq(&self.roles, &other.roles) || self.roles.mean_the_same(&other.roles, id)
             }

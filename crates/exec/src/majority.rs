@@ -43,6 +43,7 @@ pub(crate) fn check_call(function: CatalogFunction) -> Result<()> {
         F::NextValue | F::SetValue | F::SequenceLastValue => needs_majority("sequences")
             .with_hint("Use gen_random_uuid() for keys, or SET consistency = strict."),
         F::Notify => needs_majority("NOTIFY"),
+        F::DrawTransactionId => needs_majority("dense transaction ids"),
         F::ExportSnapshot => needs_majority("pg_export_snapshot"),
         F::CurrentSnapshot | F::CurrentTxidSnapshot => needs_majority("pg_current_snapshot"),
         _ if function.is_about_slots() => needs_majority("logical replication"),

@@ -72,6 +72,19 @@ pub struct SlotRead {
     pub options: Vec<(String, String)>,
     /// The slot moves past the messages.
     pub consumes: bool,
+    /// The caller takes messages that are no text.
+    pub is_binary: bool,
+}
+
+/// What a function does to a replication slot.
+#[derive(Clone, Copy, Debug)]
+pub enum SlotCall<'a> {
+    /// Makes it. A temporary one ends with the session.
+    Create { plugin: &'a str, is_temporary: bool },
+    /// Drops it.
+    Drop,
+    /// Passes over the commits up to a timestamp.
+    Advance(meridian_types::Timestamp),
 }
 
 /// A session as its statements see it.
@@ -137,6 +150,28 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Those of `START_REPLICATION`.
     async fn slot_changes(&self, _: &Statement, _: SlotRead) -> Result<Vec<StreamMessage>> {
         Err(SqlError::unsupported("reading a replication slot outside a client's session"))
+    }
+
+    /// Changes a replication slot. Returns the timestamp up to which it is confirmed, unless it is dropped.
+    ///
+    /// # Errors
+    /// Those of the replication commands.
+    async fn change_slot(
+        &self,
+        _: &Statement,
+        _name: &str,
+        _: SlotCall<'_>,
+    ) -> Result<Option<meridian_types::Timestamp>> {
+        Err(SqlError::unsupported("changing a replication slot outside a client's session"))
+    }
+
+    /// Draws the transaction's id if its database has dense ones. Without `assigns`, only if it has written. Returns
+    /// the id that SQL has seen or may see.
+    ///
+    /// # Errors
+    /// The store's.
+    async fn draw_transaction_id(&self, _assigns: bool) -> Result<Option<i64>> {
+        Ok(None)
     }
 
     /// Carries out a request of `dblink`, whose rows are charged to `memory` while they arrive.

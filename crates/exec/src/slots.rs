@@ -305,20 +305,41 @@ impl Slots {
         self.held(name, |slot, now| slot.renew(reader, now, confirmed)).await
     }
 
-    /// Moves a slot that no session reads for.
+    /// Moves a slot that no other session than `reader` holds.
     ///
     /// # Errors
     /// 42704 where there is none, 55006 while a session has it, 55000 where it would go back.
     #[boxed]
-    pub async fn advance(&self, name: &str, up_to: Timestamp) -> Result<Slot> {
+    pub async fn advance(&self, name: &str, up_to: Timestamp, reader: Option<SlotReader>) -> Result<Slot> {
         self.held(name, |slot, now| {
-            slot.check_free(None, now)?;
+            slot.check_free(reader, now)?;
             if up_to < slot.confirmed {
                 let (to, from) = (lsn_text(up_to.next()), lsn_text(slot.confirmed.next()));
                 let message = format!("cannot advance replication slot to {to}, minimum is {from}");
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
             slot.confirm(up_to.min(now.earliest()));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Lets a new slot, which its session holds as a temporary one, begin after `at`.
+    ///
+    /// # Errors
+    /// 42704 where its lease has ended.
+    #[boxed]
+    pub async fn begin(
+        &self,
+        name: &str,
+        reader: SlotReader,
+        at: Timestamp,
+        is_temporary: bool,
+    ) -> Result<Slot> {
+        self.held(name, |slot, now| {
+            slot.check_free(Some(reader), now)?;
+            slot.confirm(at);
+            (slot.is_temporary, slot.hold) = (is_temporary, slot.hold.filter(|_| is_temporary));
             Ok(())
         })
         .await
@@ -385,6 +406,32 @@ impl Slots {
     }
 }
 
+/// A timestamp above every commit that was acknowledged before the call, and below every one that begins after it.
+///
+/// # Errors
+/// The clock can't be read.
+#[boxed]
+pub async fn passed_present(kv: &dyn Kv) -> Result<Timestamp> {
+    let present = kv.now().map_err(sql_error)?.latest();
+    loop {
+        let earliest = kv.now().map_err(sql_error)?.earliest();
+        if earliest > present {
+            return Ok(present);
+        }
+        tokio::time::sleep((present.since(earliest) + Duration::from_nanos(1_000)).into()).await;
+    }
+}
+
+/// The number by which clients tell clusters apart. Nodes below version 6 answer with the database's oid.
+pub fn system_identifier(kv: &dyn Kv, catalog: &CatalogSnapshot, database: &str) -> u64 {
+    if !catalog.has(meridian_types::Gate::Sql6) {
+        return catalog.database(database).map_or(0, |database| database.id.0.into());
+    }
+    let lineage = kv.site().lineage;
+    // It is positive as a `bigint`, and no oid.
+    ((lineage >> 64) as u64 ^ lineage as u64) & (u64::MAX >> 1) | 1 << 62
+}
+
 /// A place in the changes as text, as `pg_lsn` has it.
 pub fn lsn_text(place: Timestamp) -> String {
     let place = place.as_nanos();
@@ -435,7 +482,7 @@ mod tests {
         let later = Timestamp::from_nanos(now.as_nanos() + 5);
         assert_eq!(slots.renew("a", reader(1), Some(later)).await.unwrap().confirmed, later);
         slots.release("a", reader(1)).await.unwrap();
-        let back = slots.advance("a", now).await.map_err(states);
+        let back = slots.advance("a", now, None).await.map_err(states);
         assert_eq!(back, Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE));
         let elsewhere = slots.take("a", DatabaseId(2), reader(2)).await.map_err(states);
         assert_eq!(elsewhere, Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE));

@@ -285,9 +285,7 @@ impl Policies {
         // Tables share policies, of which there are few.
         let mut known = vec![Arc::new(Policy::default())];
         let mut tables = Vec::new();
-        let publishing = catalog
-            .databases()
-            .filter(|d| catalog.logs_changes() && catalog.publications(d.id).next().is_some());
+        let publishing = catalog.databases().filter(|d| catalog.is_logged(d.id));
         let of_databases =
             publishing.flat_map(|d| lanes(d)).chain(catalog.databases().filter_map(|d| large_objects(d)));
         let of_databases = of_databases.chain(catalog.databases().flat_map(|d| counters(catalog, d)));

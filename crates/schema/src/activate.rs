@@ -64,9 +64,11 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
             before.object(object.id()).is_some_and(|old| !old.means_the_same(object))
         }
         CatalogChange::DropObject(id) => before.object(*id).is_some(),
-        CatalogChange::ReplaceDatabase(next) => before
-            .database_by_id(next.id)
-            .is_none_or(|old| old.name != next.name || old.notes.regions != next.notes.regions),
+        CatalogChange::ReplaceDatabase(next) => before.database_by_id(next.id).is_none_or(|old| {
+            old.name != next.name
+                || old.notes.regions != next.notes.regions
+                || (old.logs_all_tables(), old.dense_era()) != (next.logs_all_tables(), next.dense_era())
+        }),
         CatalogChange::ReplaceSchema(next) => {
             before.schema_by_id(next.id).is_none_or(|old| old.name != next.name)
         }

@@ -80,6 +80,7 @@ mod table_locks;
 mod truncate;
 mod upkeep;
 mod violations;
+mod whole_log;
 
 pub use backup::{BackupPlace, LostParts, Names, check_backup_key, note_salvage, parse_backup_key};
 pub use drops::trim_drops;

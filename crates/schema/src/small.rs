@@ -80,6 +80,7 @@ impl DdlServices {
             services.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
             // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
+                let log = log.with_transaction(self.session.draw_transaction_id(true).await?);
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
             let draft = block.lock().clone();

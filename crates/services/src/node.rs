@@ -59,6 +59,8 @@ pub struct Services {
     pub copies: crate::available::NodeCopies,
     pub locks: Arc<NodeLocks>,
     pub transaction_ids: Arc<crate::transaction_ids::TransactionIds>,
+    /// Wakes the task that ends the logging for dropped slots.
+    pub(crate) dropped_slot: tokio::sync::Notify,
     pub sequences: Arc<NodeSequences>,
     pub row_ids: NodeRowIds,
     pub(crate) warming: crate::sequences::Warming,
@@ -146,7 +148,12 @@ impl Services {
         let clock = Arc::new(WallClock::new(kv.clone()));
         Arc::new(Services {
             copies: crate::available::NodeCopies::new(),
-            transaction_ids: crate::transaction_ids::TransactionIds::new(kv.clone(), cluster.clone()),
+            transaction_ids: crate::transaction_ids::TransactionIds::new(
+                kv.clone(),
+                cluster.clone(),
+                catalog.clone(),
+            ),
+            dropped_slot: tokio::sync::Notify::new(),
             locks: NodeLocks::new(kv.clone(), cluster.clone(), catalog.clone()),
             row_ids: NodeRowIds::new(kv.clone(), cluster.local_node()),
             sequences: NodeSequences::new(kv.clone(), cluster.clone()),

@@ -60,10 +60,14 @@ pub struct View {
     pub send_home: OnceLock<Box<dyn Fn() -> SqlError + Send + Sync>>,
     pub trail: Arc<AuditTrail>,
     links: crate::links::Links,
-    /// How often the open transaction has consumed changes of a slot, or used another server.
+    /// How often the open transaction has changed a slot or consumed its changes, or used another server.
     outside_calls: AtomicU32,
     /// The session waits for another server.
     pub is_in_link: Arc<AtomicBool>,
+    /// The temporary slots that no stream of the session reads at present.
+    pub temporary_slots: Mutex<Vec<crate::replication::keeper::SlotKeeper>>,
+    /// The session has been told that a stream's ids do not compare with its snapshots.
+    pub(crate) is_warned_of_ids: AtomicBool,
 }
 
 crate::declare_parts!(View {
@@ -83,6 +87,8 @@ crate::declare_parts!(View {
     links: (Forbids, EndsVisit),
     outside_calls: (Forbids, EndsVisit),
     is_in_link: (Forbids, EndsVisit),
+    temporary_slots: (Forbids, EndsVisit),
+    is_warned_of_ids: (Unobservable, Unobservable),
 });
 
 impl View {
@@ -121,6 +127,8 @@ impl View {
             links: Default::default(),
             outside_calls: AtomicU32::new(0),
             is_in_link: Arc::default(),
+            temporary_slots: Mutex::default(),
+            is_warned_of_ids: AtomicBool::new(false),
         }
     }
 
@@ -608,6 +616,33 @@ impl SessionView for View {
         let reader = crate::replication::plugin::slot_reader(&self.shared, &self.info.lock());
         self.outside_calls.fetch_add(read.consumes.into(), Ordering::Relaxed);
         crate::replication::functions::read_slot(&self.shared, stmt, reader, read).await
+    }
+
+    async fn change_slot(
+        &self,
+        stmt: &Statement,
+        name: &str,
+        call: meridian_exec::SlotCall<'_>,
+    ) -> Result<Option<meridian_types::Timestamp>, SqlError> {
+        self.stay()?;
+        let confirmed = crate::replication::functions::change_slot(self, stmt, name, call).await?;
+        let is_repeatable = matches!(call, meridian_exec::SlotCall::Advance(_));
+        self.outside_calls.fetch_add((!is_repeatable).into(), Ordering::Relaxed);
+        Ok(confirmed)
+    }
+
+    async fn draw_transaction_id(&self, assigns: bool) -> Result<Option<i64>, SqlError> {
+        let id = {
+            let mut info = self.info.lock();
+            if (assigns || info.has_id) && self.shared.transaction_ids.are_dense(&self.database) {
+                info.take_id(&self.shared, &self.database);
+            }
+            info.transaction_id.clone()
+        };
+        match id {
+            Some(id) => id.draw().await,
+            None => Ok(None),
+        }
     }
 
     async fn link(&self, request: LinkRequest, memory: &MemoryAccount) -> Result<LinkAnswer, SqlError> {

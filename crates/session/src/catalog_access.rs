@@ -379,6 +379,9 @@ impl Session {
         t.gather_used();
         let t = &self.txn;
         if let Some(log) = t.attempt.deferred.log() {
+            // Nodes below version 6 would send another id than this node.
+            let told = id.filter(|_| self.client.shared.server.cluster.has(meridian_types::Gate::Sql6));
+            let log = log.with_transaction(told.map(|id| id.shown_number()));
             let seal = log.seal(&*self.client.shared.kv, kv, self.client.shared.server.cluster.gc_ttl());
             Box::pin(self.client.cancel.guard(seal)).await??;
         }

@@ -93,6 +93,9 @@ impl SessionFactory {
         if locale != Locale::of_cluster() {
             session.client.settings.lock().note_locale(&locale.collate, &locale.ctype);
         }
+        if database.dense_era().is_some() {
+            session.client.settings.lock().note_dense_ids();
+        }
         if replicates {
             session.client.check_may_replicate(&session.snapshot())?;
         }

@@ -106,6 +106,9 @@ impl Session {
         if account.role().priority() == meridian_types::Priority::Low {
             account.note_written(kv.written_bytes());
         }
+        if self.txn.attempt.deferred.log().is_some() && !self.txn.available.has_begun() {
+            Box::pin(self.client.draw_id()).await?;
+        }
         self.client.info.lock().awaits = Awaited::Commit;
         let id = self.client.shown_id();
         let committed = self.commit_planned(kv, id.as_deref()).await;

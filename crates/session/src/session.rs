@@ -199,6 +199,7 @@ impl Session {
         self.roll_back().await;
         self.client.locks.unlock_all().await;
         self.replication.leave_replication().await;
+        self.client.view.drop_temporary_slots().await;
     }
 
     /// Runs a query string.

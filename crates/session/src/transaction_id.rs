@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::SqlError;
+use meridian_exec::SessionView;
 use meridian_services::transaction_ids::TransactionId;
 
 use crate::client::Client;
@@ -13,6 +14,14 @@ impl Client {
     /// The open transaction's id, if SQL has seen it.
     pub(crate) fn shown_id(&self) -> Option<Arc<TransactionId>> {
         self.info.lock().transaction_id.clone().filter(|id| id.is_shown())
+    }
+
+    /// Precedes the commit of a transaction that has logged changes. With dense ids, subscribers need it to have one.
+    pub(crate) async fn draw_id(&self) -> Result<(), SqlError> {
+        if self.shared.transaction_ids.are_dense(&self.database) {
+            self.cancel.guard(self.view.draw_transaction_id(true)).await??;
+        }
+        Ok(())
     }
 
     /// Ends the id, and waits until the snapshots of all nodes agree. The audit log can still read its number.
@@ -35,6 +44,7 @@ impl Txn {
         if id.has_lapsed() {
             self.journal.lose(Lost::LapsedId);
             return Err(SqlError::conflict("this node was cut off after the transaction had taken its id")
+                .with_detail("A change of the database's \"transaction_ids\" has the same effect.")
                 .with_hint("Run the transaction again from its beginning."));
         }
         id.begin_commit();

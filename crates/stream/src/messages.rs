@@ -7,6 +7,7 @@ use meridian_datum::{DataType, Datum, EvalContext, write_binary, write_text};
 use meridian_types::Timestamp;
 
 use crate::lsn::{Lsn, postgres_micros};
+use crate::plugin::TableDetails;
 
 /// Types with a greater object id are not known to every server, so the subscriber is told their names.
 const LAST_KNOWN_OID: u32 = 9_999;
@@ -57,6 +58,8 @@ pub struct Relation {
     pub columns: Vec<RelationColumn>,
     /// The names of the types that other servers may not know.
     pub types: Vec<TypeName>,
+    /// Empty for `pgoutput`.
+    pub details: TableDetails,
 }
 
 /// A column of a [`Relation`].
@@ -111,11 +114,11 @@ pub struct Encoder {
 
 impl Encoder {
     /// A transaction begins.
-    pub fn begin(&self, out: &mut impl BufMut, at: Timestamp) {
+    pub fn begin(&self, out: &mut impl BufMut, at: Timestamp, transaction: u32) {
         out.put_u8(b'B');
         out.put_u64(Lsn::of_commit(at).0);
         out.put_i64(postgres_micros(at));
-        out.put_u32(transaction_number(at));
+        out.put_u32(transaction);
     }
 
     /// A transaction ends.
@@ -264,14 +267,9 @@ pub fn rendered(text: &str, value: &Datum, data_type: &DataType) -> Datum {
     Datum::Bytea(both.into())
 }
 
-fn rendered_form(value: &Datum, is_binary: bool) -> &[u8] {
+pub(crate) fn rendered_form(value: &Datum, is_binary: bool) -> &[u8] {
     let Datum::Bytea(both) = value else { panic!("a rendered value is a string of bytes") };
     both.splitn(2, |byte| *byte == 0).nth(usize::from(is_binary)).expect("a rendered value has two forms")
-}
-
-/// Transactions that follow each other have different numbers, none of which PostgreSQL uses for something else.
-fn transaction_number(at: Timestamp) -> u32 {
-    (at.as_nanos() as u32).max(3)
 }
 
 fn count(columns: usize) -> u16 {
@@ -308,6 +306,7 @@ mod tests {
                 column("n", DataType::Int8, identity == ReplicaIdentity::Full),
             ],
             types: Vec::new(),
+            details: TableDetails::default(),
         }
     }
 
@@ -320,11 +319,11 @@ mod tests {
     #[test]
     fn a_transaction_has_its_place_and_time() {
         // The commit's place is its time in nanoseconds: 0x0D23_50D1_B8D9_CA00.
-        let begin = written(false, |e, out| e.begin(out, AT));
+        let begin = written(false, |e, out| e.begin(out, AT, 77));
         assert_eq!(begin[0], b'B');
         assert_eq!(begin[1..9], AT.as_nanos().to_be_bytes());
         assert_eq!(begin[9..17], 1_000_000i64.to_be_bytes());
-        assert_eq!(begin[17..], (AT.as_nanos() as u32).to_be_bytes());
+        assert_eq!(begin[17..], 77u32.to_be_bytes());
         let commit = written(false, |e, out| e.commit(out, AT));
         assert_eq!(commit[..2], *b"C\0");
         assert_eq!(commit[2..10], AT.as_nanos().to_be_bytes());

@@ -1,55 +1,66 @@
 //! The messages for one subscriber, each with its place in the stream.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use meridian_datum::Datum;
 use meridian_types::Timestamp;
 
 use crate::lsn::Lsn;
-use crate::messages::{Encoder, Relation};
+use crate::messages::Relation;
+use crate::plugin::{Event, Plugin, Position, Sink};
+
+/// PostgreSQL uses the lower ids for other things than transactions.
+const FIRST_TRANSACTION: u32 = 3;
 
 /// A message with its place in the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamMessage {
     /// The same in every connection.
     pub place: Lsn,
-    /// The message of `pgoutput`.
+    /// The id of its transaction; 0 outside of one.
+    pub transaction: u32,
+    /// It is the last one of its transaction.
+    pub is_commit: bool,
+    /// The plugin's bytes. An empty message only marks a commit, and is not sent.
     pub body: Vec<u8>,
 }
 
-impl StreamMessage {
-    /// The transaction's number, if this is a Begin.
-    pub fn begins(&self) -> Option<u32> {
-        let number = self.body.last_chunk().filter(|_| self.body[0] == b'B');
-        number.map(|bytes| u32::from_be_bytes(*bytes))
-    }
-
-    /// `true` for a Commit.
-    pub fn is_commit(&self) -> bool {
-        self.body.first() == Some(&b'C')
-    }
-}
-
-/// Adds Begin, Type and Relation to changes where the protocol needs them. A transaction without changes is not sent.
+/// Puts changes between a begin and a commit, and gives them their places. A transaction without changes is not sent.
 ///
 /// Invariant: the changes between two calls of [`Output::commit`] have one timestamp.
 #[derive(Debug)]
 pub struct Output {
-    encoder: Encoder,
-    /// The last description of each table that the subscriber was sent.
-    described: HashMap<u32, Arc<Relation>>,
-    /// The transaction whose Begin was sent, and the number of places that it has used.
-    open: Option<(Timestamp, u64)>,
+    plugin: Box<dyn Plugin>,
+    sink: Sink,
+    open: Option<Open>,
+    /// The id that the log has for the transaction at hand.
+    transaction: Option<u32>,
     /// The number of changes that follow the next one in its transaction, where that is known.
     following: Option<u64>,
     messages: Vec<StreamMessage>,
 }
 
+/// The transaction that has begun.
+#[derive(Clone, Copy, Debug)]
+struct Open {
+    at: Timestamp,
+    transaction: u32,
+    /// The number of places that it has used.
+    changes: u64,
+}
+
 impl Output {
     /// The output of a new connection.
-    pub fn new(encoder: Encoder) -> Self {
-        Output { encoder, described: HashMap::new(), open: None, following: None, messages: Vec::new() }
+    pub fn new(plugin: Box<dyn Plugin>) -> Self {
+        Output {
+            plugin,
+            sink: Sink::default(),
+            open: None,
+            transaction: None,
+            following: None,
+            messages: Vec::new(),
+        }
     }
 
     /// The messages since the last call.
@@ -57,10 +68,26 @@ impl Output {
         std::mem::take(&mut self.messages)
     }
 
-    fn push(&mut self, place: Lsn, write: impl FnOnce(&Encoder, &mut Vec<u8>)) {
-        let mut body = Vec::new();
-        write(&self.encoder, &mut body);
-        self.messages.push(StreamMessage { place, body });
+    /// The plugin's warnings since the last call.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.sink.warnings)
+    }
+
+    /// See [`Plugin::held_bytes`].
+    pub fn held_bytes(&self) -> usize {
+        self.plugin.held_bytes()
+    }
+
+    fn push(&mut self, event: Event<'_>, position: Position) {
+        self.plugin.encode(event, position, &mut self.sink);
+        let Position { place, transaction, .. } = position;
+        let message = |body| StreamMessage { place, transaction, is_commit: false, body };
+        self.messages.extend(self.sink.bodies.drain(..).map(message));
+    }
+
+    /// Gives the id of the transaction whose changes follow. One without an id is numbered by its commit timestamp.
+    pub fn set_transaction(&mut self, transaction: Option<u32>) {
+        self.transaction = transaction;
     }
 
     /// Says how many changes follow the next one in its transaction, sent or not. It decides that change's place.
@@ -68,28 +95,19 @@ impl Output {
         self.following = following;
     }
 
-    /// The place of a transaction's next change.
-    fn next_place(&mut self, at: Timestamp) -> Lsn {
-        if self.open.is_none() {
+    /// Sends a transaction's next change.
+    fn change(&mut self, at: Timestamp, event: Event<'_>) {
+        let mut open = self.open.unwrap_or_else(|| {
+            let transaction = self.transaction.unwrap_or(at.as_nanos() as u32).max(FIRST_TRANSACTION);
             let place = self.following.map_or(Lsn::of_row(at, 0), |n| Lsn::before_commit(at, n + 1));
-            self.push(place, |encoder, out| encoder.begin(out, at));
-        }
-        let (open, changes) = self.open.get_or_insert((at, 0));
-        assert_eq!(*open, at, "a transaction begins within another");
-        *changes += 1;
-        self.following.map_or(Lsn::of_row(at, *changes), |following| Lsn::before_commit(at, following))
-    }
-
-    /// Descriptions come once in each connection. They share the place of their row, so that places do not depend on them.
-    fn describe(&mut self, place: Lsn, relation: &Arc<Relation>) {
-        let known = self.described.insert(relation.oid, relation.clone());
-        if known.is_some_and(|known| Arc::ptr_eq(&known, relation) || known == *relation) {
-            return;
-        }
-        for name in &relation.types {
-            self.push(place, |encoder, out| encoder.type_name(out, name));
-        }
-        self.push(place, |encoder, out| encoder.relation(out, relation));
+            self.push(Event::Begin, Position { at, transaction, place });
+            Open { at, transaction, changes: 0 }
+        });
+        assert_eq!(open.at, at, "a transaction begins within another");
+        open.changes += 1;
+        self.open = Some(open);
+        let place = self.following.map_or(Lsn::of_row(at, open.changes), |n| Lsn::before_commit(at, n));
+        self.push(event, Position { at, transaction: open.transaction, place });
     }
 
     /// An insert, an update or a delete, by which of the two rows there are.
@@ -100,46 +118,43 @@ impl Output {
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
     ) {
-        let place = self.next_place(at);
-        self.describe(place, relation);
-        self.push(place, |encoder, out| match (old, new) {
-            (None, Some(new)) => encoder.insert(out, relation, new),
-            (Some(old), Some(new)) => encoder.update(out, relation, old, new),
-            (Some(old), None) => encoder.delete(out, relation, old),
-            (None, None) => unreachable!("a change has a row before or after"),
-        });
+        self.change(at, Event::Row { relation, old, new });
     }
 
     /// One TRUNCATE. A partitioned table may be in the list once for each partition.
     pub fn truncate(&mut self, at: Timestamp, mut relations: Vec<Arc<Relation>>, restarts_identity: bool) {
         let mut seen = HashSet::new();
         relations.retain(|relation| seen.insert(relation.oid));
-        if relations.is_empty() {
-            return;
+        if !relations.is_empty() {
+            self.change(at, Event::Truncate { relations: &relations, restarts_identity });
         }
-        let place = self.next_place(at);
-        relations.iter().for_each(|relation| self.describe(place, relation));
-        let oids: Vec<u32> = relations.iter().map(|relation| relation.oid).collect();
-        self.push(place, |encoder, out| encoder.truncate(out, &oids, restarts_identity));
     }
 
     /// A message that is a part of its transaction.
     pub fn message(&mut self, at: Timestamp, prefix: &str, content: &[u8]) {
-        let place = self.next_place(at);
-        self.push(place, |encoder, out| encoder.message(out, true, place, prefix, content));
+        self.change(at, Event::Message { is_transactional: true, prefix, content });
     }
 
     /// A message outside of transactions. `is_last` says that no transaction with the same timestamp follows: only then
     /// may a subscriber that confirms the message be done with that timestamp.
     pub fn lone_message(&mut self, at: Timestamp, is_last: bool, prefix: &str, content: &[u8]) {
         let place = if is_last && self.open.is_none() { Lsn::after(at) } else { Lsn::of_commit(at) };
-        self.push(place, |encoder, out| encoder.message(out, false, place, prefix, content));
+        self.push(
+            Event::Message { is_transactional: false, prefix, content },
+            Position { at, transaction: 0, place },
+        );
     }
 
     /// Ends the open transaction, if there is one.
     pub fn commit(&mut self) {
-        if let Some((at, _)) = self.open.take() {
-            self.push(Lsn::after(at), |encoder, out| encoder.commit(out, at));
+        let Some(Open { at, transaction, .. }) = self.open.take() else { return };
+        let (before, place) = (self.messages.len(), Lsn::after(at));
+        self.push(Event::Commit, Position { at, transaction, place });
+        match self.messages[before..].last_mut() {
+            Some(last) => last.is_commit = true,
+            None => {
+                self.messages.push(StreamMessage { place, transaction, is_commit: true, body: Vec::new() })
+            }
         }
     }
 }

@@ -167,6 +167,7 @@ impl CatalogSnapshot {
             topics.push(Topic::Name(schema.database.0, &schema.name));
         } else if let Some(database) = self.databases.get(&DatabaseId(id)) {
             topics.push(Topic::Name(0, &database.name));
+            topics.extend(database.logs_all_tables().then_some(Topic::Publications));
             topics.extend(database.notes.regions.as_ref().map(|_| Topic::RegionalDatabases));
         }
         topics
@@ -220,6 +221,7 @@ impl CatalogSnapshot {
                 if d.notes.regions.is_some() {
                     Arc::make_mut(&mut self.regional).insert(d.id, d.clone());
                 }
+                self.whole_logs.extend(d.whole_log().map(|publication| (d.id, publication)));
                 self.database_names.insert_mut(d.name.clone(), d.clone());
                 self.databases.insert_mut(d.id, d);
             }
@@ -294,6 +296,7 @@ impl CatalogSnapshot {
         if let Some(database) = self.databases.get(&DatabaseId(id)).cloned() {
             self.databases.remove_mut(&database.id);
             self.database_names.remove_mut(&database.name);
+            self.whole_logs.remove(&database.id);
             if database.notes.regions.is_some() {
                 Arc::make_mut(&mut self.regional).remove(&database.id);
             }

@@ -144,6 +144,9 @@ impl Draft {
         if !self.catalog.has(Gate::Migrations4) {
             super::gated::refuse_schedules(&changes)?;
         }
+        if !self.catalog.has(Gate::Sql6) {
+            super::gated::refuse_connector_hints(&changes)?;
+        }
         if !self.catalog.has(Gate::Catalog3) {
             super::gated::refuse_later_features(&changes)?;
         }

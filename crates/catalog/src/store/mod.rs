@@ -443,6 +443,9 @@ impl CatalogStore {
         if stored.cluster < meridian_types::Gate::Migrations4.version() {
             gated::refuse_schedules(&changes)?;
         }
+        if stored.cluster < meridian_types::Gate::Sql6.version() {
+            gated::refuse_connector_hints(&changes)?;
+        }
         if !stored.logs_changes {
             gated::refuse_later_features(&changes)?;
         }

@@ -55,6 +55,9 @@ fn id(_: &EvalContext, key: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("meridian_low_ctid", &[Any], TID, |_, key| Ok(tid::of_key(key, tid::LOW, digest)))
+        .variadic()
+        .on_null(),
     def("meridian_short_ctid", &[Any], TID, |_, key| Ok(tid::of_key(key, tid::SHORT, digest)))
         .variadic()
         .on_null(),

@@ -28,6 +28,7 @@ pub(crate) mod signature;
 mod tests;
 pub(crate) mod textual;
 pub(crate) mod tid;
+mod tid_ranges;
 mod time_tz;
 pub(crate) mod vector;
 mod xid;
@@ -48,6 +49,7 @@ pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
 pub use tid::check_binary_tids;
+pub use tid_ranges::{KeyRun, KeyShape, tid_ends};
 pub use time_tz::{TIMETZ_DISTANCE, TIMETZ_PLACE};
 pub use xid::{snapshot_value, xid_value};
 
@@ -204,6 +206,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     ltree::FUNCTIONS,
     ltree::OPERATOR_FUNCTIONS,
     tid::FUNCTIONS,
+    tid_ranges::FUNCTIONS,
     mac::FUNCTIONS,
     money::FUNCTIONS,
     search::DOCUMENT_FUNCTIONS,

@@ -44,29 +44,67 @@ pub(crate) static TID: PlainType = PlainType {
     suffix: in_parentheses,
 };
 
-const T: Ty = Ty::Plain(&TID);
+pub(super) const T: Ty = Ty::Plain(&TID);
 
 /// The first block of wide values.
-const WIDE: u64 = 1 << 63;
+pub(super) const WIDE: u64 = 1 << 63;
 
 /// The size of blocks. Offsets count from 1, because drivers take 0 for no row.
 #[derive(Clone, Copy)]
 pub(crate) struct Blocks {
-    rows: i64,
+    pub(super) rows: i64,
     /// Integer keys from this magnitude on are wide.
-    keys: i64,
+    pub(super) keys: i64,
+    /// Keys below 1, and pairs that overflow a block, have the odd blocks. Otherwise they have the upper half of all
+    /// blocks, which no size of a table could cover.
+    alternates: bool,
 }
 
 /// Offsets have 15 bits, because some drivers read them with a sign, and would then name a row of the block before.
-pub(crate) const SHORT: Blocks = Blocks { rows: 32_767, keys: 32_767 * (NEGATIVE - 2) };
+pub(crate) const LOW: Blocks = Blocks { rows: 32_767, keys: 32_767 * (NEGATIVE - 2), alternates: true };
+/// The blocks of clusters at version 5.
+pub(crate) const SHORT: Blocks = Blocks { alternates: false, ..LOW };
 /// The blocks of clusters before version 5.
-pub(crate) const LONG: Blocks = Blocks { rows: 65_535, keys: 1 << 46 };
+pub(crate) const LONG: Blocks = Blocks { rows: 65_535, keys: 1 << 46, alternates: false };
 
-fn stored(block: u64, offset: u64) -> Vec<u8> {
+/// A block and an offset.
+pub(super) type Place = (u64, u64);
+
+impl Blocks {
+    /// Block `number` of the first or the second series.
+    fn block(self, number: i64, is_second: bool) -> u64 {
+        let (step, second) = if self.alternates { (2, 1) } else { (1, NEGATIVE) };
+        (number * step + i64::from(is_second) * second) as u64
+    }
+
+    /// The place of a key of one integer.
+    pub(super) fn of_integer(self, n: i64) -> Place {
+        let Blocks { rows, keys, .. } = self;
+        match n {
+            1.. if n < keys => (self.block((n - 1) / rows, false), ((n - 1) % rows + 1) as u64),
+            ..1 if n >= -keys => (self.block(-n / rows, true), (1 - n % rows) as u64),
+            _ => (WIDE, n as u64),
+        }
+    }
+
+    /// The place of a key of two integers; `None` if it is wide.
+    pub(super) fn of_pair(self, a: i64, b: i64) -> Option<Place> {
+        let fits = (0..NEGATIVE).contains(&a) && (0..65_535.min(2 * self.rows)).contains(&b);
+        let place = fits.then(|| (self.block(a, b >= self.rows), (b % self.rows + 1) as u64));
+        place.filter(|(block, _)| *block < u64::from(u32::MAX))
+    }
+
+    /// The place of a row of a table without a primary key.
+    pub(super) fn of_row_id(self, id: i64) -> Place {
+        row_id::place(id, self.rows as u64).unwrap_or((WIDE, id as u64))
+    }
+}
+
+pub(super) fn stored(block: u64, offset: u64) -> Vec<u8> {
     [block.to_be_bytes(), offset.to_be_bytes()].concat()
 }
 
-fn parts(bytes: &[u8]) -> (u64, u64) {
+pub(super) fn parts(bytes: &[u8]) -> Place {
     let whole = u128::from_be_bytes(bytes.try_into().expect("a tid has sixteen bytes"));
     ((whole >> 64) as u64, whole as u64)
 }
@@ -86,30 +124,24 @@ fn read(text: &str) -> Option<Vec<u8>> {
 }
 
 /// The `ctid` of a row. `digest` stands for keys that are not small whole numbers.
-pub(crate) fn of_key(key: &[Datum], Blocks { rows, keys }: Blocks, digest: fn(&[Datum]) -> u128) -> Datum {
-    let (block, offset) = match *key {
+pub(crate) fn of_key(key: &[Datum], blocks: Blocks, digest: fn(&[Datum]) -> u128) -> Datum {
+    let place = match *key {
         [Datum::Null, ..] => return Datum::Null,
-        [Datum::Int(n @ 1..)] if n < keys => (((n - 1) / rows) as u64, ((n - 1) % rows + 1) as u64),
-        [Datum::Int(n @ ..1)] if n >= -keys => ((NEGATIVE - n / rows) as u64, (1 - n % rows) as u64),
-        [Datum::Int(n)] => (WIDE, n as u64),
-        // A pair that overflows a short block lies in the upper half of the blocks, which pairs leave free.
-        [Datum::Int(a @ 0..NEGATIVE), Datum::Int(b @ 0..65_535)]
-            if a + b / rows * NEGATIVE < i64::from(u32::MAX) =>
-        {
-            ((a + b / rows * NEGATIVE) as u64, (b % rows + 1) as u64)
-        }
-        _ => {
-            let digest = digest(key);
-            ((digest >> 64) as u64 | WIDE, digest as u64)
-        }
+        [Datum::Int(n)] => Some(blocks.of_integer(n)),
+        [Datum::Int(a), Datum::Int(b)] => blocks.of_pair(a, b),
+        _ => None,
     };
+    let (block, offset) = place.unwrap_or_else(|| {
+        let digest = digest(key);
+        ((digest >> 64) as u64 | WIDE, digest as u64)
+    });
     TID.value(stored(block, offset))
 }
 
 /// The `ctid` of a row of a table without a primary key.
 fn of_row_id(id: &Datum, blocks: Blocks) -> Datum {
     let Some(id) = id.as_int() else { return Datum::Null };
-    let (block, offset) = row_id::place(id, blocks.rows as u64).unwrap_or((WIDE, id as u64));
+    let (block, offset) = blocks.of_row_id(id);
     TID.value(stored(block, offset))
 }
 
@@ -140,11 +172,13 @@ pub fn check_binary_tids(value: &Datum) -> Result<()> {
 }
 
 /// The order of `<` and `>`. Programs cut a table into ranges of pages, and exactly one range must have each row.
-fn order(left: (u64, u64), right: (u64, u64)) -> Result<Ordering> {
+pub(super) fn order(left: Place, right: Place) -> Result<Ordering> {
     match (left.0 >= WIDE, right.0 >= WIDE) {
         (true, false) if right <= (0, 1) => Ok(Ordering::Greater),
         // No row has such a value, so it is the bound of a range.
-        (true, false) if right.1 == 0 || right.0 == u64::from(u32::MAX) => Ok(Ordering::Less),
+        (true, false) if matches!(right.1, 0 | 65_535) || right.0 == u64::from(u32::MAX) => {
+            Ok(Ordering::Less)
+        }
         // It may also be the last row of a batch in the order of ORDER BY, where wide values come last.
         (true, false) => {
             Err(SqlError::unsupported("comparing a ctid that does not fit six bytes with one that does")
@@ -155,17 +189,23 @@ fn order(left: (u64, u64), right: (u64, u64)) -> Result<Ordering> {
     }
 }
 
-/// The first block of keys below 1.
-const NEGATIVE: i64 = 1 << 31;
+/// The order for `left >= right` and `left < right`. These cut before `right`, so its offset 1 means the whole page.
+pub(super) fn cut(left: Place, right: Place) -> Result<Ordering> {
+    order(left, if left.0 >= WIDE && right.0 < WIDE && right.1 == 1 { (right.0, 0) } else { right })
+}
+
+/// The number of blocks in each series.
+pub(super) const NEGATIVE: i64 = 1 << 31;
 
 /// The only key of one whole number that a row with this `ctid` can have.
-fn key_of(value: &Datum, Blocks { rows, .. }: Blocks) -> i64 {
+fn key_of(value: &Datum, Blocks { rows, alternates, .. }: Blocks) -> i64 {
     let (block, offset) = parts(plain(value).bytes());
-    match block as i64 {
-        ..0 => offset as i64,
-        block @ 0..NEGATIVE => block * rows + offset as i64,
-        block => (NEGATIVE - block) * rows + 1 - offset as i64,
-    }
+    let (number, is_second) = match block as i64 {
+        ..0 => return offset as i64,
+        block if alternates => (block / 2, block % 2 == 1),
+        block => (block % NEGATIVE, block >= NEGATIVE),
+    };
+    if is_second { 1 - number * rows - offset as i64 } else { number * rows + offset as i64 }
 }
 
 /// Unlike in PostgreSQL the cast is implicit, because programs for release 0.2 use `ctid` as text.
@@ -191,6 +231,10 @@ const JOIN: ScalarFn = |_, parts| {
 };
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("meridian_low_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], LOW)))),
+    def("meridian_tid_cut", &[T, T], Ty::Int4, |_, a| {
+        cut(parts(plain(&a[0]).bytes()), parts(plain(&a[1]).bytes())).map(|order| Datum::Int(order as i64))
+    }),
     def("meridian_short_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0], SHORT)))),
     def("meridian_short_row_ctid", &[Ty::Int8], T, |_, a| Ok(of_row_id(&a[0], SHORT))),
     def("meridian_short_row_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(row_id_of(&a[0], SHORT)))),
@@ -210,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_number_is_found_again_by_its_ctid() {
-        for blocks @ Blocks { rows, keys } in [SHORT, LONG] {
+        for blocks @ Blocks { rows, keys, .. } in [LOW, SHORT, LONG] {
             for edge in [0, rows, -rows, keys, -keys, i64::MAX - 2, i64::MIN + 2] {
                 for n in edge - 2..=edge + 2 {
                     assert_eq!(key_of(&of_key(&[Datum::Int(n)], blocks, |_| 0), blocks), n);

@@ -133,6 +133,7 @@ impl SentTable {
             identity: identity.ok_or_else(|| damaged("a replica identity is unknown"))?,
             columns: Vec::new(),
             types: Vec::new(),
+            details: meridian_stream::TableDetails::default(),
         };
         let columns: Vec<u32> =
             shape.columns.iter().copied().chain(shape.region.filter(|_| wanted.regions)).collect();
@@ -150,6 +151,9 @@ impl SentTable {
                 let (schema, name) = (column.type_schema.as_str().into(), column.type_name.as_str().into());
                 relation.types.push(TypeName { oid, schema, name });
             }
+        }
+        if wanted.is_whole_log() {
+            relation.details = super::details::read(table, shape, &columns)?;
         }
         let truncates = routes.iter().any(|route| table.routes[*route].truncates);
         Ok(Some(SentTable { relation: Arc::new(relation), types, columns, routes, truncates }))

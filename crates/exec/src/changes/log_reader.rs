@@ -111,6 +111,7 @@ impl LogReader {
     async fn send(&mut self, stream: &mut Stream, mut commit: Commit) -> Result<Progress> {
         if commit.next_chunk == 0 {
             self.decoder.begin_transaction();
+            stream.output.set_transaction(commit.head.transaction);
         }
         let is_tail = commit.next_chunk == commit.head.chunks;
         if is_tail {
@@ -192,7 +193,7 @@ impl Publications {
         let catalog = stream.catalog_after(at).await?;
         let (mut existing, mut followed) = (Vec::new(), Vec::new());
         for name in &stream.wanted.publications {
-            match catalog.publication(stream.wanted.database, name) {
+            match catalog.logged_publications(stream.wanted.database).find(|known| known.head.name == *name) {
                 Some(publication) => {
                     existing.push(name.clone());
                     followed.push((publication.head.id.0, name.clone()));

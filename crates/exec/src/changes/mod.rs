@@ -11,6 +11,7 @@
 
 mod capture;
 mod decoder;
+mod details;
 mod log_reader;
 mod pending;
 mod record;
@@ -22,10 +23,10 @@ mod versions;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
-use meridian_catalog::{CatalogCache, CatalogSnapshot, CatalogStore, DatabaseId};
+use meridian_catalog::{CatalogCache, CatalogSnapshot, CatalogStore, DatabaseId, WHOLE_LOG};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_kv_api::{ChangesRequest, Kv};
-use meridian_stream::{Encoder, Merge, Output, StreamMessage};
+use meridian_stream::{Merge, Output, Plugin, StreamMessage};
 use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 
@@ -42,6 +43,9 @@ pub(crate) use versions::{WrittenTables, rows_span};
 /// A transaction commits at most this long after the time in the key of its head. It is a part of the format.
 const COMMIT_WINDOW: Duration = Duration::from_secs(60);
 
+/// The greatest message that a plugin may make of a whole transaction.
+const HELD_BYTES_MAX: usize = 256 << 20;
+
 tunable! {
     /// About so much is read at once.
     const PIECE_BYTES: usize = 16 << 20, small = 256;
@@ -52,7 +56,7 @@ tunable! {
 pub struct Wanted {
     /// The database of its slot.
     pub database: DatabaseId,
-    /// Names of publications in that database.
+    /// Names of publications in that database, or [`WHOLE_LOG`] alone.
     pub publications: Vec<String>,
     /// It also wants the messages of `pg_logical_emit_message`.
     pub messages: bool,
@@ -60,6 +64,12 @@ pub struct Wanted {
     pub regions: bool,
     /// Rows get the places just before their commit. Nodes of release 0.3 give them others.
     pub has_near_places: bool,
+}
+
+impl Wanted {
+    fn is_whole_log(&self) -> bool {
+        self.publications == [WHOLE_LOG]
+    }
 }
 
 /// The committed changes for one subscriber, in the order of their commits.
@@ -95,9 +105,9 @@ impl ChangeStream {
         catalog: Arc<CatalogCache>,
         wanted: Wanted,
         after: Timestamp,
-        encoder: Encoder,
+        plugin: Box<dyn Plugin>,
     ) -> Self {
-        let stream = Stream { kv, catalog, wanted, output: Output::new(encoder), seen: after };
+        let stream = Stream { kv, catalog, wanted, output: Output::new(plugin), seen: after };
         ChangeStream {
             stream,
             versions: Some(VersionReader::default()),
@@ -109,6 +119,15 @@ impl ChangeStream {
     /// All commits up to this timestamp have been given out.
     pub fn seen(&self) -> Timestamp {
         self.stream.seen
+    }
+
+    /// The plugin's warnings since the last call.
+    pub fn take_warnings(&mut self) -> impl Iterator<Item = SqlError> + use<> {
+        self.stream
+            .output
+            .take_warnings()
+            .into_iter()
+            .map(|message| SqlError::new(SqlState::WARNING, message))
     }
 
     /// The next messages; `None` once all commits up to `until`, which has passed, are out. The list is empty where much
@@ -129,6 +148,12 @@ impl ChangeStream {
                     None => self.log.step(&mut self.stream, until).await?,
                 };
                 let Progress::Read(bytes) = progress else { return Ok(None) };
+                if self.stream.output.held_bytes() > HELD_BYTES_MAX {
+                    let message =
+                        format!("a transaction needs a message of more than {} MB", HELD_BYTES_MAX >> 20);
+                    return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                        .with_hint("Use the option write-in-chunks, or format-version 2."));
+                }
                 let messages = self.stream.output.take();
                 if !messages.is_empty() {
                     return Ok(Some(messages));
@@ -165,6 +190,13 @@ impl Stream {
 
 #[cold]
 fn undefined_publication(name: &str) -> SqlError {
+    if name == WHOLE_LOG {
+        return SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "the database has stopped logging all tables",
+        )
+        .with_hint("Drop the slot, make it anew and copy the tables again.");
+    }
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"))
 }
 

@@ -50,6 +50,8 @@ pub struct PendingLog {
     apart_at: Option<(Timestamp, Key)>,
     /// The number of their chunks.
     apart: u64,
+    /// See [`Head::transaction`].
+    transaction: Option<u32>,
 }
 
 impl PendingLog {
@@ -66,7 +68,20 @@ impl PendingLog {
             records: 0,
             apart_at: None,
             apart: 0,
+            transaction: None,
         }
+    }
+
+    /// The log with the id that subscribers are told.
+    pub fn with_transaction(mut self: Arc<Self>, id: Option<i64>) -> Arc<Self> {
+        if let Some(id) = id {
+            Arc::make_mut(&mut self).set_transaction(id);
+        }
+        self
+    }
+
+    pub(crate) fn set_transaction(&mut self, id: i64) {
+        self.transaction = Some(id as u32);
     }
 
     pub(super) fn push(&mut self, record: Record) {
@@ -187,7 +202,14 @@ impl PendingLog {
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
         let apart_at = self.apart_at.map(|(_, common)| common.into_bytes()).unwrap_or_default();
         let (chunks, records) = (self.written, self.records);
-        let head = Head { chunks_at, chunks, tail: self.tail.freeze(), records, apart_at };
+        let head = Head {
+            chunks_at,
+            chunks,
+            tail: self.tail.freeze(),
+            records,
+            apart_at,
+            transaction: self.transaction,
+        };
         writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
         // Readers look no further back for heads. A commit is never below the time of its last write.
         txn.limit_commit_timestamp(now + COMMIT_WINDOW);

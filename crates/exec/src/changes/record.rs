@@ -26,6 +26,9 @@ pub(super) struct Head {
     /// The part of their keys that the [`Apart`] rows have in common.
     #[prost(bytes = "bytes", tag = "210")]
     pub(super) apart_at: Bytes,
+    /// The low 32 bits of the transaction's id, if it has one.
+    #[prost(fixed32, optional, tag = "400")]
+    pub(super) transaction: Option<u32>,
 }
 
 /// Stands for a [`Row`] that is stored in its own region, in chunks of its own.
@@ -91,6 +94,9 @@ pub(super) struct Column {
     pub(super) type_schema: String,
     #[prost(string, tag = "6")]
     pub(super) type_name: String,
+    /// Only while the database logs all of its tables.
+    #[prost(message, optional, tag = "400")]
+    pub(super) details: Option<super::details::Details>,
 }
 
 /// The table as some subscribers know it: itself or a partitioned table above it, with some of the columns.

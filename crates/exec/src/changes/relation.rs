@@ -54,6 +54,7 @@ pub(super) fn relation(
         identity,
         columns: sent.map(describe).collect(),
         types,
+        details: meridian_stream::TableDetails::default(),
     }
 }
 

@@ -106,6 +106,7 @@ impl TableLog {
                 truncates: published.changes.truncates,
             });
         }
+        super::details::add(catalog, first.database(), table, &mut stored.columns);
         log.description = stored.encode_to_vec().into();
         Ok(Some(Arc::new(log)))
     }
@@ -181,6 +182,7 @@ impl TableLog {
             value_oid: is_plain.then(|| base.oid()),
             type_schema: type_name.map(|name| name.schema.to_string()).unwrap_or_default(),
             type_name: type_name.map(|name| name.name.to_string()).unwrap_or_default(),
+            details: None,
         });
         self.columns.push(LoggedColumn { ordinal, is_key: false, rendered_as: (!is_plain).then_some(base) });
         Ok(self.columns.len() - 1)

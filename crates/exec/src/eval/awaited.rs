@@ -294,6 +294,15 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
             let outcome = stmt.session.receipt_outcome(args[0].as_str().unwrap_or_default());
             return stmt.cancel.guard(outcome).await?.map(Datum::from);
         }
+        F::RelationSize => return Box::pin(crate::table::relation_size(stmt, args)).await,
+        F::SystemIdentifier => {
+            let identifier = crate::system_identifier(&*stmt.kv, &stmt.catalog, stmt.session.database());
+            return Ok(Datum::Int(identifier as i64));
+        }
+        F::DrawTransactionId => {
+            let drawn = stmt.session.draw_transaction_id(args[0].as_bool() == Some(true));
+            return stmt.cancel.guard(drawn).await?.map(|id| Datum::Bool(id.is_some()));
+        }
         F::ExportSnapshot => return super::snapshots::export(stmt).await,
         F::CurrentSnapshot | F::CurrentTxidSnapshot => {
             return Box::pin(super::snapshots::current(stmt, function)).await;

@@ -1,6 +1,6 @@
 //! Functions and tables on replication slots.
 
-use meridian_catalog::{Slot, check_may_replicate, check_slot_name, check_slot_plugin};
+use meridian_catalog::{Slot, check_may_replicate};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_text, to_text};
 use meridian_introspection::CatalogFunction;
 use meridian_stream::Lsn;
@@ -10,9 +10,8 @@ use std::collections::HashMap;
 use super::cluster::{text, timestamptz};
 use super::standby::refuse_on_standby;
 use crate::context::Statement;
-use crate::kv_error::sql_error;
-use crate::session_view::SlotRead;
-use crate::slots::{Slots, lsn_text};
+use crate::session_view::{SlotCall, SlotRead};
+use crate::slots::{Slots, lsn_text, passed_present};
 
 type Rows = Vec<Vec<Datum>>;
 
@@ -40,11 +39,6 @@ fn slots(stmt: &Statement) -> Slots {
     Slots::new(stmt.kv.clone(), stmt.session.retention())
 }
 
-/// Up to where all transactions are known that had committed before.
-fn current(stmt: &Statement) -> Result<Timestamp> {
-    Ok(stmt.kv.now().map_err(sql_error)?.earliest())
-}
-
 /// Calls a function; none of the arguments is NULL.
 pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
     let site = stmt.kv.site();
@@ -56,7 +50,9 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress")
                 .with_hint("Use pg_last_wal_replay_lsn() on a standby."));
         }
-        CatalogFunction::CurrentLsn => return lsn(stmt, current(stmt)?),
+        CatalogFunction::CurrentLsn => {
+            return lsn(stmt, stmt.cancel.guard(passed_present(&*stmt.kv)).await??);
+        }
         _ => refuse_on_standby(&*stmt.kv, "logical replication")?,
     }
     if function == CatalogFunction::EmitMessage {
@@ -75,62 +71,37 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     }
     check_may_replicate(&stmt.authority())?;
     let name = args[0].as_str().unwrap_or_default();
-    let record = |values: [Datum; 2]| Datum::Record(values.into());
-    let slots = slots(stmt);
-    match function {
+    let call = match function {
         CatalogFunction::CreateSlot => {
             let is_said = |at: usize| args.get(at).and_then(Datum::as_bool) == Some(true);
-            check_slot_name(name)?;
-            let plugin = args[1].as_str().unwrap_or_default();
-            check_slot_plugin(plugin)?;
-            if is_said(2) {
-                return Err(SqlError::unsupported("a temporary replication slot made by a function")
-                    .with_hint(
-                        "CREATE_REPLICATION_SLOT ... TEMPORARY makes one for a replication connection.",
-                    ));
-            }
             if is_said(3) {
                 return Err(SqlError::unsupported("a replication slot with two-phase decoding"));
             }
             if is_said(4) {
                 return Err(SqlError::unsupported("a replication slot with failover"));
             }
-            let database = stmt.catalog.database(stmt.session.database()).map(|d| d.id).unwrap_or_default();
-            stmt.cancel.guard(slots.await_prepared(database)).await??;
-            let now = current(stmt)?;
-            let slot = Slot {
-                name: name.to_owned(),
-                plugin: plugin.to_owned(),
-                database,
-                is_temporary: false,
-                created: now,
-                confirmed: now.prev(),
-                hold: None,
-                sent: Timestamp::ZERO,
-                is_forked: false,
-            };
-            slots.create_unless_cancelled(&slot, &stmt.cancel).await?;
-            Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
+            SlotCall::Create { plugin: args[1].as_str().unwrap_or_default(), is_temporary: is_said(2) }
         }
-        CatalogFunction::DropSlot => {
-            stmt.cancel.guard_write(slots.drop(name, None)).await?;
-            Ok(Datum::from(""))
-        }
-        CatalogFunction::AdvanceSlot => {
-            let up_to = place(stmt, &args[1])?;
-            if up_to == Timestamp::ZERO {
-                let message = "invalid target WAL LSN";
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
-            let slot = stmt.cancel.guard_write(slots.advance(name, up_to.prev())).await?;
-            Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))
-        }
+        CatalogFunction::DropSlot => SlotCall::Drop,
+        CatalogFunction::AdvanceSlot => match place(stmt, &args[1])? {
+            Timestamp::ZERO => return Err(SqlError::invalid_parameter("invalid target WAL LSN")),
+            up_to => SlotCall::Advance(up_to.prev()),
+        },
         other => panic!("{other:?} is not about replication slots"),
+    };
+    match stmt.session.change_slot(stmt, name, call).await? {
+        Some(confirmed) => Ok(Datum::Record([Datum::from(name), lsn(stmt, confirmed.next())?].into())),
+        None => Ok(Datum::from("")),
     }
 }
 
-/// The rows of `pg_logical_slot_peek_binary_changes`, or of its sibling that `consumes` them.
-pub(super) async fn changes(stmt: &Statement, args: &[Datum], consumes: bool) -> Result<Rows> {
+/// The rows of `pg_logical_slot_peek_changes` and its siblings.
+pub(super) async fn changes(
+    stmt: &Statement,
+    args: &[Datum],
+    consumes: bool,
+    is_binary: bool,
+) -> Result<Rows> {
     check_may_replicate(&stmt.authority())?;
     refuse_on_standby(&*stmt.kv, "logical replication")?;
     let null =
@@ -154,19 +125,22 @@ pub(super) async fn changes(stmt: &Statement, args: &[Datum], consumes: bool) ->
         count: args[2].as_int().filter(|count| *count != 0).map(|count| count.max(0) as usize),
         options: texts.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
         consumes,
+        is_binary,
     };
-    let [_, (_, xid), _] = meridian_plan::physical::SetFunction::change_columns();
-    let (mut rows, mut transaction) = (Vec::new(), 0);
     if consumes {
         stmt.announce_lasting_effect().await?;
     }
+    let mut rows = Vec::new();
     for message in stmt.session.slot_changes(stmt, read).await? {
-        transaction = message.begins().unwrap_or(transaction);
-        let (place, number) = (lsn(stmt, Timestamp::from_nanos(message.place.0))?, transaction.to_string());
-        if message.is_commit() {
-            transaction = 0;
-        }
-        rows.push(vec![place, parse_text(&stmt.eval, &number, &xid)?, Datum::bytea(message.body)]);
+        let data = if is_binary {
+            Datum::bytea(message.body)
+        } else {
+            // A text ends at a zero byte, which only a logical message can have.
+            let text = message.body.split(|byte| *byte == 0).next().unwrap_or_default();
+            Datum::from(&*String::from_utf8_lossy(text))
+        };
+        let place = lsn(stmt, Timestamp::from_nanos(message.place.0))?;
+        rows.push(vec![place, meridian_datum::plain::xid_value(message.transaction), data]);
     }
     Ok(rows)
 }

@@ -267,8 +267,8 @@ impl<'a> TableFunctionOp<'a> {
                 return Ok(Rows::Moment(Box::new(MomentRows::start(self.ctx.stmt, query, args)?)));
             }
             SetFunction::DdlReport(report) => crate::ddl_event::rows(self.ctx.stmt, *report)?,
-            SetFunction::SlotChanges { consumes } => {
-                Box::pin(super::slots::changes(self.ctx.stmt, args, *consumes)).await?
+            SetFunction::SlotChanges { consumes, is_binary } => {
+                Box::pin(super::slots::changes(self.ctx.stmt, args, *consumes, *is_binary)).await?
             }
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::AccessItems => {

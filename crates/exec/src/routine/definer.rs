@@ -168,6 +168,19 @@ impl SessionView for AsOwner {
         self.session.slot_changes(stmt, read).await
     }
 
+    async fn change_slot(
+        &self,
+        stmt: &crate::Statement,
+        name: &str,
+        call: crate::SlotCall<'_>,
+    ) -> Result<Option<meridian_types::Timestamp>> {
+        self.session.change_slot(stmt, name, call).await
+    }
+
+    async fn draw_transaction_id(&self, assigns: bool) -> Result<Option<i64>> {
+        self.session.draw_transaction_id(assigns).await
+    }
+
     async fn link(
         &self,
         request: super::LinkRequest,

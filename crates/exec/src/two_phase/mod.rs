@@ -344,6 +344,9 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>
             let apart = rows.extract_if(.., |write| PendingLog::is_apart(&write.key)).collect();
             lock_writes(txn, &rows).await.map_err(sql_error)?;
             if let Some(mut log) = log {
+                if let Some(id) = record.taken_id() {
+                    log.set_transaction(id);
+                }
                 rows.extend(log.reattach_apart(apart, kv, txn).map_err(sql_error)?);
                 log.write(kv, txn).await.map_err(sql_error)?;
             }

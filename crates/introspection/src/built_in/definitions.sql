@@ -178,6 +178,18 @@ pg_stat_get_activity
 pg_stat_get_subscription
     FROM pg_catalog.pg_stat_subscription WHERE pid IS NOT NULL AND ($1 IS NULL OR subid = $1)
 
+-- There is no control file. Connectors read the identifier, the timeline and the place of the last checkpoint.
+pg_control_system
+    SELECT 1300, 202209061, meridian_system_identifier(), date_trunc('second', pg_postmaster_start_time())
+
+pg_control_checkpoint
+    SELECT c.lsn, c.lsn, NULL::text, 1, 1, false, NULL::text, NULL::oid, NULL::xid, NULL::xid, NULL::xid, NULL::oid,
+        NULL::xid, NULL::xid, NULL::oid, NULL::xid, NULL::xid, now()
+    FROM (SELECT coalesce(pg_last_wal_replay_lsn(), pg_current_wal_lsn())) c (lsn)
+
+pg_control_recovery
+    SELECT '0/0'::pg_lsn, 0, '0/0'::pg_lsn, '0/0'::pg_lsn, false
+
 -- A partition is left out if one of the publications sends it as an ancestor.
 pg_get_publication_tables
     FROM (

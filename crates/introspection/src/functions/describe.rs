@@ -55,7 +55,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     })
 }
 
-fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
+pub(super) fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
     let Some(oid) = args[0].as_int() else { return Datum::Null };
     let oid = oid as u32;
     let modifier = args[1].as_int();

@@ -37,6 +37,7 @@ impl CatalogFunction {
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || matches!(self, F::ReceiptOutcome | F::RewrittenTable | F::RewriteReason)
             || matches!(self, F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod)
+            || matches!(self, F::RelationSize | F::SystemIdentifier | F::DrawTransactionId)
             || self.is_about_slots()
             || self.is_about_counts()
             || self.states_statistics()

@@ -13,6 +13,7 @@ mod describe;
 mod index_upkeep;
 mod join_aliases;
 mod kinds;
+mod logged;
 mod partition;
 mod privileges;
 mod publication;
@@ -37,6 +38,7 @@ use std::borrow::Cow;
 pub use advisory::{AdvisoryAction, AdvisoryCall};
 pub(crate) use define::{check_def, index_def};
 pub use describe::SEQUENCE_PARAMETERS;
+pub use logged::Speller;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};
 pub use privileges::{access_items, access_list_of, has_large_object_privilege};
@@ -47,7 +49,7 @@ pub(crate) use session::UTF8;
 pub use session::{SYSTEM_USER, SessionInfo, open_path, shows_regions};
 pub(crate) use signature::signatures;
 pub use signature::{lookup_catalog_function, within_database};
-pub use size::bytes_per_row;
+pub use size::{PAGE_BYTES, bytes_per_row};
 pub(crate) use view::{as_view, materialized_def, shown, view_def};
 
 use crate::pg_catalog::descriptions;
@@ -197,6 +199,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::EmitMessage
         | F::StandbyLsn
         | F::StandbyTime
+        | F::SystemIdentifier
+        | F::DrawTransactionId
         | F::CurrentLsn => Err(SqlError::unsupported("a function that has to be waited for in this place")),
         F::Version
         | F::CurrentDatabase
@@ -318,6 +322,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::TablespacePrivilege
         | F::HasRole => privileges::evaluate(function, args, scope),
         F::RelationSize
+        | F::TableSize
         | F::IndexesSize
         | F::TotalRelationSize
         | F::DatabaseSize

@@ -217,6 +217,10 @@ catalog_functions! {
         "pg_stat_get_last_autovacuum_time"(Oid);
     /// Up to where all changes are known.
     CurrentLsn -> Lsn: "pg_current_wal_lsn"(), "pg_current_wal_flush_lsn"(), "pg_current_wal_insert_lsn"();
+    /// The number that `IDENTIFY_SYSTEM` gives.
+    SystemIdentifier -> Int8: "meridian_system_identifier"();
+    /// Draws the transaction's id in a database with dense ids; with `false` only if the transaction has written.
+    DrawTransactionId -> Bool: "meridian_draw_transaction_id"(Bool);
     /// Makes a replication slot.
     CreateSlot -> Record: "pg_create_logical_replication_slot"(Name, Name),
         "pg_create_logical_replication_slot"(Name, Name, Bool),
@@ -329,7 +333,9 @@ catalog_functions! {
     DatabaseEncoding -> Name: "getdatabaseencoding"();
     ClientEncoding -> Name: "pg_client_encoding"();
     /// About how large a relation is.
-    RelationSize -> Int8: "pg_relation_size"(Class), "pg_relation_size"(Class, Text), "pg_table_size"(Class);
+    TableSize -> Int8: "pg_table_size"(Class);
+    /// The same, but for a table at least the pages of its rows.
+    RelationSize -> Int8: "pg_relation_size"(Class), "pg_relation_size"(Class, Text);
     /// About how large the secondary indexes are.
     IndexesSize -> Int8: "pg_indexes_size"(Class);
     /// Both.

@@ -1,7 +1,8 @@
 //! Sizes.
 //!
 //! The catalog does not know how many bytes the shards hold. What it answers is an estimate: the rows that ANALYZE
-//! counted times the widths that it found of their columns.
+//! counted times the widths that it found of their columns. The executor raises `pg_relation_size` to the pages of the
+//! rows.
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{CatalogSnapshot, DatabaseId, IndexDesc, TableDesc};
@@ -9,6 +10,9 @@ use meridian_datum::{DataType, Datum, Decimal, Result, SqlError, SqlState};
 
 use super::visible::resolve_class;
 use super::{CatalogFunction, Scope};
+
+/// The setting `block_size`.
+pub const PAGE_BYTES: u64 = 8192;
 
 /// Width that is assumed of a value without fixed length, as PostgreSQL's planner does.
 const VARIABLE_WIDTH: i64 = 32;
@@ -48,7 +52,8 @@ pub fn bytes_per_row(table: &TableDesc, snapshot: &CatalogSnapshot) -> (i64, i64
 }
 
 fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
-    rows(table, scope) * row_bytes(table, scope.snapshot)
+    ((rows(table, scope) * row_bytes(table, scope.snapshot)).max(0) as u64).next_multiple_of(PAGE_BYTES)
+        as i64
 }
 
 fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {
@@ -72,7 +77,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     use CatalogFunction as F;
     let of = |f: &dyn Fn(RelationRef<'_>) -> i64| Ok(resolve_class(&args[0], scope)?.map(f).into());
     match function {
-        F::RelationSize => of(&|o| match o {
+        F::RelationSize if !is_main_fork(args.get(1))? => of(&|_| 0),
+        F::RelationSize | F::TableSize => of(&|o| match o {
             RelationRef::Table(t) => table_bytes(t, scope),
             RelationRef::Index(t, i) if i.id == t.primary.id => 0,
             RelationRef::Index(t, i) => index_bytes(t, i, scope),
@@ -112,6 +118,16 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         F::SizeBytes => size_bytes(args[0].as_str().unwrap_or_default()).map(Datum::Int),
         other => panic!("{other:?} is not about sizes"),
+    }
+}
+
+/// `false` for the other files that PostgreSQL has of a relation.
+fn is_main_fork(fork: Option<&Datum>) -> Result<bool> {
+    match fork.and_then(Datum::as_str) {
+        None | Some("main") => Ok(true),
+        Some("fsm" | "vm" | "init") => Ok(false),
+        Some(_) => Err(SqlError::invalid_parameter("invalid fork name")
+            .with_hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
     }
 }
 

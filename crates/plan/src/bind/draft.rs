@@ -24,6 +24,8 @@ pub(crate) struct PlanDraft {
     pub(super) collations: super::collation::Collations,
     pub(super) domains: super::declared::Domains,
     pub(super) hints: super::spanner_dialect::PlacedHints,
+    /// The `ctid`s that conditions have compared with a bound, until their SELECT takes them.
+    pub(super) ranged_ctids: Vec<Expr>,
     pub(super) xmins: super::xmin::Xmins,
     pub(super) marks: super::update_mark::UpdateMarks,
 }

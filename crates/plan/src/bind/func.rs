@@ -309,6 +309,7 @@ impl Binder<'_> {
         }
         let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
         self.check_newer_function(name, &types).at(at)?;
+        self.check_xmin_argument(name, &args, at)?;
         if let Some((function, arg_types)) = lookup_catalog_function(name, &types) {
             let fits = |(from, to): (&DataType, &DataType)| {
                 [from, to].contains(&&DataType::Unknown) || can_cast(from, to, CastContext::Assignment)
@@ -325,6 +326,7 @@ impl Binder<'_> {
                 });
             }
             let function = self.on_large_objects(function, &cast);
+            cast.extend(self.draw_of_id(function));
             self.effects.has_effects |= function.is_volatile();
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()
@@ -360,9 +362,6 @@ impl Binder<'_> {
             let function =
                 ResolvedFunction { def: &UNIQUE_ROWID, arg_types: Vec::new(), result_type: DataType::Int8 };
             return self.call(function, args, at);
-        }
-        if let ("age" | "mxid_age", [value]) = (name, args.as_slice()) {
-            self.refuse_xmin(value, "the age of", at)?;
         }
         // As an overload of `age`, this would make `age('2000-01-01')` ambiguous.
         if name == "age" && matches!(types.as_slice(), [ty] if ty.pg_name() == "xid") {

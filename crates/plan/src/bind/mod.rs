@@ -47,6 +47,7 @@ mod define;
 mod defined;
 mod defined_in_sql;
 mod definition;
+mod dense_ids;
 mod domain;
 mod draft;
 mod effects;

@@ -126,6 +126,10 @@ impl Binder<'_> {
     /// Refuses a key of ORDER BY whose values have no order.
     pub(super) fn check_sort_key(&self, key: &ast::OrderByExpr, value: &Expr) -> Result<()> {
         check_key(key, &value.ty())?;
+        // The order of the texts is no order of age in PostgreSQL either. Copies use it only to have some order.
+        if value.ty().is_string() {
+            return Ok(());
+        }
         self.refuse_xmin(value, "ordering by", position(&key.expr))
     }
 

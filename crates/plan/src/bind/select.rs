@@ -71,6 +71,16 @@ pub(super) struct SortItem {
     position: u32,
 }
 
+impl SortItem {
+    /// PostgreSQL scans a range of `ctid`s in their order. A copy that selects them resumes after the last one.
+    fn of_range(ranged: Vec<Expr>, items: &[Item]) -> Option<SortItem> {
+        let is_selected =
+            |ctid: &Expr| items.iter().any(|item| item.named.expr.any(&mut |e| same_expr(e, ctid)));
+        let key = OutputKey::Own(ranged.into_iter().find(is_selected)?);
+        Some(SortItem { key, descending: false, nulls_first: false, position: 0 })
+    }
+}
+
 /// The aggregates, window functions and set-returning functions collected while binding a SELECT.
 #[derive(Default)]
 pub(super) struct Parts {
@@ -130,11 +140,13 @@ impl Binder<'_> {
         let keeps_untyped = matches!(consumer, Consumer::SetOperation);
         let mut parts = Parts { keeps_untyped, ..Parts::default() };
         let mut items = self.select_list(&s.projection, targets, &scope, &mut parts)?;
+        let outer_ranges = self.draft.ranged_ctids.len();
         if let Some(w) = &s.selection {
             let condition = self.condition(w, &mut Cx::new(&scope, Clause::Where))?;
             self.bind_postponed(&mut rel, postponed, condition.conjuncts())?;
             rel = rel.filter(conjuncts(condition));
         }
+        let ranged = self.draft.ranged_ctids.split_off(outer_ranges);
         let having = match &s.having {
             Some(h) => {
                 let mut cx = Cx::new(&scope, Clause::Having);
@@ -154,6 +166,9 @@ impl Binder<'_> {
         if !locks.is_empty() {
             refuse_locks(s, grouped, &parts)?;
             self.lock_rows(&mut rel, locks, &scope)?;
+        }
+        if sort.is_empty() && !grouped && s.distinct.is_none() {
+            sort.extend(SortItem::of_range(ranged, &items));
         }
         let mut distinct_on = distinct_on;
         if grouped {

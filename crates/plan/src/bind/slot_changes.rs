@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+use meridian_datum::{CastContext, DataType, Result};
 
+use super::Binder;
 use super::table_function::Rows;
-use super::{At, Binder};
 use crate::expr::Expr;
 use crate::physical::SetFunction;
 
@@ -16,14 +16,9 @@ pub(super) fn is_named(name: &str) -> bool {
 
 impl Binder<'_> {
     /// Binds a call with a slot, a place, a count and the plugin's options. The options become one array.
-    pub(super) fn slot_changes(&mut self, name: &str, args: Vec<(Expr, u32)>, at: u32) -> Result<Rows> {
-        if !name.ends_with("_binary_changes") {
-            let message = format!(
-                "logical decoding output plugin \"pgoutput\" produces binary output, but function \"{name}\" expects textual data"
-            );
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        let columns = SetFunction::change_columns();
+    pub(super) fn slot_changes(&mut self, name: &str, args: Vec<(Expr, u32)>) -> Result<Rows> {
+        let is_binary = name.ends_with("_binary_changes");
+        let columns = SetFunction::change_columns(is_binary);
         let (fixed, list) =
             ([DataType::Name, columns[0].1.clone(), DataType::Int4], DataType::array(DataType::Text));
         let has_array = matches!(args.as_slice(), [_, _, _, (options, _)] if options.ty().is_array());
@@ -43,6 +38,6 @@ impl Binder<'_> {
         }
         self.effects.has_effects = true;
         let outputs = columns.map(|(name, ty)| (Arc::<str>::from(name), ty)).to_vec();
-        Ok((SetFunction::SlotChanges { consumes: name.contains("_get_") }, bound, outputs))
+        Ok((SetFunction::SlotChanges { consumes: name.contains("_get_"), is_binary }, bound, outputs))
     }
 }

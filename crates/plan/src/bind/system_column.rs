@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, ObjectId, TableDesc, TableId, virtual_tables};
+use meridian_datum::plain::KeyShape;
 use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_function, parse_text};
 use meridian_types::Gate;
 
@@ -23,30 +24,52 @@ use super::text::{Choice, TableColumn};
 use super::update_mark::mark_of;
 use crate::expr::Expr;
 
-const CTID: &str = "meridian_short_ctid";
+const CTID: &str = "meridian_low_ctid";
+const SHORT_CTID: &str = "meridian_short_ctid";
 const ROW_CTID: &str = "meridian_short_row_ctid";
 const OLD_CTID: &str = "meridian_ctid";
 const OLD_ROW_CTID: &str = "meridian_row_ctid";
+/// Compares for `>=` and `<`, from cluster version 6 on.
+pub(crate) const TID_CUT: &str = "meridian_tid_cut";
 pub(super) const ROW_VERSION: &str = "meridian_row_version";
 pub(super) const MARKED_VERSION: &str = "meridian_marked_version";
 const XMAX: &str = "xmax";
 
 /// The function that makes a row's `ctid` of its key.
 pub fn ctid_function(catalog: &CatalogSnapshot, table: &TableDesc) -> &'static str {
-    let (of_key, of_row_id) =
-        if catalog.has(Gate::Sql5) { (CTID, ROW_CTID) } else { (OLD_CTID, OLD_ROW_CTID) };
+    let (of_key, of_row_id) = match (catalog.has(Gate::Sql6), catalog.has(Gate::Sql5)) {
+        (true, _) => (CTID, ROW_CTID),
+        (false, true) => (SHORT_CTID, ROW_CTID),
+        (false, false) => (OLD_CTID, OLD_ROW_CTID),
+    };
     if table.has_row_id() { of_row_id } else { of_key }
 }
 
 /// For a function that makes a `ctid` of an integer, the function that gives that integer back.
 pub(crate) fn inverse_of_ctid(function: &str) -> Option<&'static str> {
     match function {
-        CTID => Some("meridian_short_ctid_key"),
+        CTID => Some("meridian_low_ctid_key"),
+        SHORT_CTID => Some("meridian_short_ctid_key"),
         ROW_CTID => Some("meridian_short_row_ctid_key"),
         OLD_CTID => Some("meridian_ctid_key"),
         OLD_ROW_CTID => Some("meridian_row_ctid_key"),
         _ => None,
     }
+}
+
+fn is_ctid(e: &Expr) -> bool {
+    matches!(e, Expr::Call { function, .. } if inverse_of_ctid(function.def.name).is_some())
+}
+
+/// For a `ctid` of the present numbering, the shape of its key and the key's first column.
+pub(crate) fn key_of_ctid(e: &Expr) -> Option<(KeyShape, &Expr)> {
+    let Expr::Call { function, args } = e else { return None };
+    let shape = match function.def.name {
+        CTID => KeyShape::of(&args.iter().map(Expr::ty).collect::<Vec<_>>()),
+        ROW_CTID => KeyShape::RowId,
+        _ => return None,
+    };
+    Some((shape, args.first()?))
 }
 
 /// Whether stored rows have a column of this name without a definition.
@@ -127,14 +150,23 @@ impl Binder<'_> {
     /// Makes `<`, `<=`, `>` and `>=` on `tid` find a wide `ctid` in a range of pages. The `ctid`s of two rows keep the
     /// order of ORDER BY.
     pub(super) fn by_pages(&mut self, comparison: Expr, at: u32) -> Result<Expr> {
-        let is_ctid = |e: &Expr| matches!(e, Expr::Call { function, .. } if inverse_of_ctid(function.def.name).is_some());
         if let Expr::Call { function, args } = &comparison
             && matches!(function.def.name, "<" | "<=" | ">" | ">=")
             && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
             && !args.iter().all(is_ctid)
         {
-            let order = self.call_named("meridian_tid_order", args.clone(), at)?;
-            return self.operator(function.def.name, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
+            self.draft.ranged_ctids.extend(args.iter().filter(|arg| is_ctid(arg)).cloned());
+            let mut args = args.clone();
+            let (compare, symbol) = match function.def.name {
+                symbol if !self.ctx.snapshot.has(Gate::Sql6) => ("meridian_tid_order", symbol),
+                symbol @ (">=" | "<") => (TID_CUT, symbol),
+                symbol => {
+                    args.reverse();
+                    (TID_CUT, if symbol == "<=" { ">=" } else { "<" })
+                }
+            };
+            let order = self.call_named(compare, args, at)?;
+            return self.operator(symbol, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
         }
         Ok(comparison)
     }
@@ -168,7 +200,7 @@ impl Binder<'_> {
         let Some(first) = args.first() else { return Ok(None) };
         let function = match name {
             "ctid" => {
-                if !self.ctx.snapshot.has(Gate::Sql5) {
+                if !self.ctx.snapshot.has(Gate::Sql6) {
                     self.effects.note_use(ObjectId::CTIDS);
                 }
                 ctid_function(self.ctx.snapshot, desc)

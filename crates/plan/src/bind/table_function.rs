@@ -595,7 +595,7 @@ impl Binder<'_> {
                 let outputs = super::input::ERROR_FIELDS.map(|n| (Arc::from(n), DataType::Text));
                 Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
             }
-            _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args, at),
+            _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args),
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs =

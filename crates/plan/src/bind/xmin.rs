@@ -98,18 +98,19 @@ static REFUSE: FunctionDef = FunctionDef {
 fn has_transaction_id(e: &Expr) -> bool {
     use CatalogFunction as F;
     e.any(&mut |e| {
-        matches!(
-            e,
-            Expr::Session {
-                function: F::TransactionId
-                    | F::FullTransactionId
-                    | F::AssignedTransactionId
-                    | F::AssignedFullTransactionId
-                    | F::CurrentSnapshot
-                    | F::CurrentTxidSnapshot,
-                ..
-            }
-        )
+        matches!(e, Expr::Call { function, .. } if function.def.name.contains("_snapshot_x"))
+            || matches!(
+                e,
+                Expr::Session {
+                    function: F::TransactionId
+                        | F::FullTransactionId
+                        | F::AssignedTransactionId
+                        | F::AssignedFullTransactionId
+                        | F::CurrentSnapshot
+                        | F::CurrentTxidSnapshot,
+                    ..
+                }
+            )
     })
 }
 
@@ -120,6 +121,17 @@ impl Binder<'_> {
             return Ok(());
         }
         Err(refusal(usage).at(at))
+    }
+
+    /// Refuses `xmin` as the argument of a function that asks about a transaction.
+    pub(super) fn check_xmin_argument(&self, function: &str, args: &[Expr], at: u32) -> Result<()> {
+        match (function, args) {
+            ("age" | "mxid_age", [value]) => self.refuse_xmin(value, "the age of", at),
+            ("pg_visible_in_snapshot" | "txid_visible_in_snapshot", [value, _]) => {
+                self.refuse_xmin(value, "comparing a snapshot with", at)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// In a routine, `xmin < value` fails only when it meets a row. So a migration that copies rows by their age installs

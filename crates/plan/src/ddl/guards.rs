@@ -249,6 +249,8 @@ pub(crate) fn stops_writers(hint: Hint) -> bool {
         | Hint::Closed
         | Hint::Settings
         | Hint::Locale
+        | Hint::WholeLog
+        | Hint::DenseIds
         | Hint::Template => false,
     }
 }

@@ -433,8 +433,11 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::Moment(query) if query.moment.timestamp().is_some() => "past".into(),
         SetFunction::Moment(_) => "present".into(),
         SetFunction::DdlReport(report) => report.name().into(),
-        SetFunction::SlotChanges { consumes: true } => "pg_logical_slot_get_binary_changes".into(),
-        SetFunction::SlotChanges { consumes: false } => "pg_logical_slot_peek_binary_changes".into(),
+        SetFunction::SlotChanges { consumes, is_binary } => {
+            let (verb, form) =
+                (if *consumes { "get" } else { "peek" }, if *is_binary { "_binary" } else { "" });
+            format!("pg_logical_slot_{verb}{form}_changes")
+        }
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
         SetFunction::StoredExpressions => "stored_expressions".into(),

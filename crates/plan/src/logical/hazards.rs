@@ -148,7 +148,7 @@ impl SetFunction {
         use SetFunction as F;
         match self {
             F::Routine(routine) => Hazards::of_effect(routine.desc.volatility == RoutineVolatility::Volatile),
-            F::SlotChanges { consumes } => Hazards::of_effect(*consumes),
+            F::SlotChanges { consumes, .. } => Hazards::of_effect(*consumes),
             F::Cluster(_) => Hazards::of_effect(true),
             F::Lockstep(functions) => {
                 functions.iter().fold(Hazards::NONE, |all, (f, _)| all.with(f.hazards()))

@@ -10,6 +10,7 @@
 mod barrier;
 mod combinations;
 pub(crate) mod cost;
+mod ctid_range;
 pub(crate) mod estimate;
 mod flatten;
 mod grouped;

@@ -6,7 +6,7 @@ use meridian_datum::Datum;
 
 use super::estimate::Estimator;
 use super::grouped::Inexact;
-use super::{join_order, late, prune, scalar, simplify, unnest};
+use super::{ctid_range, join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Conjuncts, Crossing, LogicalAction, Rel, guards_first};
 use crate::physical::{JoinKind, SetOpKind};
@@ -133,7 +133,7 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
             filter_above(Rel::Window { input, partition, order, functions }, conds, est)
         }
         Rel::Get(get) => {
-            let conds = guards_first(simplify::of_table(&get, conds.into_vec(), est));
+            let mut conds = guards_first(simplify::of_table(&get, conds.into_vec(), est));
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
                 && est.guide.enabled.has(crate::PlanMethod::ImpliedConditions)
@@ -141,10 +141,15 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
             {
                 return prune::nothing(&get);
             }
-            let once = match prune::look(&get, &conds) {
+            let mut once = match prune::look(&get, &conds) {
                 prune::Verdict::Never => return prune::nothing(&get),
                 prune::Verdict::Perhaps(once) => once,
             };
+            match ctid_range::implied(&get, &conds) {
+                Some(implied) if implied.is_row_independent() => once.push(implied),
+                Some(implied) => drop(conds.splice(..0, implied.conjuncts().iter().cloned())),
+                None => {}
+            }
             let (conds, semis) = unnest::take(conds, est);
             // What runs for each row comes after what takes rows away. Where rows are locked, only those that meet all
             // conditions may be.

@@ -56,6 +56,8 @@ pub enum SetFunction {
     SlotChanges {
         /// The slot moves past the changes.
         consumes: bool,
+        /// Messages are `bytea`, and not text.
+        is_binary: bool,
     },
     /// What a query of a sequence yields.
     Counter(ObjectId),
@@ -91,9 +93,13 @@ pub(crate) const ACCESS_COLUMNS: [(&str, DataType); 4] = [
 
 impl SetFunction {
     /// The columns of [`SetFunction::SlotChanges`].
-    pub fn change_columns() -> [(&'static str, DataType); 3] {
+    pub fn change_columns(is_binary: bool) -> [(&'static str, DataType); 3] {
         let named = |name| DataType::from_name(name).expect("a built-in type");
-        [("lsn", named("pg_lsn")), ("xid", named("xid")), ("data", DataType::Bytea)]
+        [
+            ("lsn", named("pg_lsn")),
+            ("xid", named("xid")),
+            ("data", if is_binary { DataType::Bytea } else { DataType::Text }),
+        ]
     }
 
     /// The columns of `meridian.broken_statements`.
@@ -162,7 +168,9 @@ impl SetFunction {
                 .collect(),
             SetFunction::Moment(query) => query.plan().types.to_vec(),
             SetFunction::DdlReport(report) => report.columns().into_iter().map(|(_, ty)| ty).collect(),
-            SetFunction::SlotChanges { .. } => Self::change_columns().map(|(_, ty)| ty).to_vec(),
+            SetFunction::SlotChanges { is_binary, .. } => {
+                Self::change_columns(*is_binary).map(|(_, ty)| ty).to_vec()
+            }
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),

@@ -10,7 +10,8 @@ use meridian_datum::{Result, SqlError, SqlState};
 use crate::DdlServices;
 
 /// The hints that a copy does not take from its template.
-const OWN_HINTS: [Hint; 4] = [Hint::Closed, Hint::Connections, Hint::Settings, Hint::Template];
+const OWN_HINTS: [Hint; 6] =
+    [Hint::WholeLog, Hint::DenseIds, Hint::Closed, Hint::Connections, Hint::Settings, Hint::Template];
 
 impl DdlServices {
     /// Copies a database as it is now. Its sessions may go on.

@@ -326,7 +326,10 @@ impl Committer {
         reconciler: &Reconciler,
     ) -> Result<Option<Timestamp>> {
         let shared = &self.shared;
+        let mut id = None;
         if let Some(log) = reconciler.deferred().log() {
+            id = shared.transaction_ids.open_dense(self.copy.database).await?;
+            let log = log.with_transaction(id.as_ref().map(|id| id.shown_number()));
             log.seal(&*shared.kv, txn, shared.server.cluster.gc_ttl()).await?;
         }
         txn.send_ahead().await.map_err(sql_error)?;
@@ -336,8 +339,14 @@ impl Committer {
         let permit =
             shared.catalog.commit_permit(guard, &used).await.map_err(sql_error)?.ok_or_else(outdated_plan)?;
         txn.limit_commit_timestamp(permit.limit());
+        if id.as_ref().is_some_and(|id| id.has_lapsed()) {
+            permit.end();
+            return Err(outdated_plan());
+        }
+        id.iter().for_each(|id| id.begin_commit());
         let committed = CancelHandle::default().commit_unless(txn, permit.unwanted()).await;
         if !is_ambiguous(&committed) {
+            id.iter().for_each(|id| id.settle(committed.as_ref().ok().copied().flatten()));
             permit.end();
         }
         committed

@@ -104,9 +104,14 @@ impl SlotKeeper {
         if self.check().is_err() {
             return Ok(());
         }
-        let confirmed = self.state.lock().confirmed;
-        self.slots.renew(&self.name, self.reader, Some(confirmed)).await?;
+        self.store_confirmed().await?;
         self.slots.release(&self.name, self.reader).await
+    }
+
+    /// Stores the subscriber's last confirmation.
+    pub async fn store_confirmed(&self) -> Result<()> {
+        let confirmed = self.state.lock().confirmed;
+        self.slots.renew(&self.name, self.reader, Some(confirmed)).await.map(drop)
     }
 }
 

@@ -3,5 +3,6 @@
 pub mod command;
 pub(crate) mod functions;
 pub mod keeper;
+pub mod lifecycle;
 pub mod plugin;
 mod upkeep;

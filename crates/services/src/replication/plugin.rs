@@ -1,9 +1,9 @@
 //! The options of the output plugin, which connections and functions share.
 
-use meridian_catalog::{DatabaseId, SlotReader};
+use meridian_catalog::{Slot, SlotReader, TEST_DECODING, WAL2JSON, WHOLE_LOG};
 use meridian_datum::{EvalContext, SqlError, SqlState};
 use meridian_exec::{ChangeStream, Wanted};
-use meridian_stream::Encoder;
+use meridian_stream::{Encoder, PgOutput, Plugin, TestDecoding, Wal2Json};
 use meridian_types::Timestamp;
 
 use crate::activity::SessionInfo;
@@ -13,10 +13,10 @@ use crate::replication::command::{is_on, two_phase};
 /// The newest version of the plugin's protocol.
 const PROTOCOL_MAX: u32 = 4;
 
-/// What `pgoutput` is asked for.
+/// A slot's output plugin, and the changes that it is asked for.
 pub struct PluginOptions {
+    plugin: Box<dyn Plugin>,
     publications: Vec<String>,
-    is_binary: bool,
     messages: bool,
 }
 
@@ -25,7 +25,23 @@ fn invalid(message: String) -> SqlError {
 }
 
 impl PluginOptions {
-    pub fn of(options: &[(String, String)]) -> Result<Self, SqlError> {
+    /// Values will have the formats of `context`.
+    pub fn of(slot: &Slot, options: &[(String, String)], mut context: EvalContext) -> Result<Self, SqlError> {
+        context.clock = None;
+        let plugin: Box<dyn Plugin> = match slot.plugin.as_str() {
+            WAL2JSON => Box::new(Wal2Json::new(options, context)?),
+            TEST_DECODING => Box::new(TestDecoding::new(options, context)?),
+            _ => return Self::of_pgoutput(options, context),
+        };
+        Ok(PluginOptions { plugin, publications: vec![WHOLE_LOG.to_owned()], messages: true })
+    }
+
+    /// `false` if messages need not be text.
+    pub fn is_textual(&self) -> bool {
+        self.plugin.is_textual()
+    }
+
+    fn of_pgoutput(options: &[(String, String)], context: EvalContext) -> Result<Self, SqlError> {
         let (mut version, mut publications, mut is_binary, mut messages) = (0, None, false, false);
         for (at, (name, value)) in options.iter().enumerate() {
             if options[..at].iter().any(|(other, _)| other == name) {
@@ -36,7 +52,8 @@ impl PluginOptions {
                     version = value.parse().map_err(|_| invalid("invalid proto_version".into()))?;
                 }
                 "publication_names" => {
-                    let names = meridian_catalog::split_names(value).filter(|names| !names.is_empty());
+                    let names = meridian_catalog::split_names(value)
+                        .filter(|names| !names.is_empty() && names.iter().all(|name| name != WHOLE_LOG));
                     let error = || SqlError::new(SqlState::INVALID_NAME, "invalid publication_names syntax");
                     publications = Some(names.ok_or_else(error)?);
                 }
@@ -64,29 +81,23 @@ impl PluginOptions {
         }
         let publications =
             publications.ok_or_else(|| invalid("publication_names parameter missing".into()))?;
-        Ok(PluginOptions { publications, is_binary, messages })
+        Ok(PluginOptions {
+            plugin: Box::new(PgOutput::new(Encoder { is_binary, context })),
+            publications,
+            messages,
+        })
     }
-}
 
-impl PluginOptions {
-    /// The changes of a database after a moment, in the formats of `context`.
-    pub fn stream(
-        &self,
-        shared: &Services,
-        (database, regions): (DatabaseId, bool),
-        after: Timestamp,
-        mut context: EvalContext,
-    ) -> ChangeStream {
-        context.clock = None;
-        let encoder = Encoder { is_binary: self.is_binary, context };
+    /// The changes of the slot's database after a moment.
+    pub fn stream(self, shared: &Services, slot: &Slot, regions: bool, after: Timestamp) -> ChangeStream {
         let wanted = Wanted {
-            database,
-            publications: self.publications.clone(),
+            database: slot.database,
+            publications: self.publications,
             messages: self.messages,
             regions,
             has_near_places: shared.server.cluster.has(meridian_types::Gate::Jobs4),
         };
-        ChangeStream::new(shared.kv.clone(), shared.catalog.clone(), wanted, after, encoder)
+        ChangeStream::new(shared.kv.clone(), shared.catalog.clone(), wanted, after, self.plugin)
     }
 }
 

@@ -61,7 +61,18 @@ impl Services {
             () = shutdown => {}
             () = work => {}
             () = self.sweep_prepared() => {}
+            () = self.sweep_slot_entries() => {}
             () = self.follow_upgrade() => {}
+        }
+    }
+
+    /// Ends the logging for slots that were dropped here, or whose sessions have died anywhere. Never returns.
+    async fn sweep_slot_entries(self: &Arc<Self>) {
+        loop {
+            let _is_due = tokio::time::timeout(LOOK_FOR_TRIM, self.dropped_slot.notified()).await;
+            if let Err(error) = self.unlist_slots().await {
+                tracing::debug!(%error, "the logging for dropped slots could not be ended");
+            }
         }
     }
 

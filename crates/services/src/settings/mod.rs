@@ -446,6 +446,12 @@ impl Settings {
         Arc::make_mut(&mut self.defaults).extend(both.map(|(name, value)| (name.to_owned(), value.into())));
     }
 
+    /// Shows that the session's database has dense transaction ids.
+    pub fn note_dense_ids(&mut self) {
+        Arc::make_mut(&mut self.defaults)
+            .insert(meridian_catalog::TRANSACTION_IDS.to_owned(), "dense".into());
+    }
+
     /// Keeps `SYSTEM_USER`, which thus travels with sent statements.
     pub fn note_system_user(&mut self, proven: &str) {
         Arc::make_mut(&mut self.defaults)

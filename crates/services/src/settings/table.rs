@@ -404,6 +404,7 @@ pub static SETTINGS: &[Setting] = &[
     superuser("track_io_timing", "off", B),
     superuser("track_wal_io_timing", "off", B),
     user("transaction_deferrable", "off", B),
+    internal(meridian_catalog::TRANSACTION_IDS, "clock"),
     user("transaction_isolation", "serializable", ISOLATION),
     user("transaction_read_only", "off", B),
     user("transaction_timeout", "0", milliseconds(0)),

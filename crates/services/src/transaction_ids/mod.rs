@@ -3,6 +3,7 @@
 //! O-4: a transaction that a snapshot calls finished has committed by the snapshot's timestamp, or never will. Later
 //! snapshots agree.
 
+mod dense;
 mod registry;
 pub(crate) mod snapshot;
 

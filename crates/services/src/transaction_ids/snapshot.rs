@@ -1,16 +1,18 @@
 //! Takes a snapshot: asks each node that may commit for the ids that were open at a timestamp.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, DatabaseDesc, quote_ident};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{sql_error, two_phase};
 use meridian_types::{Gate, NodeId, Timestamp};
 use prost::Message;
 use tokio::time::{sleep, timeout};
 
+use super::dense::Era;
 use super::registry::last_id_at;
 use crate::node::Services;
 use crate::planted::{self, Bug};
@@ -20,6 +22,9 @@ use crate::view::View;
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The reader asks so often whether a draw of dense ids has ended, which takes one commit.
+const LOOK_FOR_DRAW: Duration = Duration::from_millis(2);
 
 /// After this silence the reader has the node's lease suspended, and again after each further one.
 const SUSPEND_AFTER: Duration = Duration::from_secs(1);
@@ -44,6 +49,9 @@ struct Answer {
     /// The list is incomplete if its timestamp lies below this one. `u64::MAX` while the node starts or returns.
     #[prost(fixed64, tag = "2")]
     known_from: u64,
+    /// The list may lack dense ids that are being drawn.
+    #[prost(bool, tag = "400")]
+    is_drawing: bool,
 }
 
 /// A transaction's last snapshot, which serves further calls at the same timestamp.
@@ -56,8 +64,9 @@ pub struct Taken {
 
 fn answer(shared: &Services, request: &Request) -> Answer {
     let at = Timestamp::from_nanos(request.at);
+    let is_drawing = shared.transaction_ids.is_drawing(&request.database, at);
     let (open, known_from) = shared.transaction_ids.open_at(&request.database, at, request.is_autonomous);
-    Answer { open, known_from: known_from.as_nanos() }
+    Answer { open, known_from: known_from.as_nanos(), is_drawing }
 }
 
 /// Answers the request of another node.
@@ -78,6 +87,7 @@ pub(crate) async fn current(
         Some(taken) => taken.ids.ok_or_else(|| SqlError::conflict(TOO_EARLY).without_retry()),
         None => {
             let ids = Box::pin(take(&view.shared, catalog, &view.database, at)).await?;
+            Box::pin(warn_of_streams(view, catalog)).await?;
             view.info.lock().snapshot = Some(Taken { at, ids: ids.clone() });
             ids.ok_or_else(|| SqlError::conflict(TOO_EARLY))
         }
@@ -104,6 +114,8 @@ async fn take(
     let oid = catalog.database(database).map_or(0, |database| database.id.0);
     let is_autonomous = catalog.autonomous().any(|(id, ..)| id.0 == oid);
     let request = Request { database: database.to_owned(), at: at.as_nanos(), is_autonomous };
+    // The counter is read first. A node then knows every draw that is below it, or says that it does not yet.
+    let next_dense = next_dense_id(shared, database, at).await?;
     let ask_all = async {
         let nodes = shared.cluster.committers(at, is_autonomous).await.map_err(sql_error)?;
         let mut asked = Vec::new();
@@ -124,7 +136,7 @@ async fn take(
     if known_from > at {
         return Ok(None);
     }
-    let xmax = last_id_at(at);
+    let xmax = next_dense.unwrap_or_else(|| last_id_at(at));
     open.extend(answers.into_iter().flat_map(|answer| answer.open));
     open.retain(|id| *id < xmax);
     open.sort_unstable();
@@ -132,12 +144,45 @@ async fn take(
     Ok(Some([open.first().copied().unwrap_or(xmax), xmax].into_iter().chain(open).collect()))
 }
 
+/// The least dense id that had not been drawn at `at`; `None` if ids followed the clock until then.
+async fn next_dense_id(shared: &Services, database: &str, at: Timestamp) -> Result<Option<i64>, SqlError> {
+    let catalog = shared.catalog.at(at).await.map_err(|error| error.into_sql(sql_error))?;
+    match catalog.database(database).and_then(|d| Some(Era { database: d.id, number: d.dense_era()? })) {
+        Some(era) => era.next_at(&*shared.kv, at).await,
+        None => Ok(None),
+    }
+}
+
+/// Tells a session once that a subscriber of its database could not compare a stream's ids with this snapshot.
+async fn warn_of_streams(view: &View, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+    let is_at_risk = |d: &&Arc<DatabaseDesc>| d.dense_era().is_none() && catalog.is_logged(d.id);
+    let Some(database) = catalog.database(&view.database).filter(is_at_risk) else { return Ok(()) };
+    if view.is_warned_of_ids.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    if view.shared.slots().list().await?.iter().any(|slot| slot.database == database.id) {
+        view.is_warned_of_ids.store(true, Ordering::Relaxed);
+        let message =
+            "the transaction ids in this database's replication streams do not compare with snapshots";
+        let hint = format!(
+            "A subscriber that compares them needs ALTER DATABASE {} SET transaction_ids = dense.",
+            quote_ident(&database.name)
+        );
+        view.notices.warn(SqlError::new(SqlState::WARNING, message).with_hint(hint));
+    }
+    Ok(())
+}
+
 /// Asks a node until it answers, or can commit no more.
 async fn ask(shared: &Services, node: NodeId, request: &Request) -> Result<Answer, SqlError> {
     let answered = async {
         loop {
             if let Some(answer) = ask_once(shared, node, request).await {
-                return answer;
+                if !answer.is_drawing {
+                    return answer;
+                }
+                sleep(LOOK_FOR_DRAW).await;
+                continue;
             }
             if planted::has(Bug::SilentNodeIsPassed) {
                 return Answer::default();
@@ -146,7 +191,10 @@ async fn ask(shared: &Services, node: NodeId, request: &Request) -> Result<Answe
                 && let Ok(nodes) = shared.cluster.committers(now.latest(), request.is_autonomous).await
                 && !nodes.contains(&node)
             {
-                return Answer { open: Vec::new(), known_from: now.latest().as_nanos().max(request.at + 1) };
+                return Answer {
+                    known_from: now.latest().as_nanos().max(request.at + 1),
+                    ..Answer::default()
+                };
             }
             sleep(ASK_AGAIN).await;
         }

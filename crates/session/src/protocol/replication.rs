@@ -15,11 +15,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::boxed;
 use futures::future::BoxFuture;
-use meridian_catalog::{
-    Authority, CatalogSnapshot, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
-};
+use meridian_catalog::{Authority, CatalogSnapshot, SlotReader, check_may_replicate};
 use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
-use meridian_exec::{ChangeStream, Slots, lsn_text, sql_error};
+use meridian_exec::{ChangeStream, Slots, lsn_text, passed_present, sql_error, system_identifier};
 use meridian_plan::planned::AsOf;
 use meridian_plan::session::{Isolation, TransactionModes};
 use meridian_services::audit::Class;
@@ -27,6 +25,7 @@ use meridian_services::modes::isolation_of;
 use meridian_services::replication::command;
 use meridian_services::replication::command::{Command, Snapshot};
 use meridian_services::replication::keeper::SlotKeeper;
+use meridian_services::replication::lifecycle::NewSlot;
 use meridian_services::replication::plugin::{PluginOptions, of_slot, slot_reader};
 use meridian_stream::{Lsn, Reply, StreamMessage, keepalive, parse_reply, xlog_data};
 use meridian_tuning::tunable;
@@ -43,6 +42,10 @@ const REST: Duration = Duration::from_millis(100);
 /// It rests for so many times as long as it took to find out that there is nothing.
 const REST_FACTOR: u32 = 5;
 
+/// A Meridian subscriber sends this before `IDENTIFY_SYSTEM`. It tells clusters apart by their lineage, and takes the
+/// system identifier for the database's oid. Its subscriptions have stored both.
+const LINEAGE_QUERY: &str = "SELECT pg_catalog.current_setting('lineage', true)";
+
 tunable! {
     /// About so much is sent before the subscriber is listened to again.
     const STEP_BYTES: usize = 64 << 10, small = 64;
@@ -51,8 +54,9 @@ tunable! {
 /// What a replication connection has beside a session.
 #[derive(Default)]
 pub(crate) struct Replication {
-    temporary: Vec<SlotKeeper>,
     reading: Option<Reading>,
+    /// The client has sent [`LINEAGE_QUERY`].
+    knows_lineage: bool,
 }
 
 /// A stream that runs.
@@ -138,7 +142,7 @@ impl Session {
     pub async fn end_changes(&mut self, sink: Option<&mut (dyn ResultSink + '_)>) -> Result<(), SqlError> {
         let reading = self.replication.reading.take();
         let released = match reading {
-            Some(reading) => self.replication.let_go(reading.slot).await,
+            Some(reading) => self.client.let_go(reading.slot).await,
             None => Ok(()),
         };
         if let Some(sink) = sink.filter(|_| released.is_ok()) {
@@ -154,7 +158,7 @@ impl Session {
     async fn stop_reading(&mut self) {
         if let Some(reading) = self.replication.reading.take() {
             // Where it can't be told, the lease ends by itself.
-            let _told = self.replication.let_go(reading.slot).await;
+            let _told = self.client.let_go(reading.slot).await;
         }
         self.note_idle();
     }
@@ -171,6 +175,7 @@ impl Client {
         sink: &'a mut dyn ResultSink,
     ) -> BoxFuture<'a, Result<Option<Flow>, SqlError>> {
         Box::pin(async move {
+            replication.knows_lineage |= text == LINEAGE_QUERY;
             let Some(command) = command::parse(text)? else { return Ok(None) };
             if txn.is_failed() {
                 return Err(crate::txn::in_failed_transaction());
@@ -185,7 +190,7 @@ impl Client {
             }
             let tag = match command {
                 Command::IdentifySystem => {
-                    self.identify(catalog, txn, sink)?;
+                    self.identify(catalog, txn, replication.knows_lineage, sink).await?;
                     "IDENTIFY_SYSTEM"
                 }
                 Command::ReadSlot(name) => {
@@ -193,24 +198,16 @@ impl Client {
                     "READ_REPLICATION_SLOT"
                 }
                 Command::CreateSlot { name, plugin, is_temporary, snapshot } => {
-                    let owner = is_temporary.then_some(&mut *replication);
-                    self.create_slot(catalog, txn, owner, (&name, &plugin), snapshot, sink).await?;
+                    let new = NewSlot { name: &name, plugin: &plugin, is_temporary };
+                    self.create_slot(catalog, txn, new, snapshot, sink).await?;
                     "CREATE_REPLICATION_SLOT"
                 }
                 Command::DropSlot { name, waits } => {
-                    self.drop_slot(replication, &name, waits).await?;
+                    self.drop_slot(&name, waits).await?;
                     "DROP_REPLICATION_SLOT"
                 }
                 Command::Start { slot, from, options } => {
-                    self.start_replication(
-                        catalog,
-                        txn,
-                        replication,
-                        &slot,
-                        from,
-                        &PluginOptions::of(&options)?,
-                    )
-                    .await?;
+                    self.start_replication(catalog, txn, replication, &slot, from, &options).await?;
                     sink.copy_both();
                     return Ok(Some(Flow::CopyBoth));
                 }
@@ -221,7 +218,18 @@ impl Client {
     }
 
     fn slots(&self) -> Slots {
-        Slots::new(self.shared.kv.clone(), self.shared.server.cluster.gc_ttl())
+        self.shared.slots()
+    }
+
+    /// Ends a stream's hold on its slot. A temporary one stays until the session ends.
+    async fn let_go(&mut self, slot: SlotKeeper) -> Result<(), SqlError> {
+        if !slot.is_temporary {
+            return slot.release().await;
+        }
+        // The session's functions go on where the stream has stopped.
+        let stored = slot.store_confirmed().await;
+        self.view.temporary_slots.lock().push(slot);
+        stored
     }
 
     /// The session as slots know it.
@@ -249,14 +257,18 @@ impl Client {
         sink.batch(fields, &batch, &self.eval_context(txn))
     }
 
-    fn identify(
-        &self,
+    async fn identify(
+        &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &Txn,
+        knows_lineage: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let now = self.shared.kv.now().map_err(sql_error)?;
-        let database = catalog.database(&self.database).map(|d| d.id.0).unwrap_or_default();
+        let now = self.cancel.guard(passed_present(&*self.shared.kv)).await??;
+        let system = match knows_lineage {
+            true => catalog.database(&self.database).map_or(0, |database| database.id.0.into()),
+            false => system_identifier(&*self.shared.kv, catalog, &self.database),
+        };
         let text = DataType::Text;
         let fields = text_fields(&[
             ("systemid", text.clone()),
@@ -264,11 +276,10 @@ impl Client {
             ("xlogpos", text.clone()),
             ("dbname", text),
         ]);
-        // A subscriber tells clusters apart by their lineage, and their databases by this number.
         let row = [
-            Datum::from(database.to_string()),
+            Datum::from(system.to_string()),
             Datum::Int(1),
-            Datum::from(lsn_text(now.earliest())),
+            Datum::from(lsn_text(now)),
             Datum::from(&*self.database),
         ];
         self.send_row(txn, &fields, &row, sink)
@@ -290,44 +301,16 @@ impl Client {
         self.send_row(txn, &fields, &row, sink)
     }
 
-    /// A slot with an `owner` is temporary, and ends with that connection.
     async fn create_slot(
         &mut self,
         catalog: &Arc<CatalogSnapshot>,
         txn: &mut Txn,
-        owner: Option<&mut Replication>,
-        (name, plugin): (&str, &str),
+        new: NewSlot<'_>,
         snapshot: Snapshot,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        check_slot_name(name)?;
-        check_slot_plugin(plugin)?;
         txn.check_snapshot(snapshot)?;
-        let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
-        self.cancel.guard(self.slots().await_prepared(database)).await??;
-        // What was answered before is in the copy; all else comes as changes.
-        let now = self.shared.kv.now().map_err(sql_error)?;
-        let at = now.latest();
-        let reader = self.slot_reader();
-        let mut slot = Slot {
-            name: name.to_owned(),
-            plugin: plugin.to_owned(),
-            database,
-            is_temporary: owner.is_some(),
-            created: at,
-            confirmed: at,
-            hold: None,
-            sent: Timestamp::ZERO,
-            is_forked: false,
-        };
-        let slots = self.slots();
-        if slot.is_temporary {
-            slot.take(reader, now, self.shared.server.cluster.gc_ttl())?;
-        }
-        slots.create_unless_cancelled(&slot, &self.cancel).await?;
-        if let Some(owner) = owner {
-            owner.temporary.push(SlotKeeper::new(slots, &slot, reader));
-        }
+        let at = self.view.create_slot(catalog, new, &self.cancel).await?;
         if snapshot == Snapshot::Use {
             let modes = TransactionModes { as_of: Some(AsOf::At(at)), ..TransactionModes::default() };
             txn.modes.apply(&modes);
@@ -343,21 +326,12 @@ impl Client {
             Snapshot::Use | Snapshot::Nothing => Datum::Null,
         };
         let point = Datum::from(Lsn::after(at).to_string());
-        self.send_row(txn, &fields, &[Datum::from(name), point, exported, Datum::from(plugin)], sink)
+        self.send_row(txn, &fields, &[Datum::from(new.name), point, exported, Datum::from(new.plugin)], sink)
     }
 
-    async fn drop_slot(
-        &mut self,
-        replication: &mut Replication,
-        name: &str,
-        waits: bool,
-    ) -> Result<(), SqlError> {
-        if let Some(at) = replication.temporary.iter().position(|slot| slot.name == name) {
-            return replication.temporary.swap_remove(at).release().await;
-        }
-        let slots = self.slots();
+    async fn drop_slot(&mut self, name: &str, waits: bool) -> Result<(), SqlError> {
         loop {
-            match self.cancel.guard_write(slots.drop(name, None)).await {
+            match self.view.drop_slot(name, &self.cancel).await {
                 Err(e) if waits && e.state == SqlState::OBJECT_IN_USE => {
                     self.cancel.guard(tokio::time::sleep(REST)).await?;
                 }
@@ -373,7 +347,7 @@ impl Client {
         replication: &mut Replication,
         name: &str,
         from: Lsn,
-        options: &PluginOptions,
+        options: &[(String, String)],
     ) -> Result<(), SqlError> {
         if txn.is_explicit() {
             let message = "START_REPLICATION cannot run inside a transaction block";
@@ -382,16 +356,17 @@ impl Client {
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
         self.cancel.guard(self.slots().check_history(name, from.seen())).await??;
         let (slots, reader) = (self.slots(), self.slot_reader());
-        let own = replication.temporary.iter().position(|slot| slot.name == name);
         let slot = self.cancel.guard(slots.take(name, database, reader)).await??;
-        let keeper = match own {
-            Some(at) => replication.temporary.swap_remove(at),
-            None => SlotKeeper::new(slots, &slot, reader),
+        let keeper =
+            self.view.take_temporary_slot(name).unwrap_or_else(|| SlotKeeper::new(slots, &slot, reader));
+        let options = match PluginOptions::of(&slot, options, self.eval_context(txn)) {
+            Ok(options) => options,
+            Err(error) => return self.let_go(keeper).await.and(Err(error)),
         };
         // A subscriber may have more than it had confirmed. It never has less.
         let after = from.seen().max(slot.confirmed);
         let regions = meridian_introspection::shows_regions(&*self.view);
-        let changes = options.stream(&self.shared, (database, regions), after, self.eval_context(txn));
+        let changes = options.stream(&self.shared, &slot, regions, after);
         let reading = Reading {
             changes,
             slot: keeper,
@@ -430,8 +405,13 @@ impl Client {
         if reading.unsent.is_empty() {
             let next = self.cancel.guard(meridian_exec::contained(reading.changes.next(until))).await?;
             match next.map_err(|e| of_slot(&reading.slot.name, e))? {
-                Some(messages) => reading.unsent = messages.into(),
+                Some(messages) => {
+                    reading.unsent = messages.into_iter().filter(|m| !m.body.is_empty()).collect()
+                }
                 None => is_idle = true,
+            }
+            for warning in reading.changes.take_warnings() {
+                tracing::warn!(slot = reading.slot.name, %warning, "an output plugin skips changes");
             }
             let newest = reading.unsent.iter().map(|message| message.place.0).max().unwrap_or(0);
             self.cancel.guard(reading.slot.cover(Timestamp::from_nanos(newest))).await??;
@@ -496,20 +476,10 @@ impl Txn {
 }
 
 impl Replication {
-    async fn let_go(&mut self, slot: SlotKeeper) -> Result<(), SqlError> {
-        if slot.is_temporary {
-            // It stays until the session ends.
-            self.temporary.push(slot);
-            return Ok(());
-        }
-        slot.release().await
-    }
-
-    /// Gives up all slots: the session ends.
+    /// Gives up the stream's slot: the session ends.
     pub(crate) async fn leave_replication(&mut self) {
-        let reading = self.reading.take().map(|reading| reading.slot);
-        for slot in self.temporary.drain(..).chain(reading) {
-            let _told = slot.release().await;
+        if let Some(reading) = self.reading.take() {
+            let _told = reading.slot.release().await;
         }
     }
 }

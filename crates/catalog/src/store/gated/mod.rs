@@ -86,6 +86,18 @@ pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogE
     changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
 }
 
+/// Refuses the properties of databases that nodes below version 6 can't read.
+pub(super) fn refuse_connector_hints(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let feature = |change: &CatalogChange| match change {
+        CatalogChange::CreateDatabase(database) | CatalogChange::ReplaceDatabase(database) => {
+            let dense = database.dense_era().map(|_| "transaction_ids = dense");
+            dense.or(database.logs_all_tables().then_some("a slot of wal2json or test_decoding"))
+        }
+        _ => None,
+    };
+    changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
 /// Refuses indexes with settings, whose entries nodes below version 5 would compute without them. Only a backup can have them.
 pub(super) fn refuse_index_settings(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let has_settings = |change: &CatalogChange| match change {
@@ -200,6 +212,7 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
         Hint::Collation | Hint::Locale => Some("this collation"),
         Hint::Available | Hint::Merge => Some("an available table"),
         Hint::Template => Some("IS_TEMPLATE"),
+        Hint::WholeLog | Hint::DenseIds => Some("this property of a database"),
         Hint::Inherited | Hint::NoInherit => Some("inheritance"),
         Hint::Options => Some("a column option"),
         Hint::Statistics

@@ -1,7 +1,8 @@
 //! What ALTER TABLE tells PostgreSQL of how to keep a table, and how many may connect to a database.
 
 use meridian_catalog::{
-    Hint, IndexDesc, NamedPart, Part, TableDesc, TableRef, index_parameters_text, must_be_owner,
+    Hint, IndexDesc, NamedPart, Part, TRANSACTION_IDS, TableDesc, TableRef, index_parameters_text,
+    must_be_owner,
 };
 use meridian_datum::{DataType, PostgresVersion, Result, SqlError, SqlState};
 
@@ -40,6 +41,23 @@ impl DdlBinder<'_> {
         }
         let database = self.own_database(name)?;
         let mut hints = database.notes.hints.clone();
+        // PostgreSQL has no such setting, so it is kept apart from those that dumps have.
+        if setting.is_none_or(|setting| setting.eq_ignore_ascii_case(TRANSACTION_IDS)) {
+            let (key, era) = ((Part::Whole, Hint::DenseIds), self.ctx.snapshot.version().to_string());
+            match value.map(str::to_ascii_lowercase).as_deref() {
+                Some("dense") => drop(hints.entry(key).or_insert(era)),
+                Some("clock") | None => drop(hints.remove(&key)),
+                Some(other) => {
+                    let message = format!("invalid value for parameter \"{TRANSACTION_IDS}\": \"{other}\"");
+                    return Err(
+                        SqlError::invalid_parameter(message).with_hint("Available values: clock, dense.")
+                    );
+                }
+            }
+            if setting.is_some() {
+                return Ok(Ddl::Hint { table: database.id.into(), hints });
+            }
+        }
         let (setting, mut settings) = (setting.map(stored_setting), meridian_catalog::settings_in(&hints));
         settings.retain(|(known, _)| setting.is_some_and(|setting| setting != known));
         settings.extend(setting.zip(value).map(|(name, value)| (name.to_owned(), value.to_owned())));

@@ -85,6 +85,9 @@ impl Session {
         if !used.iter().all(|id| catalog.logs_the_same(latest.snapshot(), TableId(id.0))) {
             return Err(outdated_plan());
         }
+        if log.is_some() {
+            self.client.draw_id().await?;
+        }
         // No wait for a lock follows. A cancel from here on would leave the outcome unknown.
         let homes = match store.geography().spans_regions() {
             true => catalog.key_homes(meridian_catalog::DatabaseId(named.database)),
@@ -94,7 +97,7 @@ impl Session {
         id.as_ref().map_or(Ok(()), |id| self.txn.begin_commit_as(id))?;
         let listing = match &id {
             _ if !self.client.shared.server.cluster.has(Gate::Sql5) => two_phase::Listing::Unknown,
-            Some(id) => two_phase::Listing::As(id.number(), id.time(), &*self.client.shared.cluster),
+            Some(id) => two_phase::Listing::As(id.shown_number(), id.time(), &*self.client.shared.cluster),
             None => two_phase::Listing::WithoutId,
         };
         two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory, &homes, listing).await?;

@@ -1,0 +1,113 @@
+//! `pg_relation_size`, whose pages cover the `ctid`s of all rows (docs/decisions/0197).
+//!
+//! Pages follow keys, so the outermost key of each [run](meridian_datum::plain::KeyRun) decides.
+
+use futures::future::try_join_all;
+use meridian_catalog::{Direction, TableDesc, TableId};
+use meridian_datum::plain::{KeyRun, KeyShape};
+use meridian_datum::{DataType, Datum, Result};
+use meridian_introspection::{CatalogFunction, PAGE_BYTES};
+use meridian_keys::KeyReader;
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, Reads, ScanRequest};
+use meridian_types::{Key, Span};
+
+use super::homes::in_region;
+use super::key::{Prefix, read_datum};
+use crate::context::Statement;
+use crate::kv_error::sql_error;
+
+pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Datum> {
+    let (catalog, session) = (&*stmt.catalog, &*stmt.session);
+    let estimate = meridian_introspection::evaluate(
+        CatalogFunction::RelationSize,
+        args,
+        catalog,
+        session,
+        str::to_owned,
+    )?;
+    let is_main = args.get(1).is_none_or(|fork| fork.as_str() == Some("main"));
+    let table = args[0].as_int().and_then(|oid| catalog.table(TableId(oid as u32)));
+    let (Some(bytes), Some(table)) =
+        (estimate.as_int(), table.filter(|t| is_main && t.partitioning.is_none()))
+    else {
+        return Ok(estimate);
+    };
+    // A serializable transaction must not conflict with inserts because it has asked for a size. Only its own view has
+    // the rows that it has written.
+    let txn = &*stmt.txn;
+    let is_checked = txn.id().is_some() && matches!(txn.reads(), Reads::Locked | Reads::Proved);
+    let apart = (is_checked && txn.written_bytes() == 0 && !table.id.is_temporary()).then(|| {
+        let bound = txn.read_timestamp().map_or(ReadBound::Strong, ReadBound::At);
+        stmt.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false })
+    });
+    let pages = stmt.cancel.guard(pages(stmt, apart.as_deref().unwrap_or(txn), table)).await??;
+    Ok(Datum::Int(bytes.max((pages * PAGE_BYTES) as i64)))
+}
+
+/// The keys of an interleaved table's relatives count too, which can only add pages.
+async fn pages(stmt: &Statement, txn: &dyn KvTxn, table: &TableDesc) -> Result<u64> {
+    let prefix = Prefix::of(&stmt.catalog, table, &table.primary)?;
+    if end_key(txn, prefix.span(), false).await?.is_none() {
+        return Ok(0);
+    }
+    let types: Vec<DataType> = table.key_ordinals().iter().map(|at| table.columns[*at].ty.base()).collect();
+    let shape = if table.has_row_id() { KeyShape::RowId } else { KeyShape::of(&types) };
+    let direction = table.primary.columns[0].direction;
+    let mut probes = Vec::new();
+    for run in shape.runs() {
+        let reverse = run.falls == (direction == Direction::Descending);
+        let spans = spans_of(stmt, table, &prefix, run)?;
+        probes.extend(spans.into_iter().map(|span| end_key(txn, span, reverse)));
+    }
+    // Wide rows lie on the first page.
+    let mut pages = 1;
+    for key in try_join_all(probes).await?.into_iter().flatten() {
+        let mut columns = KeyReader::new(prefix.behind_bucket(key.as_bytes())?);
+        let first = read_datum(&mut columns, &types[0], direction)?;
+        pages = pages.max(first.as_int().map_or(0, |key| shape.pages_for(key)));
+    }
+    Ok(pages)
+}
+
+/// A run in each region and bucket.
+fn spans_of(stmt: &Statement, table: &TableDesc, prefix: &Prefix, run: KeyRun) -> Result<Vec<Span>> {
+    let direction = table.primary.columns[0].direction;
+    let ends =
+        if direction == Direction::Descending { [run.end, run.start - 1] } else { [run.start, run.end + 1] };
+    let regions = stmt.catalog.regions_of(table).filter(|_| prefix.is_regional());
+    let mut spans = Vec::new();
+    for bucket in 0..prefix.buckets().max(1) {
+        let [start, end] = ends.map(|value| {
+            let mut key = prefix.start();
+            if prefix.buckets() > 0 {
+                prefix.push_bucket(&mut key, bucket);
+            }
+            prefix.push_bound(&mut key, 0, &Datum::Int(value), direction);
+            key.finish()
+        });
+        let Some(regions) = &regions else {
+            spans.push(prefix.between(start, Some(end)));
+            continue;
+        };
+        for region in &regions.all {
+            spans.push(prefix.between(in_region(&start, region)?, Some(in_region(&end, region)?)));
+        }
+    }
+    Ok(spans)
+}
+
+/// The first key of a span, or with `reverse` its last one.
+async fn end_key(txn: &dyn KvTxn, span: Span, reverse: bool) -> Result<Option<Key>> {
+    let mut rest = Some(span);
+    while let Some(span) = rest {
+        let page = txn
+            .scan(ScanRequest { span, reverse, limit: 1, locking: Locking::PLAIN })
+            .await
+            .map_err(sql_error)?;
+        if let Some((key, _)) = page.rows.into_iter().next() {
+            return Ok(Some(key));
+        }
+        rest = page.resume;
+    }
+    Ok(None)
+}
