@@ -9,6 +9,7 @@
 mod change;
 mod groups;
 mod reads;
+mod supposed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -113,6 +114,8 @@ pub struct CatalogSnapshot {
     interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
     /// The tables that have a scaffold.
     scaffolded: BTreeSet<TableId>,
+    /// The tables whose indexes or generated columns call users' functions.
+    calling: RedBlackTreeSetSync<TableId>,
     objects: RedBlackTreeMapSync<ObjectId, Object>,
     /// The ids of event triggers, which each schema change asks for.
     event_triggers: BTreeSet<ObjectId>,
@@ -267,6 +270,12 @@ impl CatalogSnapshot {
     pub fn scaffolded(&self) -> impl Iterator<Item = &TableRef> {
         self.note(Topic::Scaffolds);
         self.scaffolded.iter().filter_map(|id| self.table(*id))
+    }
+
+    /// The tables whose indexes or generated columns call users' functions, in order of id.
+    pub fn tables_that_call(&self) -> impl Iterator<Item = &TableRef> {
+        self.note(Topic::Everything);
+        self.calling.iter().filter_map(|id| self.table(*id))
     }
 
     /// All schemas with storage, of all databases, in order of id.

@@ -67,6 +67,7 @@ pub use bind::input::{named_type, plan_input_check};
 pub use bind::newer::during_upgrade;
 pub use bind::stored::{index_reads, index_settings};
 pub use bind::system_column::ctid_function;
+pub use bind::{Doubt, doubtful_definitions};
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };

@@ -148,9 +148,14 @@ pub fn plan_routing(ctx: &PlanContext<'_>, who: &Authority, table: &TableRef) ->
 }
 
 /// A column's default, over no row; NULL where it has none.
-pub fn plan_default(ctx: &PlanContext<'_>, who: &Authority, column: &ColumnDesc) -> Result<Expr> {
+pub fn plan_default(
+    ctx: &PlanContext<'_>,
+    who: &Authority,
+    table: &meridian_catalog::TableDesc,
+    column: &ColumnDesc,
+) -> Result<Expr> {
     let mut binder = Binder::new(ctx, column.default.as_deref().unwrap_or_default());
-    let bound = binder.default_of(column)?;
+    let bound = binder.default_of(table, column)?;
     binder.finish_for(who)?;
     Lowerer::new(ctx.snapshot).expr_alone(&bound)
 }

@@ -22,6 +22,18 @@ const FORMER_CHILD: TableId = TableId(0);
 /// An id with its next descriptor and statistics.
 type Replacement = (u32, Option<Descriptor>, Option<Arc<TableStatistics>>);
 
+impl TableDesc {
+    /// The expressions of its indexes and generated columns, each with the part that has it.
+    pub fn computed_texts(&self) -> impl Iterator<Item = (crate::Part, &str)> {
+        let indexed = self.indexes.iter().flat_map(|index| {
+            let texts = index.expressions.iter().map(|e| &e.text).chain(&index.predicate);
+            texts.map(move |text| (crate::Part::Index(index.id), text.as_str()))
+        });
+        let generated = self.columns.iter().filter(|column| column.generated);
+        indexed.chain(generated.filter_map(|c| Some((crate::Part::Default(c.id), c.default.as_deref()?))))
+    }
+}
+
 impl CatalogSnapshot {
     /// A snapshot of descriptors.
     pub(crate) fn of(
@@ -242,6 +254,9 @@ impl CatalogSnapshot {
                 if let Some(interleave) = t.interleave {
                     self.interleaved.insert_mut((interleave.parent, t.id));
                 }
+                if t.computed_texts().any(|(_, text)| text.contains(crate::ROUTINE_MARK)) {
+                    self.calling.insert_mut(t.id);
+                }
                 self.scaffolded.extend(t.scaffold.as_ref().map(|_| t.id));
                 self.tables.insert_mut(t.id, Arc::new(*t));
             }
@@ -308,6 +323,7 @@ impl CatalogSnapshot {
         if let Some(table) = self.tables.get(&TableId(id)).cloned() {
             self.tables.remove_mut(&table.id);
             self.scaffolded.remove(&table.id);
+            self.calling.remove_mut(&table.id);
             if table.notes.nested_storage.is_some() {
                 self.interleaved.remove_mut(&(table.id, FORMER_CHILD));
             }

@@ -88,7 +88,7 @@ impl ColumnPlan {
             rule => plan(rule),
         };
         let fit = desc.ty.user_type().map(|_| plan(MergeRule::Last)).transpose()?;
-        let default = with_context(stmt, |ctx| plan_default(ctx, &owner, desc));
+        let default = with_context(stmt, |ctx| plan_default(ctx, &owner, table, desc));
         Ok(ColumnPlan { combine, fit, default })
     }
 }

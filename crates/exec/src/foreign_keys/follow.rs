@@ -193,7 +193,7 @@ impl<'a> Setter<'a> {
         changed: &'a [usize],
     ) -> Result<Self> {
         let default = |o: &usize| {
-            with_context(stmt, |ctx| plan_default(ctx, &stmt.owner_of(table), &table.columns[*o]))
+            with_context(stmt, |ctx| plan_default(ctx, &stmt.owner_of(table), table, &table.columns[*o]))
         };
         let defaults = changed.iter().filter(|_| action == KeyAction::SetDefault).map(default);
         Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()? })

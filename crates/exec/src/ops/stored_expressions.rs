@@ -1,8 +1,8 @@
-//! `meridian.stored_expressions()`: the database's indexes and stored columns that depend on more than their rows.
+//! `meridian.stored_expressions()`: the database's definitions that depend on more than their rows, or are invalid.
 
 use meridian_catalog::{IndexSettings, quote_ident};
 use meridian_datum::{Datum, Result};
-use meridian_plan::{ContextReads, generated_columns, index_reads};
+use meridian_plan::{ContextReads, doubtful_definitions, generated_columns, index_reads};
 
 use crate::context::Statement;
 use crate::table::follows_writer;
@@ -31,16 +31,22 @@ pub(super) fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
             rows.extend(reads.is_unrepeatable().then(|| row("unrepeatable", [Datum::Null, Datum::Null])));
         };
         for index in table.indexes.iter().filter(|index| !index.is_internal) {
-            list("index", &index.name, index_reads(catalog, table, index)?, Some(&index.settings));
+            // An expression that can't be bound is among the doubts below.
+            let reads = index_reads(catalog, table, index).unwrap_or_default();
+            list("index", &index.name, reads, Some(&index.settings));
         }
-        if table.columns.iter().any(|column| column.generated) {
-            for (at, value) in
-                generated_columns(catalog, table)?.iter().filter(|(at, _)| !table.columns[*at].is_virtual)
-            {
+        if let Ok(generated) = generated_columns(catalog, table) {
+            for (at, value) in generated.iter().filter(|(at, _)| !table.columns[*at].is_virtual) {
                 let stored = (!follows_writer(table, *at)).then_some(&defaults);
                 list("column", &table.columns[*at].name, ContextReads::of([value]), stored);
             }
         }
+    }
+    let doubts = database.map(|database| doubtful_definitions(catalog, database, &|| stmt.cancel.check()));
+    for doubt in doubts.transpose()?.into_iter().flatten() {
+        let texts = [doubt.object.as_str(), doubt.kind, &doubt.name, doubt.reason].map(Datum::from);
+        let error = doubt.error.map_or(Datum::Null, Datum::from);
+        rows.push(texts.into_iter().chain([error, Datum::Null]).collect());
     }
     rows.sort();
     Ok(rows)

@@ -71,11 +71,22 @@ impl Rows {
         self
     }
 
+    /// `true` if the only column has anonymous rows that hold a row of this type, rather than being one.
+    fn wraps(&self, inner: &DataType) -> bool {
+        let first = self.rows.iter().flatten().find(|value| !value.is_null());
+        let Some(Datum::Record(row)) = first else { return false };
+        matches!(&**row, [only] if inner.fields().len() > 1 || matches!(only, Datum::Record(_)))
+    }
+
     /// The type of the only column, if each of its values is a whole row of the function's result.
     pub(super) fn whole_row_type(&self, routine: &Routine) -> Option<DataType> {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;
         let [(_, ty)] = &*self.fields else { return None };
-        let is_field = matches!(routine.columns.as_slice(), [(_, ty)] if is_row(ty));
+        let is_field = match routine.columns.as_slice() {
+            [_] if ty.oid() != DataType::Record.oid() && ty.oid() == routine.result.oid() => false,
+            [(_, field)] if is_row(field) => !(*ty == DataType::Record && self.wraps(field)),
+            _ => false,
+        };
         (is_row(ty) && routine.gives_rows() && !is_field).then(|| ty.clone())
     }
 }

@@ -185,7 +185,7 @@ impl Binder<'_> {
                     let received = Expr::column(cols[at], desc.ty.base());
                     self.coerce(received, &desc.ty, CastContext::Assignment, 0)?
                 }
-                None => super::home_key::at_home(&table, desc, self.default_of(desc)?),
+                None => super::home_key::at_home(&table, desc, self.default_of(&table, desc)?),
             });
         }
         for (o, asks) in columns.iter().zip(&asks_default) {
@@ -195,7 +195,7 @@ impl Binder<'_> {
             let (ty, otherwise) = (row[*o].ty(), Box::new(row[*o].clone()));
             // Each flag is read, so that lowering keeps the layout of the received rows.
             let default = match has_default {
-                true => super::home_key::at_home(&table, desc, self.default_of(desc)?),
+                true => super::home_key::at_home(&table, desc, self.default_of(&table, desc)?),
                 false => Expr::null(ty.clone()),
             };
             row[*o] =

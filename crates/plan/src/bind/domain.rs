@@ -123,7 +123,7 @@ impl Binder<'_> {
         for check in checks {
             // The check has its own mark, whichever definition casts to the domain.
             let condition = self.with_mark(false, |b| {
-                b.load(&check.expr, Some(&desc.head.owner), |b, e| b.value_condition(e, &domain.base))
+                b.load(&check.expr, Some(id), |b, e| b.value_condition(e, &domain.base))
             })?;
             if self.enforces(&condition, check.validated) {
                 rules.checks.push((check.name.clone(), condition));

@@ -252,7 +252,7 @@ impl Binder<'_> {
                     let default = match defaults.get(&place.ordinal) {
                         Some(d) => d.clone(),
                         None => {
-                            let d = super::home_key::at_home(table, desc, self.written_default(desc)?);
+                            let d = super::home_key::at_home(table, desc, self.written_default(table, desc)?);
                             defaults.insert(place.ordinal, d.clone());
                             d
                         }
@@ -286,7 +286,7 @@ impl Binder<'_> {
         for (e, c) in row.into_iter().zip(&table.columns) {
             out.push(match e {
                 Some(e) => e,
-                None => super::home_key::at_home(table, c, self.written_default(c)?),
+                None => super::home_key::at_home(table, c, self.written_default(table, c)?),
             });
         }
         Ok(out)

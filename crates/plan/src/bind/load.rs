@@ -2,11 +2,11 @@
 //!
 //! Such a text names users' functions, operators and types by marks, so a bare name in it means a built-in one,
 //! whatever the search path is. Earlier releases have left some of users' names bare. A text that cannot be bound
-//! without them is bound again with the search path, as those releases did.
+//! without them is bound again among the objects of its owner and of superusers, and only then by the search path.
 
 use std::sync::Arc;
 
-use meridian_catalog::{Authority, RoutineDesc};
+use meridian_catalog::{Authority, Head, ObjectId, RoutineDesc, SchemaId, TableId};
 use meridian_datum::{DataType, EvalContext, Formats, Result, lookup_function};
 use sqlparser::ast;
 
@@ -14,30 +14,41 @@ use super::{Binder, Resolver};
 use crate::parse::parse_definition;
 use crate::planner::DEEP_STACK;
 
+/// The functions and operators of users that a bare name or a symbol may mean.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum UserNames {
+    /// Those of the search path, as in any statement.
+    OnPath,
+    /// None.
+    Hidden,
+    /// See [`Resolver::at_home`].
+    AtHome,
+}
+
 /// The users' objects that were passed over while a text was bound.
 #[derive(Debug, Default)]
 pub(super) struct Hidden {
-    /// A bare name or a symbol could have meant one.
+    /// A bare name or a symbol could have meant one on the search path.
     any: bool,
     /// One takes the arguments of a call as they are, where the built-in function needs a cast. Every printer has
     /// shown such casts, so this text was stored as it was written, and meant the user's function.
-    better: Option<Arc<RoutineDesc>>,
+    has_better: bool,
 }
 
-/// Parses a stored expression and runs `bind`, perhaps twice. `owner` owns the definition, if that is known.
+/// Parses a stored expression and runs `bind`, up to three times. `home` is the table or the object that has the
+/// definition, unless that is being created or changed.
 pub(super) fn load<'a, B, T>(
     binder: &mut B,
     resolver: fn(&mut B) -> &mut Resolver<'a>,
-    (text, owner): (&str, Option<&str>),
+    (text, home): (&str, Option<ObjectId>),
     mut bind: impl FnMut(&mut B, &ast::Expr) -> Result<T>,
 ) -> Result<T> {
     let (tree, is_deep) = parse_definition(text)?;
     let own = resolver(binder);
-    let lender = own.ctx.unquoted_body.and(owner).map(str::to_owned);
     let outer = (
         std::mem::replace(&mut own.is_in_definition, true),
-        std::mem::replace(&mut own.definition_owner, lender),
-        std::mem::replace(&mut own.hides_users, true),
+        std::mem::replace(&mut own.home, home),
+        std::mem::replace(&mut own.user_names, UserNames::Hidden),
         own.hidden.take(),
     );
     let mut run = |binder: &mut B| match is_deep {
@@ -45,18 +56,21 @@ pub(super) fn load<'a, B, T>(
         false => bind(binder, &tree),
     };
     let mut bound = run(binder);
-    let own = resolver(binder);
-    let Hidden { any, better } = own.hidden.take();
-    let is_meant = |routine: Arc<RoutineDesc>| {
-        owner == Some(routine.head.owner.as_str())
-            || Authority::of(own.ctx.snapshot, &routine.head.owner, own.ctx.database, true).is_superuser()
-    };
-    if bound.is_err() && any || better.is_some_and(is_meant) {
-        own.hides_users = false;
-        bound = run(binder);
+    let Hidden { any, has_better } = resolver(binder).hidden.take();
+    if bound.is_err() || has_better {
+        for (names, may_help) in [(UserNames::AtHome, home.is_some()), (UserNames::OnPath, any)] {
+            if may_help {
+                resolver(binder).user_names = names;
+                bound = run(binder);
+                if bound.is_ok() {
+                    resolver(binder).has_guessed = true;
+                    break;
+                }
+            }
+        }
     }
     let own = resolver(binder);
-    (own.is_in_definition, own.definition_owner, own.hides_users, *own.hidden.get_mut()) = outer;
+    (own.is_in_definition, own.home, own.user_names, *own.hidden.get_mut()) = outer;
     bound
 }
 
@@ -65,25 +79,69 @@ impl Binder<'_> {
     pub(crate) fn load<T>(
         &mut self,
         text: &str,
-        owner: Option<&str>,
+        home: Option<ObjectId>,
         bind: impl FnMut(&mut Self, &ast::Expr) -> Result<T>,
     ) -> Result<T> {
-        load(self, |binder| &mut binder.resolver, (text, owner), bind)
+        load(self, |binder| &mut binder.resolver, (text, home), bind)
     }
 
     /// Runs `bind` while bare names and symbols mean only built-in functions and operators.
     pub(super) fn among_built_ins<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = std::mem::replace(&mut self.resolver.hides_users, true);
+        let outer = std::mem::replace(&mut self.resolver.user_names, UserNames::Hidden);
         let bound = bind(self);
-        self.resolver.hides_users = outer;
+        self.resolver.user_names = outer;
         bound
     }
 }
 
-impl Resolver<'_> {
+impl<'a> Resolver<'a> {
+    /// The owner and the schema of the definition that is being loaded, if they are known.
+    pub(super) fn home(&self) -> Option<(&'a str, SchemaId)> {
+        let (id, snapshot) = (self.home?, self.ctx.snapshot);
+        match snapshot.table(TableId(id.0)) {
+            Some(table) => Some((&table.owner, table.schema)),
+            None => snapshot.object(id).map(|object| (object.head().owner.as_str(), object.head().schema)),
+        }
+    }
+
+    /// `true` if the definition's owner or a superuser owns an object, so that no third role can have planted it.
+    fn is_kin(&self, object: &Head) -> bool {
+        self.home().is_some_and(|(owner, _)| owner == object.owner)
+            || Authority::of(self.ctx.snapshot, &object.owner, self.ctx.database, true).is_superuser()
+    }
+
+    /// Of the objects with one name, those that an old text means whatever the search path is. They are
+    /// [kin](Self::is_kin), and in the definition's schema, or else in `public`, or else all in one schema.
+    pub(super) fn at_home<T>(&self, mut named: Vec<T>, head: fn(&T) -> &Head) -> Vec<T> {
+        let snapshot = self.ctx.snapshot;
+        let Some(own) = self.home().and_then(|(_, schema)| snapshot.schema_by_id(schema)) else {
+            return Vec::new();
+        };
+        named.retain(|object| {
+            let schema = snapshot.schema_by_id(head(object).schema);
+            schema.is_some_and(|schema| schema.database == own.database && schema.id != SchemaId::TEMPORARY)
+                && self.is_kin(head(object))
+        });
+        let schemas = || named.iter().map(|object| head(object).schema);
+        let near = [Some(own.id), snapshot.schema(own.database, "public").map(|public| public.id)];
+        let chosen = near.into_iter().flatten().find(|near| schemas().any(|schema| schema == *near));
+        let chosen =
+            chosen.or_else(|| schemas().next().filter(|first| schemas().all(|other| other == *first)));
+        named.retain(|object| Some(head(object).schema) == chosen);
+        named
+    }
+
+    /// The routines [at home](Self::at_home) that a bare name means. A built-in function hides one with its arguments.
+    pub(super) fn routines_at_home(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
+        let (snapshot, (_, name)) = (self.ctx.snapshot, crate::parse::dotted::split(name));
+        let named = snapshot.schemas().flat_map(|schema| snapshot.routines_in(schema.id, &name));
+        let named = named.filter(|routine| !super::builtin::has_signature_of(routine));
+        self.at_home(named.map(|routine| self.with_system_rows(routine)).collect(), |routine| &routine.head)
+    }
+
     /// The users' objects that a bare name may mean, of those that the search path has.
     pub(super) fn unless_hidden<T>(&self, found: Vec<T>) -> Vec<T> {
-        if !self.hides_users || found.is_empty() {
+        if self.user_names != UserNames::Hidden || found.is_empty() {
             return found;
         }
         self.hidden.borrow_mut().any = true;
@@ -92,7 +150,11 @@ impl Resolver<'_> {
 
     /// Notes a hidden function that takes arguments of these types better than the built-in one.
     pub(super) fn note_better_overload(&self, name: &str, types: impl Iterator<Item = DataType>) {
-        if !self.hidden.borrow().any {
+        if self.user_names != UserNames::Hidden {
+            return;
+        }
+        let is_beside = |(_, schema)| self.ctx.snapshot.routines_in(schema, name).next().is_some();
+        if !self.hidden.borrow().any && !self.home().is_some_and(is_beside) {
             return;
         }
         let types: Vec<DataType> = types.collect();
@@ -102,10 +164,11 @@ impl Resolver<'_> {
         if lookup_function(name, &types).is_ok_and(|own| types.iter().zip(&own.arg_types).any(needs_cast)) {
             let is_exact = |routine: &Arc<RoutineDesc>| {
                 routine.inputs().map(|p| p.ty.base().oid()).eq(types.iter().map(DataType::oid))
+                    && self.is_kin(&routine.head)
             };
-            let better = self.routines_on_path(name).into_iter().find(is_exact);
-            let mut hidden = self.hidden.borrow_mut();
-            hidden.better = hidden.better.take().or(better);
+            let named =
+                if self.home.is_some() { self.routines_at_home(name) } else { self.routines_on_path(name) };
+            self.hidden.borrow_mut().has_better |= named.iter().any(is_exact);
         }
     }
 

@@ -54,6 +54,10 @@ impl Resolver<'_> {
     /// The users' operators of a symbol that are in a schema, or else in the search path.
     pub(super) fn operators_named(&self, schema: Option<&str>, symbol: &str) -> Vec<Arc<OperatorDesc>> {
         let snapshot = self.ctx.snapshot;
+        if self.user_names == super::load::UserNames::AtHome && schema.is_none() {
+            let named = snapshot.operators().filter(|o| o.head.name == symbol);
+            return self.at_home(named.cloned().collect(), |o| &o.head);
+        }
         let is_visible = |operator: &OperatorDesc| {
             // Stored SQL keeps the operators that it was made with, wherever they have moved.
             if let Some(references) = &self.stored {

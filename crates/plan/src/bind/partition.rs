@@ -223,7 +223,7 @@ impl Binder<'_> {
         };
         let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
         let bind = |b: &mut Self, e: &ast::Expr| b.condition(e, &mut Cx::new(&scope, Clause::Check));
-        let condition = self.without_column_privileges(|b| b.load(&text, Some(&table.owner), bind))?;
+        let condition = self.without_column_privileges(|b| b.load(&text, Some(table.id.into()), bind))?;
         Ok(vec![(PARTITION_CHECK.to_owned(), condition)])
     }
 }

@@ -12,7 +12,7 @@ use meridian_catalog::{
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use sqlparser::ast;
 
-use super::load::Hidden;
+use super::load::{Hidden, UserNames};
 use super::text::Lookups;
 use super::undefined_table;
 use crate::PlanContext;
@@ -25,10 +25,11 @@ pub(crate) struct Resolver<'a> {
     pub(super) stored: Option<Arc<[(ObjectId, Part)]>>,
     /// A check or a default is being bound. Its text does not belong to the routine's body that uses it.
     pub(super) is_in_definition: bool,
-    /// The owner of that check or default, if it is known and a body without quotes uses it.
-    pub(super) definition_owner: Option<String>,
-    /// Bare names and symbols mean no functions or operators of users.
-    pub(super) hides_users: bool,
+    /// The table or the object that has that check or default, if it is known.
+    pub(super) home: Option<ObjectId>,
+    pub(super) user_names: UserNames,
+    /// A bare name in a stored text was taken for a user's function or operator.
+    pub(super) has_guessed: bool,
     pub(super) hidden: RefCell<Hidden>,
     /// Records what names of types and other objects resolve to. Set only for SQL that will be printed and stored.
     pub(super) lookups: Option<Box<RefCell<Lookups>>>,
@@ -44,8 +45,9 @@ impl<'a> Resolver<'a> {
             ctx,
             stored: None,
             is_in_definition: false,
-            definition_owner: None,
-            hides_users: false,
+            home: None,
+            user_names: UserNames::OnPath,
+            has_guessed: false,
             hidden: RefCell::default(),
             lookups: None,
             types_used: RefCell::default(),
@@ -62,7 +64,7 @@ impl<'a> Resolver<'a> {
     pub(super) fn is_trusted(&self, object: &meridian_catalog::Head) -> bool {
         // The owner of a check could have it call any function anyway.
         self.ctx.unquoted_body.is_none_or(|body| body.trusts(self.ctx, object))
-            || self.definition_owner.as_ref() == Some(&object.owner)
+            || self.home().is_some_and(|(owner, _)| owner == object.owner)
     }
 
     /// Refuses such an object as the meaning of a bare name in a check or a default. The stored text does not tell

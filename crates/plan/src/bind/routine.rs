@@ -251,7 +251,7 @@ impl Binder<'_> {
             let value = match (value, &parameter.default) {
                 (Some(value), _) => value,
                 (None, Some(text)) => {
-                    let default = self.load(text, Some(&routine.desc.head.owner), |b, e| {
+                    let default = self.load(text, Some(routine.desc.head.id), |b, e| {
                         b.expr(e, &mut Cx::new(&Scope::default(), Clause::Default))
                     })?;
                     let to = wanted(parameter, &parameter.ty, &default).of_values();
@@ -433,8 +433,12 @@ impl Resolver<'_> {
     /// The routines that a call of a name may mean. A built-in function hides one with the same arguments, unless the search path
     /// has that one's schema before `pg_catalog`: else any role that may create functions could have all others run one.
     pub(super) fn routines_named(&self, name: &str) -> Vec<Arc<RoutineDesc>> {
+        let is_bare = || dotted::split(name).0.is_none() && Callee::marked(name).is_none();
+        if self.user_names == super::load::UserNames::AtHome && is_bare() {
+            return self.routines_at_home(name);
+        }
         let mut found = self.routines_on_path(name);
-        if !found.is_empty() && dotted::split(name).0.is_none() && Callee::marked(name).is_none() {
+        if !found.is_empty() && is_bare() {
             let path = self.ctx.callers_path();
             let earlier = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
             let is_earlier = |routine: &RoutineDesc| {

@@ -103,13 +103,13 @@ pub(super) fn bind_text(
 }
 
 /// The objects that the value of an index expression or a generated column depends on, also through the bodies of its
-/// functions. A text that can't be bound reaches none.
-pub(super) fn reached_by(snapshot: &CatalogSnapshot, d: &Definition, text: &str) -> Vec<ObjectId> {
+/// functions, in order of id. `None` if writers can't compute it.
+pub(super) fn reached_by(snapshot: &CatalogSnapshot, d: &Definition, text: &str) -> Option<Vec<ObjectId>> {
     let eval = EvalContext::new(TimeZone::Utc, 0, 0);
     let ctx = PlanContext::fixed(snapshot, &eval);
     let mut binder = Binder::new(&ctx, text);
     let bound = binder.load(text, None, |b, e| b.bind_stored(e, d, Clause::IndexExpression));
-    let Ok(bound) = bound else { return Vec::new() };
+    let bound = bound.ok().filter(|bound| !super::program::lacks_program(bound))?;
     let mut reached = binder.finish().effects.uses;
     bound.any(&mut |e| {
         if let Expr::Routine { routine, .. } = e {
@@ -117,7 +117,9 @@ pub(super) fn reached_by(snapshot: &CatalogSnapshot, d: &Definition, text: &str)
         }
         false
     });
-    reached
+    reached.sort_unstable();
+    reached.dedup();
+    Some(reached)
 }
 
 /// `true` if two checks over a table's row are the same. Releases have printed some in different ways.
@@ -228,6 +230,17 @@ pub fn index_expressions(
 /// None that is not a bug: the texts were bound when they were stored.
 pub fn generated_columns(snapshot: &CatalogSnapshot, table: &TableDesc) -> Result<Vec<(usize, Expr)>> {
     generation_expressions(snapshot, &definition_of(snapshot, table), |column| column.generated)
+}
+
+/// The value of one generated column over the row.
+pub(super) fn generated_column(
+    snapshot: &CatalogSnapshot,
+    table: &TableDesc,
+    ordinal: usize,
+) -> Result<Expr> {
+    let (d, eval) = (definition_of(snapshot, table), EvalContext::new(TimeZone::Utc, 0, 0));
+    let text = d.columns[ordinal].default.as_deref().unwrap_or("NULL");
+    Binder::new(&PlanContext::fixed(snapshot, &eval), text).generated_value(text, &d.columns[ordinal], &d)
 }
 
 /// Like [`generated_columns`], for those generated columns of a definition that are `wanted`.

@@ -1,6 +1,6 @@
 //! The parts common to all writes: the target table, defaults and checks.
 
-use meridian_catalog::{ColumnDesc, Object, ROW_REGION, Relation, TableRef};
+use meridian_catalog::{ColumnDesc, Object, ObjectId, ROW_REGION, Relation, TableRef};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -104,7 +104,11 @@ impl Binder<'_> {
     }
 
     /// A column's default, of the column's type; NULL where there is none.
-    pub(crate) fn default_of(&mut self, column: &ColumnDesc) -> Result<Expr> {
+    pub(crate) fn default_of(
+        &mut self,
+        table: &meridian_catalog::TableDesc,
+        column: &ColumnDesc,
+    ) -> Result<Expr> {
         // The executor computes generated columns when it writes the row.
         if column.generated {
             return Ok(Expr::null(column.ty.clone()));
@@ -119,12 +123,13 @@ impl Binder<'_> {
         if column.hidden && text == super::definition::ROW_ID {
             return Ok(super::func::next_row_id());
         }
-        self.stored_default(&text, column)
+        let domain = column.ty.user_type().filter(|_| column.default.is_none());
+        self.stored_default(&text, domain.map_or(table.id.into(), |domain| ObjectId(domain.oid)), column)
     }
 
-    /// The stored text of a default, coerced to the column's type.
-    pub(super) fn stored_default(&mut self, text: &str, column: &ColumnDesc) -> Result<Expr> {
-        self.load(text, None, |b, e| b.default_expr(e, column))
+    /// The stored text of a default, coerced to the column's type. `home` has the default.
+    pub(super) fn stored_default(&mut self, text: &str, home: ObjectId, column: &ColumnDesc) -> Result<Expr> {
+        self.load(text, Some(home), |b, e| b.default_expr(e, column))
     }
 
     /// A default as written, coerced to the column's type.
@@ -173,7 +178,7 @@ impl Binder<'_> {
         for (name, text) in table.write_checks() {
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| {
-                binder.load(&text, Some(&table.owner), |b, e| {
+                binder.load(&text, Some(table.id.into()), |b, e| {
                     b.condition(e, &mut Cx::new(&scope, Clause::Check))
                 })
             };
@@ -203,8 +208,8 @@ impl Binder<'_> {
     pub(crate) fn table_condition(&mut self, table: &TableRef, text: &str) -> Result<Expr> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = Scope { from: self.target_scope(table, None, &cols), ..Scope::default() };
-        let bound =
-            self.load(text, Some(&table.owner), |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Check)))?;
+        let bound = self
+            .load(text, Some(table.id.into()), |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Check)))?;
         let lowered = crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)?;
         Ok(VirtualColumns::of(self.ctx.snapshot, table)?.expanded(lowered))
     }

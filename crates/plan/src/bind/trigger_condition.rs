@@ -52,15 +52,15 @@ impl Binder<'_> {
     }
 
     /// The stored condition of a trigger that fires for `table`, over the columns of NEW and then those of OLD.
-    fn trigger_condition(&mut self, table: &TableRef, trigger: &TriggerDesc) -> Result<Expr> {
+    pub(super) fn trigger_condition(&mut self, table: &TableRef, trigger: &TriggerDesc) -> Result<Expr> {
         let text = trigger.condition.as_deref().ok_or_else(|| SqlError::internal("a trigger has no WHEN"))?;
         let snapshot = self.ctx.snapshot;
         let has_it = |above: &&TableRef| above.notes.triggers.iter().any(|own| own.oid == trigger.oid);
         let owner = snapshot.partition_ancestors(table).into_iter().find(has_it).unwrap_or(table);
         let rows = ["new", "old"].map(|name| (name, self.draft.new_cols(table.columns.len())));
         let scope = self.trigger_scope((owner, table), &rows);
-        let condition =
-            self.load(text, Some(&owner.owner), |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Select)))?;
+        let condition = self
+            .load(text, Some(owner.id.into()), |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Select)))?;
         Lowerer::new(snapshot).expr_over(&condition, &rows.map(|(_, cols)| cols).concat())
     }
 }

@@ -306,7 +306,7 @@ impl Binder<'_> {
         let place = self.place(table, name, scope)?;
         if is_default(value) {
             place.refuse_default()?;
-            let default = self.assigned_default(&table.columns[place.ordinal])?;
+            let default = self.assigned_default(table, &table.columns[place.ordinal])?;
             return Ok((place, default));
         }
         if !self.overrides_identity(&table.columns[place.ordinal]) {

@@ -327,7 +327,7 @@ impl Binder<'_> {
     }
 
     /// The value of a column that an INSERT leaves out: the default of the first view that has one, or its own.
-    pub(super) fn written_default(&mut self, column: &ColumnDesc) -> Result<Expr> {
+    pub(super) fn written_default(&mut self, table: &TableRef, column: &ColumnDesc) -> Result<Expr> {
         let written = self.written.clone();
         let of_view = written.as_ref().and_then(|w| {
             let ordinal = w.table.ordinal(column.id);
@@ -338,19 +338,19 @@ impl Binder<'_> {
                 if column.generated {
                     super::insert::check_insertable(column, None)?;
                 }
-                self.stored_default(text, column)
+                self.stored_default(text, table.id.into(), column)
             }
-            None => self.default_of(column),
+            None => self.default_of(table, column),
         }
     }
 
     /// The value of `SET column = DEFAULT`. As in PostgreSQL, only the relation that the statement names counts.
-    pub(super) fn assigned_default(&mut self, column: &ColumnDesc) -> Result<Expr> {
+    pub(super) fn assigned_default(&mut self, table: &TableRef, column: &ColumnDesc) -> Result<Expr> {
         let written = self.written.clone().filter(|_| !column.generated && column.identity.is_none());
-        let Some(written) = written else { return self.default_of(column) };
+        let Some(written) = written else { return self.default_of(table, column) };
         let of_view = written.layers[0].default(written.table.ordinal(column.id)).map(str::to_owned);
         match of_view.or_else(|| self.resolver.domain_default(&column.ty)) {
-            Some(text) => self.stored_default(&text, column),
+            Some(text) => self.stored_default(&text, table.id.into(), column),
             None => self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0),
         }
     }

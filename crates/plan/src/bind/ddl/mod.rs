@@ -58,6 +58,7 @@ mod placement;
 mod policy;
 mod publication;
 mod range_type;
+mod reach;
 mod region;
 mod reversal;
 mod role;
@@ -156,6 +157,7 @@ impl<'a> DdlBinder<'a> {
             self.keep_members(dropped)?;
             self.keep_ttl_columns(dropped)?;
         }
+        self.keep_reach(ddl)?;
         // Older nodes could not bind the stored text.
         if self.draft.collations.names_language && !self.ctx.snapshot.has(Gate::Catalog3) {
             return Err(meridian_datum::SqlError::unsupported(

@@ -23,16 +23,8 @@ impl DdlBinder<'_> {
     /// Refuses another body for a function that an index reaches: its entries would not be found again.
     pub(super) fn check_replaceable(&self, old: &Arc<RoutineDesc>, new: &RoutineDesc) -> Result<()> {
         let snapshot = self.ctx.snapshot;
-        // A stored column keeps its values until its row is written. Keys, regions and related tables compute them again.
         let may_differ = |t: &meridian_catalog::TableDesc, c: &meridian_catalog::ColumnDesc| {
-            !c.is_virtual
-                && !t.key_ordinals().contains(&t.ordinal(c.id))
-                && t.row_region.is_none()
-                && t.partition.is_none()
-                && t.interleave.is_none()
-                && t.successor.is_none()
-                && t.notes.lineage.parents.is_empty()
-                && !t.is_available()
+            super::reach::keeps_old_values(t, c)
                 && new.volatility == RoutineVolatility::Immutable
                 && crate::bind::program::only_computes(snapshot, new)
         };

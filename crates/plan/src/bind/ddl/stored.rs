@@ -2,8 +2,7 @@
 
 use meridian_catalog::collation::ASCII_CASES;
 use meridian_catalog::{
-    CatalogSnapshot, IndexDesc, IndexSettings, Language, ObjectId, Part, ROUTINE_MARK, Returns, RoutineDesc,
-    RoutineVolatility, TableDesc, quote_ident,
+    CatalogSnapshot, IndexDesc, IndexSettings, RoutineVolatility, TableDesc, quote_ident,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
 use meridian_types::Gate;
@@ -12,9 +11,9 @@ use sqlparser::ast;
 use super::DdlBinder;
 use crate::bind::collation::unmarked;
 use crate::bind::commit_timestamp::refuse_commit_timestamps;
-use crate::bind::definition::{Definition, definition_of};
+use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, position};
-use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun, reached_by};
+use crate::bind::stored::{bind_text, index_expressions, index_predicate, noun};
 use crate::bind::text::Rows;
 use crate::bind::types::is_immutable_cast;
 use crate::bind::{At, Binder};
@@ -125,30 +124,6 @@ impl<'a> DdlBinder<'a> {
             return Err(SqlError::unsupported(what).at(at));
         }
         Ok((text, bound.ty()))
-    }
-
-    /// The indexes and generated columns that call a function through the body of another. No reference tells of
-    /// the calls in a quoted body, so the expressions are bound.
-    pub(super) fn callers_of(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
-        let (snapshot, id) = (self.ctx.snapshot, function.head.id);
-        // Writers of rows run a volatile function only if it is inlined.
-        let may_be_reached = !matches!(function.returns, Returns::Trigger | Returns::EventTrigger)
-            && (function.volatility != RoutineVolatility::Volatile || function.language == Language::Sql);
-        let tables = may_be_reached.then(|| snapshot.tables()).into_iter().flatten();
-        tables.flat_map(move |table| {
-            let indexed = table.indexes.iter().flat_map(|index| {
-                let texts = index.expressions.iter().map(|e| &e.text).chain(&index.predicate);
-                texts.map(move |text| (Part::Index(index.id), text))
-            });
-            let generated = table.columns.iter().filter(|c| c.generated);
-            let texts =
-                indexed.chain(generated.filter_map(|c| Some((Part::Default(c.id), c.default.as_ref()?))));
-            let reaches = move |text: &str| {
-                text.contains(ROUTINE_MARK)
-                    && reached_by(snapshot, &definition_of(snapshot, table), text).contains(&id)
-            };
-            texts.filter(move |(_, text)| reaches(text)).map(move |(part, _)| (table.id.into(), part))
-        })
     }
 
     /// The text of a column's generation expression, and the ordinals that it reads.

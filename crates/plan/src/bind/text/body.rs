@@ -16,20 +16,35 @@ use crate::routine::BodyNames;
 
 /// Binds a statement of a body. Returns the tree that the findings are about.
 fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<Statement>, Box<Findings>)> {
-    let tree = match &*statement.syntax {
-        Syntax::Ast(tree)
-            if statement.hints.is_none() && !statement.has_as_of() && !statement.has_past_queries() =>
-        {
-            Box::new(with_marked_rows(tree))
-        }
-        _ => return Err(SqlError::unsupported("this statement in a stored body")),
-    };
+    let tree =
+        stored_tree(statement).ok_or_else(|| SqlError::unsupported("this statement in a stored body"))?;
+    let tree = Box::new(with_marked_rows(tree));
     let scope = Scope { from: variables_scope(ctx.variables), ..Scope::default() };
     let (_, findings) = Binder::for_statement(ctx, statement).defining().with_findings(|b| match &*tree {
         Statement::Query(query) => b.query(query, &scope),
         write => b.write(write, &scope),
     })?;
     Ok((tree, findings))
+}
+
+/// Binds the queries and writes of a stored body again.
+pub(in crate::bind) fn body_findings(
+    ctx: &PlanContext<'_>,
+    routine: &RoutineDesc,
+) -> Result<Vec<Box<Findings>>> {
+    let variables = crate::bind::inline::variables_of(routine, None);
+    let (types, names) = (variables.types(), BodyNames::new(routine, ctx.search_path));
+    let ctx = names.context(PlanContext { param_types: &types, variables: &variables, ..ctx.clone() });
+    let statements = parse(&routine.code())?;
+    statements.iter().filter(|own| stored_tree(own).is_some()).map(|own| Ok(bind(&ctx, own)?.1)).collect()
+}
+
+fn stored_tree(statement: &ParsedStatement) -> Option<&Statement> {
+    let is_plain = statement.hints.is_none() && !statement.has_as_of() && !statement.has_past_queries();
+    match &*statement.syntax {
+        Syntax::Ast(tree) if is_plain => Some(tree),
+        _ => None,
+    }
 }
 
 /// The stored form of these statements. `ctx` has the routine's parameters. `is_return` asks for the form `RETURN value`.

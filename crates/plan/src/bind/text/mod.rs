@@ -42,7 +42,7 @@ use choices::Choices;
 use names::Level;
 use node::{ITEM, STEP};
 
-pub(super) use body::bound_body;
+pub(super) use body::{body_findings, bound_body};
 pub(super) use choices::{Choice, TableColumn, TableName};
 pub(super) use findings::{Findings, Lookups};
 pub(super) use read_back::departs;

@@ -66,6 +66,13 @@ impl Findings {
         }
     }
 
+    /// The values that its untyped literals of dates and times were read as.
+    pub(in crate::bind) fn times(&self) -> Vec<String> {
+        let text =
+            |decision: &Decision| if let Decision::Time(text) = decision { Some(text.clone()) } else { None };
+        self.decisions.0.iter().filter_map(text).collect()
+    }
+
     /// Fails with 0A000 unless the findings of the loaded text, `again`, have all decisions of these.
     pub(in crate::bind) fn check_read_back(&self, again: &Findings) -> Result<()> {
         let lost = match self.decisions.0.difference(&again.decisions.0).next() {

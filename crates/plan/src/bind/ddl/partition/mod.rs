@@ -14,21 +14,17 @@ mod referred;
 
 use meridian_catalog::{ColumnId, PartitionKey, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use sqlparser::ast;
-
-use crate::bind::name_of;
-use crate::parse::parse_expression;
-use crate::walk::any_expr;
 
 pub(super) use define::refuse_no_inherit;
 
 /// `true` if the table's partition key has this column, or an expression that reads it.
 pub(super) fn is_in_key(table: &TableRef, column: ColumnId) -> bool {
     let Some(own) = table.columns.iter().find(|c| c.id == column) else { return false };
-    let is_it = |e: &ast::Expr| matches!(e, ast::Expr::Identifier(name) if name_of(name) == own.name);
+    let reads =
+        |text: &str| super::alter_rename::renamed(text, &own.name, &own.name).is_ok_and(|new| new.is_some());
     table.partitioning.iter().flat_map(|partitioning| &partitioning.keys).any(|part| match part {
         PartitionKey::Column(id) => *id == column,
-        PartitionKey::Expression { text, .. } => parse_expression(text).is_ok_and(|e| any_expr(&e, is_it)),
+        PartitionKey::Expression { text, .. } => reads(text),
     })
 }
 

@@ -2,14 +2,11 @@
 
 use meridian_catalog::{ForeignKeyDesc, Reader, TableDesc, quote_ident};
 use meridian_datum::Result;
-use sqlparser::ast;
 
 use crate::bind::ddl::DdlBinder;
-use crate::bind::name_of;
+use crate::bind::with_columns_replaced;
 use crate::ddl::{AlterAction, Ddl};
-use crate::parse::parse_expression;
 use crate::partition::UNREFERENCED_CHECK;
-use crate::walk::rewrite_exprs;
 
 impl DdlBinder<'_> {
     /// Checks of the tables that refer to one above this partition: none of their keys may lie within its bound.
@@ -21,7 +18,7 @@ impl DdlBinder<'_> {
             // A partitioned table has no rows of its own, and its partitions have its keys.
             let keys = snapshot.keys_to(whole.id).into_iter().filter(|(t, _)| t.partitioning.is_none());
             for (child, key) in keys {
-                let text = refers_elsewhere(child, key, whole, &bound)?.to_string();
+                let text = refers_elsewhere(child, key, whole, &bound)?;
                 let condition = self.with_binder(|b| b.table_condition(child, &text))?;
                 let name = format!("{UNREFERENCED_CHECK}{}\0{}", partition.name, key.name);
                 let actions = vec![AlterAction::LookAtRows { name, condition, text }];
@@ -40,7 +37,7 @@ fn refers_elsewhere(
     key: &ForeignKeyDesc,
     parent: &TableDesc,
     bound: &[String],
-) -> Result<ast::Expr> {
+) -> Result<String> {
     let (mut values, mut parts) = (Vec::new(), Vec::new());
     for (own, referenced) in key.columns.iter().zip(&key.referenced) {
         let own = &child.columns[child.ordinal(*own)];
@@ -51,17 +48,12 @@ fn refers_elsewhere(
             true => column.to_string(),
             false => format!("CAST({column} AS {})", referenced.ty.stored_name()),
         };
-        values.push((&referenced.name, parse_expression(&value)?));
+        values.push((&referenced.name, value));
         parts.push(format!("{} IS NOT NULL", quote_ident(&referenced.name)));
     }
     parts.extend_from_slice(bound);
-    let mut outside = parse_expression(&format!("NOT (({}))", parts.join(") AND (")))?;
-    rewrite_exprs(&mut outside, |e| {
-        if let ast::Expr::Identifier(ident) = e
-            && let Some((_, value)) = values.iter().find(|(name, _)| name_of(ident) == **name)
-        {
-            *e = value.clone();
-        }
-    });
-    Ok(outside)
+    let outside = format!("NOT (({}))", parts.join(") AND ("));
+    let mut value_of =
+        |name: &str| values.iter().find(|(own, _)| *own == name).map(|(_, value)| value.clone());
+    Ok(with_columns_replaced(&outside, &mut value_of)?.unwrap_or(outside))
 }

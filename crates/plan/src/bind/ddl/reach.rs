@@ -1,0 +1,162 @@
+//! Keeps the meaning of the functions that indexes reach. Writers find old entries by computing them again.
+//!
+//! A quoted body has no references: its names are looked up whenever it is bound. So the expressions are bound, before
+//! and after a change, and must reach the same objects.
+
+use meridian_catalog::{
+    CatalogSnapshot, ColumnDesc, Object, ObjectId, Part, ROUTINE_MARK, RoutineDesc, SchemaDesc, TableDesc,
+};
+use meridian_datum::{Result, SqlError, SqlState, is_function};
+
+use super::DdlBinder;
+use crate::bind::definition::definition_of;
+use crate::bind::stored::reached_by;
+use crate::ddl::{Ddl, Dropped};
+
+/// An index expression, a predicate or a generation expression that calls a user's function.
+struct Caller<'s> {
+    table: &'s TableDesc,
+    part: Part,
+    text: &'s str,
+}
+
+impl Caller<'_> {
+    fn user(&self) -> (ObjectId, Part) {
+        (self.table.id.into(), self.part)
+    }
+
+    /// `None` if writers could not compute the expression in this snapshot.
+    fn reach(&self, snapshot: &CatalogSnapshot) -> Option<Vec<ObjectId>> {
+        let table = snapshot.table(self.table.id)?;
+        reached_by(snapshot, &definition_of(snapshot, table), self.text)
+    }
+
+    fn is_computed_again(&self) -> bool {
+        let mut columns = self.table.columns.iter();
+        !columns.any(|column| self.part == Part::Default(column.id) && keeps_old_values(self.table, column))
+    }
+}
+
+/// `true` for a stored column that keeps its values until its row is written. Keys, regions and related tables compute
+/// them again.
+pub(super) fn keeps_old_values(table: &TableDesc, column: &ColumnDesc) -> bool {
+    !column.is_virtual
+        && !table.key_ordinals().contains(&table.ordinal(column.id))
+        && table.row_region.is_none()
+        && table.partition.is_none()
+        && table.interleave.is_none()
+        && table.successor.is_none()
+        && table.notes.lineage.parents.is_empty()
+        && !table.is_available()
+}
+
+fn callers(snapshot: &CatalogSnapshot) -> impl Iterator<Item = Caller<'_>> {
+    snapshot.tables_that_call().flat_map(|table| {
+        let texts = table.computed_texts().filter(|(_, text)| text.contains(ROUTINE_MARK));
+        texts.map(move |(part, text)| Caller { table, part, text })
+    })
+}
+
+/// `true` if a body may use the object by its name.
+fn may_be_reached(object: &Object) -> bool {
+    match object {
+        Object::Routine(_)
+        | Object::Operator(_)
+        | Object::Cast(_)
+        | Object::Type(_)
+        | Object::Collation(_)
+        | Object::TextSearch(_) => true,
+        Object::View(_)
+        | Object::Sequence(_)
+        | Object::EventTrigger(_)
+        | Object::Publication(_)
+        | Object::Statistics(_) => false,
+    }
+}
+
+impl DdlBinder<'_> {
+    /// The indexes and generated columns that call a function, also through the body of another.
+    pub(super) fn callers_of(&self, function: &RoutineDesc) -> impl Iterator<Item = (ObjectId, Part)> {
+        let (snapshot, id) = (self.ctx.snapshot, function.head.id);
+        let reaches = move |caller: &Caller<'_>| caller.reach(snapshot).is_some_and(|all| all.contains(&id));
+        callers(snapshot).filter(reaches).map(|caller| caller.user())
+    }
+
+    /// Refuses a change after which a name in a body that an index reaches would mean something else, or nothing.
+    pub(super) fn keep_reach(&self, ddl: &Ddl) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        if snapshot.tables_that_call().next().is_none() {
+            return Ok(());
+        }
+        let (after, change) = match ddl {
+            Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => return self.keep_reached(dropped),
+            Ddl::CreateObject(new) if self.may_capture(new) => {
+                (snapshot.supposing_object(new.clone()), format!("create this {}", new.kind()))
+            }
+            Ddl::ReplaceObject(new) if may_be_reached(new) && self.is_renamed(new) => {
+                let object = self.describe((new.id(), Part::Whole));
+                (snapshot.supposing_object(new.clone()), format!("rename or move {object}"))
+            }
+            Ddl::RenameSchema { schema, name } => {
+                let renamed = SchemaDesc { name: name.clone(), ..schema.clone() };
+                (snapshot.supposing_schema(renamed), format!("rename schema {}", schema.name))
+            }
+            _ => return Ok(()),
+        };
+        // An expression that an earlier release has left without a function has no meaning to lose.
+        let differs = |caller: &Caller<'_>| {
+            caller.reach(snapshot).is_some_and(|before| Some(before) != caller.reach(&after))
+        };
+        let changed = callers(snapshot).filter(Caller::is_computed_again).find(differs);
+        changed.map_or(Ok(()), |caller| Err(self.would_change(&change, &caller)))
+    }
+
+    /// CASCADE does not help: in PostgreSQL it leaves such an index alone, so a script does not expect to lose it.
+    fn keep_reached(&self, dropped: &Dropped) -> Result<()> {
+        if !dropped.objects.iter().any(may_be_reached) {
+            return Ok(());
+        }
+        let goes = |caller: &Caller<'_>| {
+            let column =
+                if let Part::Default(column) = caller.part { Part::Column(column) } else { caller.part };
+            dropped.tables.iter().any(|table| table.id == caller.table.id)
+                || dropped.parts.contains(&(caller.table.id.into(), column))
+                || dropped.parts.contains(&caller.user())
+        };
+        for caller in callers(self.ctx.snapshot).filter(|caller| caller.is_computed_again() && !goes(caller))
+        {
+            let reached = caller.reach(self.ctx.snapshot).unwrap_or_default();
+            if let Some(object) = dropped.objects.iter().find(|object| reached.contains(&object.id())) {
+                let change = format!("drop {}", self.describe((object.id(), Part::Whole)));
+                return Err(self.would_change(&change, &caller));
+            }
+        }
+        Ok(())
+    }
+
+    /// `true` if a new object could take over a name or a conversion that means something already.
+    fn may_capture(&self, new: &Object) -> bool {
+        let (snapshot, name) = (self.ctx.snapshot, &new.head().name);
+        match new {
+            Object::Routine(_) => {
+                is_function(name)
+                    || snapshot.schemas().any(|s| snapshot.routines_in(s.id, name).next().is_some())
+            }
+            Object::Operator(_) | Object::Cast(_) => true,
+            _ => false,
+        }
+    }
+
+    fn is_renamed(&self, new: &Object) -> bool {
+        let (old, new) = (self.ctx.snapshot.object(new.id()).map(Object::head), new.head());
+        old.is_some_and(|old| old.schema != new.schema || old.name != new.name)
+    }
+
+    fn would_change(&self, change: &str, caller: &Caller<'_>) -> SqlError {
+        let user = self.describe(caller.user());
+        let message = format!("cannot {change} because that would change the values of {user}");
+        SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_detail("It calls a function whose body is in quotes, and finds objects by their names.")
+            .with_hint(format!("Drop {user} first, and create it again afterwards."))
+    }
+}
