@@ -122,7 +122,7 @@ drills: $(if $(MERIDIAN_BIN),,release)
 migrations: release
 	./sql-tests/migrations/run
 
-# On demand: real programs as they come, which it installs. A has names and options: see docs/reference/applications.md.
+# On demand: real programs, which it installs. A has names and options: see docs/internals/application-tests.md.
 applications: $(if $(MERIDIAN_BIN),,release)
 	./sql-tests/applications/run $(A)
 

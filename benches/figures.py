@@ -144,10 +144,14 @@ def origins(results: dict[str, Result], names: list[str]) -> list[str]:
 def blocks(results: dict[str, Result]) -> dict[tuple[str, str], list[str]]:
     """The paragraphs and tables of each pair of markers, by page and name."""
     texts = {name: text_of(name, results[name]) for name in SECTIONS if name in results}
-    found = {
-        (SECTIONS[name].page, name): ([] if name in OF_PAGE else origins(results, [name])) + text.parts
-        for name, text in texts.items()
-    }
+    found = {}
+    # A page names the build and the machine again only where they change.
+    last_origin: dict[str, str] = {}
+    for name, text in texts.items():
+        page, source = SECTIONS[name].page, results[name]["origin"]
+        is_named = name in OF_PAGE or last_origin.get(page) == source
+        found[page, name] = ([] if is_named else origins(results, [name])) + text.parts
+        last_origin[page] = source
     if measured := [name for name in OF_PAGE if name in texts]:
         found[PAGE, "origin"] = origins(results, measured)
     return found
