@@ -9,7 +9,7 @@ use meridian_catalog::{Job, JobWork};
 use meridian_datum::SqlError;
 use meridian_exec::CancelHandle;
 use meridian_schema::{DdlServices, Directive, LostParts, Running, is_outage};
-use meridian_session::{JobRunner, OnBehalf, Origin, SessionFactory};
+use meridian_session::{JobRunner, Origin, SessionFactory};
 use meridian_tuning::tunable;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -136,7 +136,7 @@ async fn run_statement(sessions: &SessionFactory, services: &DdlServices, job: J
     let (statement, activate_at) = (job.statement.clone(), job.start_at);
     let open = Arc::new(Mutex::new(Some(job.clone())));
     let origin = Origin::Job { job: open.clone(), activate_at };
-    let mut session = match sessions.open_on_behalf(OnBehalf::of_job(&job.session, origin)).await {
+    let mut session = match sessions.open_for(&job.session, origin).await {
         Ok(session) => session,
         Err(e) if is_outage(&e) => return Err(e),
         Err(e) => return running.end(Some(&e)).await,

@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 use meridian_catalog::Job;
 use meridian_datum::{SqlError, SqlState};
 use meridian_schema::{DdlServices, LostParts, Running, is_outage};
-use meridian_session::{OnBehalf, Origin, Session, SessionFactory};
+use meridian_session::{Origin, Session, SessionFactory};
 
 use crate::jobs::heed_cancellation;
 use crate::sink::NoSink;
@@ -32,7 +32,7 @@ pub(crate) fn add_parts<'a>(
 
 /// Runs the job of a client whose node has died.
 pub(crate) async fn adopt(sessions: &SessionFactory, node: DdlServices, job: Job) -> Result<(), SqlError> {
-    let services = DdlServices { job_session: job.session.clone(), cancel: Default::default(), ..node };
+    let services = DdlServices { mandate: job.session.clone(), cancel: Default::default(), ..node };
     Box::pin(run_job(sessions, &services, job)).await
 }
 
@@ -65,8 +65,7 @@ async fn add_each(
         return Ok(None);
     }
     // The statements were printed under the job's settings.
-    let mut session =
-        sessions.open_on_behalf(OnBehalf::of_job(&services.job_session, Origin::Client)).await?;
+    let mut session = sessions.open_for(&services.mandate, Origin::Client).await?;
     session.supervisor().account().work_for_admitted();
     let (mut state, mut missing) = (None, Vec::new());
     for part in &lost.parts {

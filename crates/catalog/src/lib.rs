@@ -118,7 +118,7 @@ pub use impact::{Impact, REWRITE_LOCK};
 pub use index_settings::IndexSettings;
 pub use inheritance::{Lineage, NamedPart};
 pub use job::{Checkpoint, Removal, SharedRange, Times, WalkParameter, WalkPlan};
-pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
+pub use job::{Job, JobError, JobPhase, JobState, JobWish, JobWork, Mandate, Transition};
 pub use library::Symbol;
 pub use memo::Memo;
 pub use name_list::split_names;
@@ -173,6 +173,7 @@ pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,
 };
+pub use store::{Hold, Holds, Intent};
 pub use subscription::{
     FOLLOW_LEASE, FORKED, Followed, FollowedTable, Follower, INHERITED, LastCommit, Subscription,
     SubscriptionOptions,

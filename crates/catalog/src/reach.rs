@@ -26,6 +26,8 @@ pub struct Reach {
     is_volatile: bool,
     /// One of the routines may create an object, or return to the savepoint of an exception handler.
     changes_transaction: bool,
+    /// One of the routines is volatile, and has a statement that writes or locks rows.
+    has_writes: bool,
 }
 
 impl Reach {
@@ -52,8 +54,26 @@ impl Reach {
 
 /// Everything in a body that can be an identifier, with or without quotes.
 fn names_in(body: &str) -> BTreeSet<String> {
+    words_in(body).chain(body.split('"').map(str::to_owned)).collect()
+}
+
+fn words_in(body: &str) -> impl Iterator<Item = String> {
     let words = body.split(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric() && !matches!(c, '_' | '$'));
-    words.map(str::to_ascii_lowercase).chain(body.split('"').map(str::to_owned)).collect()
+    words.map(str::to_ascii_lowercase)
+}
+
+/// `true` if a body has the key words of a statement that writes or locks rows, also within a string for EXECUTE.
+fn has_writes(body: &str) -> bool {
+    let words: Vec<String> = words_in(body).filter(|word| !word.is_empty()).collect();
+    (1..words.len()).any(|next| match (words[next - 1].as_str(), words[next].as_str()) {
+        ("insert" | "merge", "into") | ("delete", "from") | ("for", "update" | "share") | ("truncate", _) => {
+            true
+        }
+        ("create", "table" | "temp" | "temporary") => true,
+        // ONLY, a schema, the table, AS and an alias may precede SET.
+        ("update", _) => words[next..].iter().take(6).any(|word| word == "set"),
+        _ => false,
+    })
 }
 
 impl CatalogSnapshot {
@@ -62,6 +82,15 @@ impl CatalogSnapshot {
         let follow = || Ok::<_, Infallible>(self.follow_names(Reach::default(), vec![routine], false));
         let Ok(reach) = self.derived.get_or_make((routine.0, 0), follow);
         reach
+    }
+
+    /// `true` if the routine may write, or read a temporary relation. A job's read-only snapshot allows neither.
+    pub fn needs_session(&self, routine: ObjectId) -> bool {
+        let reach = self.reach(routine);
+        reach.has_writes
+            || reach.tables().any(|id| id.is_temporary())
+            || reach.definitions.iter().any(|id| id.is_temporary())
+            || reach.is_dynamic && self.ids_from(crate::temporary::FIRST_TEMPORARY_OID).next().is_some()
     }
 
     /// Like [`Self::reach`], with the tables that the routine's writes may touch through triggers and foreign keys.
@@ -132,6 +161,8 @@ impl CatalogSnapshot {
             // The functions of libraries run the queries that they are given.
             reach.is_dynamic |= routine.symbol().is_some();
             reach.is_volatile |= routine.volatility == RoutineVolatility::Volatile;
+            reach.has_writes |=
+                routine.volatility == RoutineVolatility::Volatile && has_writes(&routine.body);
             self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach

@@ -8,6 +8,7 @@
 
 mod change;
 mod groups;
+mod labels;
 mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,7 +7,7 @@
 
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogGuard, CatalogSnapshot, CatalogStore, CatalogVersion,
-    Draft,
+    Draft, Holds,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{is_retry, sql_error};
@@ -17,7 +17,7 @@ use meridian_types::{Duration, Gate, Timestamp};
 use crate::closing::Manner;
 use crate::commit::{Commit, Committer, Failure};
 use crate::pace::Activation;
-use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error, holds};
 
 /// Least lead time for a long transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
@@ -117,20 +117,30 @@ impl DdlServices {
     /// Commits descriptor changes in a transaction of their own. Waits until they are in force on every node, and
     /// returns the activation time.
     pub(crate) async fn change(&self, changes: Vec<CatalogChange>) -> Result<Timestamp> {
+        self.change_taking(changes, Holds::default()).await
+    }
+
+    /// The same for changes with which a job takes these holds.
+    pub(crate) async fn change_taking(&self, changes: Vec<CatalogChange>, holds: Holds) -> Result<Timestamp> {
         crate::check_changes(&changes)?;
         let base = self.catalog.acquire().await.map_err(sql_error)?;
         let changes = crate::roles::with_default_privileges(changes, base.snapshot());
         let changes = self.recorded(self.with_statement_job(changes)?).await?;
         Box::pin(self.warn_of_old_rights(&changes, base.snapshot())).await?;
-        let at = Box::pin(self.commit_changes(&changes, &base)).await?;
-        if let Some(job) = &self.statement_job {
-            *job.lock() = None;
-        }
+        let at = Box::pin(self.commit_changes(&changes, holds, &base)).await?;
+        self.forget_statement_job();
         Ok(at)
     }
 
+    /// Notes that a deferred statement has made its first change.
+    pub(crate) fn forget_statement_job(&self) {
+        if let Some(job) = &self.statement_job {
+            *job.lock() = None;
+        }
+    }
+
     /// For a deferred statement, ends its job in the same transaction, unless `changes` gives that job more work.
-    fn with_statement_job(&self, mut changes: Vec<CatalogChange>) -> Result<Vec<CatalogChange>> {
+    pub(crate) fn with_statement_job(&self, mut changes: Vec<CatalogChange>) -> Result<Vec<CatalogChange>> {
         if let Some(job) = self.statement_job.as_ref().and_then(|job| job.lock().clone()) {
             let goes_on = |c: &CatalogChange| matches!(c, CatalogChange::SetJob(j) if j.id == job.id);
             if !changes.iter().any(goes_on) {
@@ -142,10 +152,17 @@ impl DdlServices {
     }
 
     /// Makes attempts until the changes are committed, and waits until they are in force.
-    async fn commit_changes(&self, changes: &[CatalogChange], base: &CatalogGuard) -> Result<Timestamp> {
+    async fn commit_changes(
+        &self,
+        changes: &[CatalogChange],
+        holds: Holds,
+        base: &CatalogGuard,
+    ) -> Result<Timestamp> {
         let before = base.snapshot();
         let mut draft = Draft::lone(before.clone(), changes.to_vec(), self.planned_on);
         draft.concerns_plans = changes.iter().any(|c| concerns_plans(c, before));
+        draft.take(holds);
+        let (intent, own) = holds::intent_of(&draft, changes, before);
         if let Some(at) = self.activate_at.filter(|_| !draft.concerns_plans) {
             self.cancel.guard(self.wait_until(at)).await??;
         }
@@ -154,6 +171,7 @@ impl DdlServices {
         let mut has_given_way = false;
         for tried in 0..ATTEMPTS_MAX {
             self.cancel.check()?;
+            Box::pin(self.await_holders(&intent, own)).await?;
             // A retry may follow a recall that has found an autonomy which `before` lacks.
             Box::pin(self.await_regions(changes, &self.catalog.latest())).await?;
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });

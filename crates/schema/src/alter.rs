@@ -7,8 +7,8 @@ mod names;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexId, IndexState,
-    Numbered, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
+    Bond, CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexId,
+    IndexState, Numbered, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
@@ -229,8 +229,8 @@ impl Alteration {
             table: self.table.clone(),
             sources: self.slots.iter().filter(|s| s.column.is_some()).map(Slot::source).collect(),
             checks: self.checks.iter().map(|(name, _)| name.clone()).collect(),
-            time_zone: services.job_session.time_zone.clone(),
-            date_style: services.job_session.date_style.clone(),
+            time_zone: services.mandate.time_zone.clone(),
+            date_style: services.mandate.date_style.clone(),
             now: services.context.clock.transaction,
             seed: services.random,
             memo: Default::default(),
@@ -374,8 +374,10 @@ impl Alteration {
                 let new = services.sequence_of(sequence.as_deref(), schema, table, &owner, desc).await?;
                 if identity.is_none() {
                     desc.default = None;
-                    let id = [desc.id];
-                    self.sequences.extend(sequence::dropped_with(&statement.catalog, table, &id));
+                    // Sequences that are only OWNED BY the column stay.
+                    let own = statement.catalog.sequences_of(table, desc.id);
+                    let own = own.filter(|s| s.owned_by.is_some_and(|(.., bond)| bond == Bond::Internal));
+                    self.sequences.extend(own.map(|s| CatalogChange::DropObject(s.head.id)));
                 }
                 self.new_sequences.extend(new);
             }
@@ -637,7 +639,7 @@ pub(crate) async fn online(
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
     meridian_exec::table::check_writable(table)?;
-    // A session runs such changes in its transaction. Jobs and the steps of ATTACH PARTITION have none.
+    // A session runs such changes in its transaction. Jobs have none.
     if needs_transaction(table, actions) {
         let what =
             "a foreign key in a change that also rewrites the table's rows or makes the key it refers to";

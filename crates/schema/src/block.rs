@@ -2,7 +2,9 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
+use meridian_catalog::{
+    CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, Holds, Intent, ObjectId, TableId,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_exec::for_schema::fill_table;
@@ -39,6 +41,11 @@ impl DdlServices {
             if let Some(scaffolds) = &self.scaffolding.block {
                 scaffolds.end_with(&mut draft).await?;
             }
+            // A deferred statement ends with its change, or a later runner would repeat it.
+            let ended = self.with_statement_job(Vec::new())?;
+            if !ended.is_empty() {
+                draft.apply(ended, &Claims::default()).map_err(catalog_error)?;
+            }
             let held = self.hold_tables(txn, &mut draft, guard.snapshot()).await?;
             let draft = &draft;
             if guard.snapshot().autonomous().next().is_some() {
@@ -48,7 +55,9 @@ impl DdlServices {
             let closing = &self.closing_of_draft(draft, &held, Manner::Insists);
             let committer = Committer::Block { used };
             let mut commit = Commit { services: self, txn, draft, base: guard, closing, committer, caution };
-            Ok(commit.run().await.map_err(Failure::into_error)?.committed)
+            let committed = commit.run().await.map_err(Failure::into_error)?.committed;
+            self.forget_statement_job();
+            Ok(committed)
         })
     }
 
@@ -61,7 +70,7 @@ impl DdlServices {
     ) -> BoxFuture<'a, Result<DdlOutcome>> {
         Box::pin(async move {
             let mut outcome = DdlOutcome::default();
-            let mut tables = self.tables_of(ddl).await?;
+            let mut tables = ddl.altered_tables();
             // No job knows the tables that the transaction has made.
             tables.retain(|id| committed.table(*id).is_some());
             self.check_turn(&tables).await?;
@@ -249,7 +258,10 @@ impl DdlServices {
         let block = self.block.as_ref().expect("a change in a transaction has a draft");
         if !changes.is_empty() {
             let changes = self.recorded(changes).await?;
-            let claims = Claims::of(&changes, block.lock().catalog());
+            let before = block.lock().catalog().clone();
+            let (claims, intent) =
+                (Claims::of(&changes, &before), Intent::of(&changes, Holds::default(), &before));
+            Box::pin(self.check_holders(&intent)).await?;
             Box::pin(self.await_regions(&changes, committed)).await?;
             Box::pin(self.warn_of_old_rights(&changes, committed)).await?;
             let newest = if self.defers_claims() {

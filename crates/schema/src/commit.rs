@@ -27,7 +27,7 @@ use crate::activate::{AHEAD_MAX, not_retryable, too_busy};
 use crate::afar::{FarChange, FarCommit};
 use crate::closing::Closing;
 use crate::pace::Activation;
-use crate::{DdlServices, catalog_error, scaffold};
+use crate::{DdlServices, catalog_error, holds, scaffold};
 
 shortcut! {
     /// Between far regions, the locks of a change travel beside its announcement.
@@ -152,10 +152,8 @@ impl<'a> Commit<'a> {
         if let (Committer::Block { .. }, Some(scaffolds)) = (&self.committer, &services.scaffolding.block) {
             scaffolds.forget();
         }
-        if !self.is_lone()
-            || !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table()))
-        {
-            services.pace.note_no_new_job(stored.version);
+        if self.draft.taken().is_empty() {
+            services.pace.known_holders().note_commit(stored.version);
         }
         let published = match &far {
             Some(far) => far.in_force(stored, at.is_some()).await,
@@ -205,7 +203,7 @@ impl<'a> Commit<'a> {
             let gives_up = matches!(self.committer, Committer::Small { .. });
             return if gives_up { Err(Failure::Refused(too_busy())) } else { Ok(None) };
         };
-        self.unless_refused(draft.check(self.base.snapshot(), &newest)).await?;
+        self.check(changes, &newest).await?;
         let activation = far.activation();
         let stored = self.store(far.txn(), &newest, activation).await?;
         self.stamp(far.txn(), activation).await?;
@@ -296,7 +294,7 @@ impl<'a> Commit<'a> {
             return Ok((found.valid_from, self.base.snapshot().clone()));
         }
         let newest = services.stored_catalog(found.version).await?;
-        self.unless_refused(draft.check(self.base.snapshot(), &newest)).await?;
+        self.check(changes, &newest).await?;
         if newest.autonomous().next().is_some() {
             Box::pin(services.recall_leases(txn, &draft.changes_on(&newest), &newest)).await?;
         }
@@ -309,6 +307,20 @@ impl<'a> Commit<'a> {
                 .map_err(catalog_error)?;
         }
         Ok((found.valid_from, newest))
+    }
+
+    /// Checks the draft against the stored catalog, whose version is locked, and against the holds of all jobs (M-6).
+    /// The next attempt waits for a holder before it takes its locks.
+    async fn check(&self, changes: &[CatalogChange], newest: &CatalogSnapshot) -> Result<(), Failure> {
+        self.unless_refused(self.draft.check(self.base.snapshot(), newest)).await?;
+        let (intent, own) = holds::intent_of(self.draft, changes, newest);
+        match Box::pin(self.services.obstacle(&intent, newest, own)).await? {
+            None => Ok(()),
+            Some(_) => {
+                self.services.cancel.guard(self.services.await_newest_catalog()).await??;
+                Err(Failure::Missed(outdated_plan()))
+            }
+        }
     }
 
     /// Writes the descriptors as the next version.

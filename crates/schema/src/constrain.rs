@@ -26,13 +26,14 @@ use crate::alter::Alteration;
 use crate::failed_row::naming_row;
 use crate::foreign_key::{self, Parents};
 use crate::jobs::{Directive, Running, cancelled, is_outage};
+use crate::labels::with_new_labels;
 use crate::rows::RowPages;
 use crate::violations::{has_nulls, is_violated};
 use crate::{DdlServices, backfill, catalog_error, index, null_columns, replace, rewrite};
 use meridian_catalog::{CatalogChange, IndexId, IndexState, Job, JobPhase, JobWork, TableRef, Transition};
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_exec::table::{Decoded, IndexReader};
-use meridian_exec::{Statement, contained, sql_error};
+use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{Locking, ScanRequest};
 use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
 use meridian_tuning::tunable;
@@ -57,15 +58,9 @@ pub(crate) async fn online(
     crate::refuse_fault(old, transition.fault())?;
     let first = if transition.finders().is_empty() { transition.enforced() } else { transition.prepared() };
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
-    let job = Job { transition: Some(Box::new(transition)), ..job };
-    let set = CatalogChange::SetJob(Box::new(job.clone()));
-    let changes =
-        [CatalogChange::ReplaceTable(Box::new(first)), set].into_iter().chain(alteration.related).collect();
-    let at = services.change(changes).await?;
-    let (id, runner) = (job.id, services.detached());
-    // The task outlives the statement. It ends when the job ends or its lease is lost.
-    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
-    services.follow(id, services.pace.threads().spawn(meridian_kv_api::trips::inherit(job))).await
+    services
+        .run_new_job(Job { transition: Some(Box::new(transition)), ..job }, first, alteration.related)
+        .await
 }
 
 async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {
@@ -79,17 +74,19 @@ async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Al
 pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
     let transition = running.job().transition;
     let transition = transition.ok_or_else(|| SqlError::internal("a change of a table has no aim"))?;
+    let goal = &*transition;
+    let work = |services: DdlServices| async move {
+        if goal.moves() {
+            return replace::validate(&services, running).await;
+        }
+        match prepare(&services, running, goal).await? {
+            Directive::Go => validate(&services, running, goal, &goal.finders()).await,
+            stopped => Ok(stopped),
+        }
+    };
     let validated = match running.directive() {
         Directive::Cancel => Ok(Directive::Cancel),
-        Directive::Go | Directive::Pause if transition.moves() => {
-            contained(replace::validate(services, running)).await
-        }
-        Directive::Go | Directive::Pause => match contained(prepare(services, running, &transition)).await {
-            Ok(Directive::Go) => {
-                contained(validate(services, running, &transition, &transition.finders())).await
-            }
-            stopped => stopped,
-        },
+        Directive::Go | Directive::Pause => with_new_labels(services, work).await,
     };
     let mut error = match validated {
         Ok(Directive::Go) => None,
@@ -283,10 +280,10 @@ impl<'a> Conditions<'a> {
     ) -> Result<Self> {
         let ctx = PlanContext {
             snapshot: &statement.catalog,
-            database: &services.job_session.database,
-            user: &services.job_session.user,
-            is_unlisted: !services.job_session.is_listed,
-            session_user: &meridian_datum::Observed::new(&*services.job_session.user),
+            database: &services.mandate.database,
+            user: &services.mandate.user,
+            is_unlisted: !services.mandate.is_listed,
+            session_user: &meridian_datum::Observed::new(&*services.mandate.user),
             row_security: true,
             self_grant: Default::default(),
             rights_version: Default::default(),

@@ -127,7 +127,7 @@ pub(crate) async fn table(
     let mut notes =
         Notes { lineage: new.lineage.clone(), locality: new.locality.clone(), ..Notes::default() };
     let latest = services.catalog.latest();
-    let regions = latest.database(&services.job_session.database).and_then(|own| own.notes.regions.as_ref());
+    let regions = latest.database(&services.mandate.database).and_then(|own| own.notes.regions.as_ref());
     notes.is_on_every_node = latest.puts_on_every_node(new.locality.as_ref(), regions);
 
     if new.unlogged {

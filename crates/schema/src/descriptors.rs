@@ -96,12 +96,12 @@ impl DdlServices {
             Ddl::Grant(granted) => roles::grant(catalog, granted)?,
             Ddl::ChangeOwner { objects, owner, from } => {
                 let mut changes = roles::change_owner(catalog, objects, owner)?;
-                roles::reassign_extensions(catalog, &self.job_session.database, (from, owner), &mut changes);
+                roles::reassign_extensions(catalog, &self.mandate.database, (from, owner), &mut changes);
                 changes
             }
             // Its objects have been dropped in an earlier step.
             Ddl::DropOwned { roles, members, .. } => {
-                let mut changes = roles::forget_roles(catalog, &self.job_session.database, roles);
+                let mut changes = roles::forget_roles(catalog, &self.mandate.database, roles);
                 changes.extend(self.role_changes(members, catalog).await?);
                 changes
             }

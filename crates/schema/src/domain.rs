@@ -120,7 +120,9 @@ pub(crate) async fn online(
             domain.checks.push(stand_in.clone());
         }
     });
-    services.unrecorded().change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
+    // The job of a deferred statement stays open, since the rows may still fail it.
+    let first = DdlServices { statement_job: None, ..services.unrecorded() };
+    first.change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
     let checked = async {
         let statement = services.reading(planned).await?;
         check(&statement, altered, &Vec::from_iter(&altered.columns)).await

@@ -38,7 +38,7 @@ impl DdlServices {
         let mut catalog = outcome.catalog();
         for element in elements {
             self.cancel.check()?;
-            let planned = self.context.plan(&catalog, &self.job_session.database, |ctx| {
+            let planned = self.context.plan(&catalog, &self.mandate.database, |ctx| {
                 // An owner that is no role has never been one.
                 let (user, is_unlisted) = (&*self.owner, true);
                 plan_statement(&PlanContext { user, is_unlisted, search_path: &search_path, ..ctx }, element)

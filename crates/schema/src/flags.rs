@@ -72,7 +72,7 @@ async fn flag_table(services: &DdlServices, running: Option<&Running>, id: Table
         keys.map(|(key, data)| (key.oid, data)).collect()
     };
     let keys = due(&services.catalog.latest());
-    if keys.is_empty() || services.job_on(&[id]).await?.is_some() {
+    if keys.is_empty() || services.has_job(id).await? {
         return Ok(());
     }
     for key in &keys {
@@ -83,7 +83,7 @@ async fn flag_table(services: &DdlServices, running: Option<&Running>, id: Table
     for attempt in 1.. {
         let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let Some(table) = catalog.table(id).filter(|_| due(&catalog) == keys) else { break };
-        if services.job_on(&[id]).await?.is_some() {
+        if services.has_job(id).await? {
             break;
         }
         let mut next = table.next();

@@ -111,7 +111,7 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
         && !new.unique
         && new.expressions.is_empty()
         && new.storing.is_empty()
-        && new.parts.iter().all(|part| part.collation.is_none())
+        && new.parts.iter().all(|part| part.collation.is_none() && part.class.is_none() && !part.nulls_apart)
         && new.predicate.is_none()
         && new.parameters.is_empty()
         && new.buckets == 0;
@@ -125,7 +125,7 @@ pub(crate) fn name_finder(table: &mut TableDesc, new: &NewIndex) -> bool {
         i.is_internal
             && i.state == IndexState::Public
             && own.eq(key.iter().copied())
-            && i.columns.iter().all(|c| c.collation.is_none())
+            && i.columns.iter().all(|c| c.collation.is_none() && c.class.is_none() && !c.nulls_apart)
     };
     let Some(index) = table.indexes.iter_mut().find(is_same) else { return false };
     (index.is_internal, index.name) = (false, new.name.clone());
@@ -225,7 +225,8 @@ pub(crate) fn check_own(table: &TableDesc) -> Result<()> {
     Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message))
 }
 
-/// Checks that a new key's parent is `now` as it was when the key was planned. Nothing protects it in between.
+/// Checks that a new key's parent is `now` as it was when the key was planned. Nodes below cluster version 6
+/// do not heed the job's hold on it.
 pub(crate) fn check_parent(
     key: &ForeignKeyDesc,
     then: &CatalogSnapshot,
@@ -300,7 +301,8 @@ pub(crate) async fn make_finders(
         alteration.table.foreign_keys.iter().any(|k| table.foreign_keys.iter().all(|b| b.oid != k.oid));
     if needed.is_empty()
         || alteration.rewrites
-        || (adds_key && services.catalog.latest().has(Gate::Migrations4))
+        || !adds_key
+        || services.catalog.latest().has(Gate::Migrations4)
     {
         return Ok(None);
     }

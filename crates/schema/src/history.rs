@@ -42,7 +42,7 @@ impl DdlServices {
                 let own = Some(self.statement_text.clone()).filter(|text| !text.is_empty());
                 let Some(text) = own.or_else(of_client) else { return Ok(changes) };
                 let id = self.cluster.allocate_id("job").await.map_err(sql_error)?;
-                (id, text, self.kv.now().map_err(sql_error)?.earliest(), &self.job_session)
+                (id, text, self.kv.now().map_err(sql_error)?.earliest(), &self.mandate)
             }
             _ => return Ok(changes),
         };

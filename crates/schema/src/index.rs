@@ -11,13 +11,14 @@ use meridian_catalog::{
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
 use meridian_exec::table::{IndexReader, IndexWriter};
-use meridian_exec::{Statement, contained, sql_error};
+use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, NewRows};
 use meridian_plan::ddl::NewIndex;
 use meridian_tuning::{shortcut, tunable};
 use meridian_types::{Key, KeyValues};
 
 use crate::jobs::{Directive, Running, cancelled, is_outage};
+use crate::labels::with_new_labels;
 use crate::rows::RowPages;
 use crate::{DdlServices, backfill, claims, create, foreign_key, near};
 
@@ -138,12 +139,7 @@ pub(crate) async fn make(
 ) -> Result<()> {
     let work = JobWork::AddIndexes { first, count: desc.next_index - first.0 };
     let job = services.new_job(work, JobPhase::Waiting, table).await?;
-    let set = CatalogChange::SetJob(Box::new(job.clone()));
-    let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(desc)), set]).await?;
-    let (id, runner) = (job.id, services.detached());
-    // Ends with the job, or with its lease.
-    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
-    services.follow(id, services.pace.threads().spawn(meridian_kv_api::trips::inherit(job))).await
+    services.run_new_job(job, desc, Vec::new()).await
 }
 
 /// Whether the table still has the indexes that are being made.
@@ -155,7 +151,9 @@ pub(crate) fn has_all(table: &TableDesc, ids: &[IndexId]) -> bool {
 pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexId]) -> Result<Directive> {
     let filled = match running.directive() {
         Directive::Cancel => Ok(Directive::Cancel),
-        Directive::Go | Directive::Pause => contained(fill(services, running, ids)).await,
+        Directive::Go | Directive::Pause => {
+            with_new_labels(services, |services| async move { fill(&services, running, ids).await }).await
+        }
     };
     let mut error = match filled {
         Ok(Directive::Go) => None,

@@ -6,7 +6,7 @@
 //!
 //! # Online changes
 //! A change that must read or rewrite rows takes several activations. The steps after the first belong to a job
-//! (`jobs`), which another node continues if this one dies.
+//! (`jobs`), which another node continues if this one dies. The job holds all that it relies on (`holds`).
 //!
 //! - `index`, `backfill`: CREATE INDEX adds a write-only index, backfills it, validates it if it is unique, and then
 //!   makes it public.
@@ -52,17 +52,17 @@ mod failed_row;
 mod flags;
 mod foreign_key;
 mod history;
+mod holds;
 mod index;
 mod interleave;
-mod jobless;
 mod jobs;
+mod labels;
 mod locks;
 mod losses;
 mod near;
 mod null_columns;
 mod older;
 mod pace;
-mod partition;
 mod pieces;
 pub mod planted;
 mod regions;
@@ -100,7 +100,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, Job, JobSession, NewStorage,
+    CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, Job, Mandate, NewStorage,
     Object, ObjectId, Part, SchemaId, TableDesc, TableId, Temporary,
 };
 use meridian_datum::{Result, SqlError, SqlState};
@@ -147,7 +147,7 @@ pub struct DdlServices {
     /// The SQL text to store in job records.
     pub statement_text: Arc<str>,
     /// The database, role and settings that another node needs to plan a job's statement.
-    pub job_session: JobSession,
+    pub mandate: Mandate,
     /// Sends progress notices to the waiting client.
     pub notices: Option<UnboundedSender<String>>,
     /// Names each transaction that asks for claims, so that its waits show as those of the client's session.
@@ -357,7 +357,7 @@ impl DdlServices {
     ) -> BoxFuture<'a, Result<DdlOutcome>> {
         Box::pin(async move {
             let mut outcome = DdlOutcome::default();
-            self.wait_turn(&self.tables_of(ddl).await?).await?;
+            self.wait_for(ddl).await?;
             let before = self.catalog.latest();
             if Box::pin(self.change_small_table(ddl, planned)).await? {
                 self.await_rows_carried_over(ddl, &before).await?;
@@ -383,9 +383,8 @@ impl DdlServices {
                     alter::online(self, table, actions, planned).await?;
                 }
                 Ddl::AlterDomain(altered) => domain::online(self, altered, planned).await?,
-                Ddl::Several(changes) => partition::in_steps(self, changes, planned).await?,
-                Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
-                    return Err(SqlError::internal("statements with rows run in the session's transaction"));
+                Ddl::Several(_) | Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
+                    return Err(SqlError::internal("this statement runs in the session's transaction"));
                 }
                 Ddl::CreateDatabase { name, owner, hints, template: Some(template), .. } => {
                     self.copy_database(*template, name, owner.as_deref(), hints).await?;
@@ -425,72 +424,6 @@ impl DdlServices {
             slots.drop_all_of(database).await?;
         }
         Ok(())
-    }
-
-    /// Waits until no job is changing a table that `ddl` affects.
-    ///
-    /// # Errors
-    /// 40001 if it had to wait, because the statement must then be planned again.
-    pub fn wait_for<'a>(&'a self, ddl: &'a Ddl) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { self.wait_turn(&self.tables_of(ddl).await?).await })
-    }
-
-    /// The tables on which no job may be running when the change starts.
-    async fn tables_of(&self, ddl: &Ddl) -> Result<Vec<TableId>> {
-        Ok(match ddl {
-            Ddl::CreateIndex { table, .. }
-            | Ddl::Refresh { table, .. }
-            | Ddl::RenameIndex { table, .. }
-            | Ddl::AlterTable { table, .. } => vec![table.id],
-            Ddl::DropIndex { indexes } => indexes.iter().map(|(table, _)| table.id).collect(),
-            Ddl::AlterDomain(altered) => altered.columns.iter().map(|of| of.table.id).collect(),
-            Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => {
-                let parts = dropped.parts.iter().map(|(id, _)| TableId(id.0));
-                dropped.tables.iter().map(|table| table.id).chain(parts).collect()
-            }
-            Ddl::DropDatabase { database, .. } => {
-                let guard = self.catalog.acquire().await.map_err(sql_error)?;
-                guard.snapshot().database_tables(*database).map(|table| table.id).collect()
-            }
-            Ddl::Several(changes) => {
-                let mut tables = Vec::new();
-                for change in changes {
-                    tables.extend(Box::pin(self.tables_of(change)).await?);
-                }
-                tables
-            }
-            Ddl::Nothing
-            | Ddl::ChangeOwner { .. }
-            | Ddl::Comment { .. }
-            | Ddl::Grant(_)
-            | Ddl::Roles(_)
-            | Ddl::Secure { .. }
-            | Ddl::Triggers { .. }
-            | Ddl::Extensions { .. }
-            | Ddl::Hint { .. }
-            | Ddl::Locality { .. }
-            | Ddl::Placement { .. }
-            | Ddl::Regions { .. }
-            | Ddl::CreateDatabase { .. }
-            | Ddl::CreateSchema { .. }
-            | Ddl::RenameDatabase { .. }
-            | Ddl::RenameSchema { .. }
-            | Ddl::AlterSequence { .. }
-            | Ddl::CreateObject(_)
-            | Ddl::ReplaceObject(_)
-            | Ddl::CreateTableAs { .. }
-            | Ddl::Truncate { .. } => Vec::new(),
-            // A job could move or change the table that the new one is interleaved in, refers to, or is a partition of.
-            Ddl::CreateTable(table) => {
-                let referenced = table.foreign_keys.iter().filter_map(|k| Some(k.parent.as_ref()?.id));
-                let whole = table
-                    .partition
-                    .iter()
-                    .map(|(parent, _)| *parent)
-                    .chain(table.lineage.parents.iter().copied());
-                table.interleave.iter().map(|i| i.parent).chain(referenced).chain(whole).collect()
-            }
-        })
     }
 }
 

@@ -178,7 +178,7 @@ impl DdlServices {
                 return Ok(());
             }
             // A change that begins later gives the table another version, so this one fails at its commit.
-            if table.scaffold.is_some() || self.job_on(&[id]).await?.is_some() {
+            if table.scaffold.is_some() || self.has_job(id).await? {
                 return Err(outdated_plan());
             }
             let (mut desc, mut names) = (table.next(), Vec::new());

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::afar::Announcements;
-use crate::jobless::Jobless;
+use crate::holds::KnownHolders;
 use crate::jobs::crew::Worker;
 
 /// The least rest, which tells how busy the node is: a timer on an idle machine is late by less than [`LATE`].
@@ -68,7 +68,7 @@ struct Shared {
     announcements: Mutex<Announcements>,
     /// The regions that have failed a recall of their leases, until they answer again.
     absent_regions: Mutex<BTreeSet<String>>,
-    jobless: Mutex<Jobless>,
+    holders: Mutex<KnownHolders>,
     /// The catalog version at the last search for jobs to adopt.
     searched_version: AtomicU64,
     /// A table with fewer rows is changed in one step.
@@ -131,7 +131,7 @@ impl Pace {
             recent: Mutex::default(),
             announcements: Mutex::default(),
             absent_regions: Mutex::default(),
-            jobless: Mutex::default(),
+            holders: Mutex::default(),
             searched_version: AtomicU64::new(0),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
@@ -192,23 +192,13 @@ impl Pace {
         self.0.absent_regions.lock()
     }
 
-    /// `true` if no job is changing a table at this catalog version, as far as that is known.
-    pub(crate) fn is_jobless(&self, version: u64) -> bool {
-        self.0.jobless.lock().holds_at(version)
+    pub(crate) fn known_holders(&self) -> MutexGuard<'_, KnownHolders> {
+        self.0.holders.lock()
     }
 
-    /// Forgets which catalog version had no jobs, because its number may be used again.
+    /// Forgets which jobs a catalog version had, because its number may be used again.
     pub fn forget_versions(&self) {
-        *self.0.jobless.lock() = Jobless::default();
-    }
-
-    pub(crate) fn note_jobless(&self, version: u64) {
-        self.0.jobless.lock().note_search(version);
-    }
-
-    /// This node has committed a version that begins no job on a table.
-    pub(crate) fn note_no_new_job(&self, version: u64) {
-        self.0.jobless.lock().note_commit(version);
+        *self.known_holders() = KnownHolders::default();
     }
 
     /// Notes a search for jobs to adopt. Returns `true` if the catalog has changed since the one before.

@@ -12,9 +12,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{
-    CatalogChange, IndexDesc, Job, JobPhase, JobWork, Source, TableDesc, TableRef, Transition,
-};
+use meridian_catalog::{IndexDesc, Job, JobPhase, JobWork, Source, TableDesc, TableRef, Transition};
 use meridian_datum::{DataType, Formats, Result};
 use meridian_exec::Statement;
 use meridian_exec::table::{Entries, Occasion, all_entries};
@@ -81,14 +79,7 @@ pub(crate) async fn online(
     check_first_page(&statement, &replaced).await?;
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
     let job = Job { transition: Some(Box::new(transition)), ..job };
-    let set = CatalogChange::SetJob(Box::new(job.clone()));
-    let mut changes = vec![CatalogChange::ReplaceTable(Box::new(replaced)), set];
-    changes.extend(alteration.related.iter().cloned());
-    let at = services.change(changes).await?;
-    let (id, runner) = (job.id, services.detached());
-    // Ends with the job, or with its lease.
-    let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
-    services.follow(id, services.pace.threads().spawn(meridian_kv_api::trips::inherit(job))).await
+    services.run_new_job(job, replaced, alteration.related.clone()).await
 }
 
 /// A mistake that shows in the first page of rows disturbs no writer.

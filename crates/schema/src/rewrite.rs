@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, IndexId, JobPhase, JobWork, NewStorage, REWRITE_LOCK, SharedRange,
-    TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, Holds, IndexId, Job, JobPhase, JobWork, NewStorage, REWRITE_LOCK,
+    SharedRange, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
@@ -50,10 +50,13 @@ pub(crate) async fn online(
         first_index: IndexId(old.next_index),
         family: alteration.table.family().map(|family| family.id),
     };
-    let job = services.new_job(work, phase, old).await?;
+    // The record lacks the new descriptor and the conversions, so their holds do not follow from it.
+    let catalog = services.catalog.latest();
+    let mut holds = Holds::of_change(old, &alteration.table, &catalog);
+    holds.use_objects(planned.uses.iter().copied(), &catalog);
+    let job = Job { holds, ..services.new_job(work, phase, old).await? };
+    let (job, at) = services.begin_job(job, lock.clone(), Vec::new()).await?;
     let id = job.id;
-    let set = CatalogChange::SetJob(Box::new(job.clone()));
-    let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(lock.clone())), set]).await?;
     let (runner, old, planned) = (services.detached(), old.clone(), planned.clone());
     // Ends with the job, or with its lease. Among the statements: the table's writers wait for it.
     let task = tokio::spawn(meridian_kv_api::trips::inherit(async move {

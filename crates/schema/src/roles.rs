@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    AccessList, CatalogChange, CatalogSnapshot, DatabaseDesc, HasDependents, Notes, ObjectId, Part,
+    AccessList, CatalogChange, CatalogSnapshot, DatabaseDesc, HasDependents, Job, Notes, ObjectId, Part,
     Privileges, RoleDesc, RoleId, Securable,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
@@ -75,10 +75,13 @@ impl DdlServices {
         Ok(out)
     }
 
-    /// A role's oid follows from its name, as it did before roles had any of their own, unless another role has it.
+    /// A role's oid follows from its name, as it did before roles had any of their own, unless another role has it. Nor may
+    /// it get the id of a dropped role whose job is unfinished, because that job would go on with its privileges.
     async fn new_role_id(&self, name: &str, catalog: &CatalogSnapshot) -> Result<RoleId> {
         let id = RoleId::of_name(name);
-        if catalog.roles().get(id).is_none() { Ok(id) } else { Ok(RoleId(self.allocate().await?)) }
+        let is_mandated = |job: &Job| !job.state.is_over() && job.session.role == Some(id);
+        let is_taken = catalog.roles().get(id).is_some() || self.jobs().await?.iter().any(is_mandated);
+        if is_taken { Ok(RoleId(self.allocate().await?)) } else { Ok(id) }
     }
 }
 

@@ -93,7 +93,7 @@ impl DdlServices {
                     statement.wait(statement.txn.write(writes)).await?;
                 }
                 // The job's record names the storage that the table is to end with.
-                None if self.job_on(&[table.id]).await?.is_some() => rows::truncate(statement, table).await?,
+                None if self.has_job(table.id).await? => rows::truncate(statement, table).await?,
                 None => {
                     lock_rows(statement, table).await?;
                     let storage = TableId(self.allocate().await?);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{JobSession, ROOT};
+use meridian_catalog::{Mandate, ROOT};
 use meridian_datum::{Clock, SqlError};
 use meridian_exec::{CancelHandle, NO_LOGIN, Owner, RunClock, RunContext};
 use meridian_plan::planned::CommandTag as Tag;
@@ -26,16 +26,17 @@ impl Services {
     pub(crate) fn services_in(self: &Arc<Self>, database: &str) -> Result<DdlServices, SqlError> {
         let (user, database) = (NO_LOGIN.to_owned(), database.to_owned());
         let services =
-            self.services_for(&JobSession { user, is_listed: true, database, ..JobSession::default() })?;
+            self.services_for(&Mandate { user, is_listed: true, database, ..Mandate::default() })?;
         // The jobs that the node makes by itself are listed under this name. They run no code of users.
-        let job_session = JobSession { user: ROOT.to_owned(), ..JobSession::default() };
-        Ok(DdlServices { owner: ROOT.into(), job_session, ..services })
+        let mandate = Mandate { user: ROOT.to_owned(), ..Mandate::default() };
+        Ok(DdlServices { owner: ROOT.into(), mandate, ..services })
     }
 
     /// The services for work without a client, in the context that a job has stored. Its code is restricted.
-    pub fn services_for(self: &Arc<Self>, job: &JobSession) -> Result<DdlServices, SqlError> {
+    pub fn services_for(self: &Arc<Self>, job: &Mandate) -> Result<DdlServices, SqlError> {
         let (shared, catalog) = (self.clone(), self.known_catalog());
-        let user: Arc<str> = job.user.as_str().into();
+        // The work of a dropped role goes on without privileges, so that its change can still be undone.
+        let user: Arc<str> = job.user_in(&catalog).unwrap_or(NO_LOGIN).into();
         let setter = Setter::at_login(&catalog, &user, !job.is_listed);
         let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
         settings.limit_rights(shared.server.cluster.default_postgres_version());
@@ -53,7 +54,7 @@ impl Services {
         let info = SessionInfo {
             application: "jobs".into(),
             state: "active",
-            ..SessionInfo::new(&shared, job.user.clone(), job.database.clone(), account)
+            ..SessionInfo::new(&shared, user.to_string(), job.database.clone(), account)
         };
         let view = View::new(shared.clone(), info, !job.is_listed, settings);
         Ok(DdlServices {
@@ -61,7 +62,7 @@ impl Services {
             cluster: shared.cluster.clone(),
             catalog: shared.catalog.clone(),
             cancel: CancelHandle::default(),
-            owner: user,
+            owner: user.clone(),
             shards_per_table: 0,
             session: Arc::new(view),
             context,
@@ -70,7 +71,7 @@ impl Services {
             memory,
             pace: shared.server.cluster.pace(),
             statement_text: "".into(),
-            job_session: job.clone(),
+            mandate: Mandate { user: user.to_string(), ..job.clone() },
             notices: None,
             statement_job: None,
             activate_at: None,
@@ -86,7 +87,7 @@ impl Services {
 }
 
 /// The settings in a job's record, by name.
-pub fn settings_of(job: &JobSession) -> Vec<(String, String)> {
+pub fn settings_of(job: &Mandate) -> Vec<(String, String)> {
     // Only the jobs of sessions have these three, and a time zone is never empty.
     let named =
         [("search_path", &job.search_path), ("timezone", &job.time_zone), ("datestyle", &job.date_style)];

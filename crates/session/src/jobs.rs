@@ -1,7 +1,7 @@
 //! A session's side of jobs: their context, their runner, and `PAUSE`, `RESUME` and `CANCEL JOB`.
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Job, JobSession, JobWish, JobWork};
+use meridian_catalog::{Job, JobWish, JobWork, Mandate};
 use meridian_datum::SqlError;
 use meridian_keys::JobId;
 use meridian_kv_api::KvTxn;
@@ -50,16 +50,18 @@ impl Session {}
 
 impl Client {
     /// The context that another node needs to continue this session's job.
-    pub(crate) fn job_session(&self) -> JobSession {
+    pub(crate) fn mandate(&self) -> Mandate {
         let has_settings = self.shared.server.cluster.has(Gate::Jobs4);
         let parent = self.origin.runner().map(Running::job).filter(|job| job.work == JobWork::Schedule);
-        let schedule =
-            parent.filter(|_| self.shared.catalog.latest().has(Gate::Migrations4)).map(|job| job.id);
+        let catalog = self.shared.catalog.latest();
+        let schedule = parent.filter(|_| catalog.has(Gate::Migrations4)).map(|job| job.id);
         let pid = if has_settings { self.info.lock().pid } else { 0 };
         let settings = self.settings.lock();
         let show = |name| settings.show(name).map_or_else(|_| String::new(), |(_, value)| value.to_string());
-        JobSession {
+        let role = catalog.roles().named(&settings.effective().role).filter(|_| catalog.has(Gate::Sql6));
+        Mandate {
             pid,
+            role: role.map(|role| role.id),
             user: settings.effective().role.to_string(),
             is_listed: !settings.effective().is_unlisted,
             database: self.database.to_string(),

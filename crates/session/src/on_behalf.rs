@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::boxed;
-use meridian_catalog::{CatalogSnapshot, JobSession, ROOT};
+use meridian_catalog::{CatalogSnapshot, Mandate, ROOT};
 use meridian_datum::Result;
 use meridian_kv_api::KvTxn;
 use meridian_plan::ParsedStatement;
@@ -67,21 +67,28 @@ impl OnBehalf {
             origin: Origin::Node,
         }
     }
-
-    /// The role that has made a job, with its settings of then.
-    pub fn of_job(job: &JobSession, origin: Origin) -> Self {
-        OnBehalf {
-            role: job.user.clone(),
-            login: if job.is_listed { LoginBehind::Role } else { LoginBehind::Unlisted },
-            database: job.database.clone(),
-            search_path: SearchPath::OfSettings,
-            settings: settings_of(job),
-            origin,
-        }
-    }
 }
 
 impl SessionFactory {
+    /// Opens the session of a job.
+    ///
+    /// # Errors
+    /// The job's role was dropped, or a setting is refused.
+    #[boxed]
+    pub async fn open_for(&self, mandate: &Mandate, origin: Origin) -> Result<Session> {
+        let catalog =
+            self.shared.catalog.acquire().await.map_err(meridian_exec::sql_error)?.snapshot().clone();
+        let behalf = OnBehalf {
+            role: mandate.user_in(&catalog)?.to_owned(),
+            login: if mandate.is_listed { LoginBehind::Role } else { LoginBehind::Unlisted },
+            database: mandate.database.clone(),
+            search_path: SearchPath::OfSettings,
+            settings: settings_of(mandate),
+            origin,
+        };
+        self.open_on_behalf(behalf).await
+    }
+
     /// Opens a session without a client.
     ///
     /// # Errors

@@ -101,7 +101,7 @@ async fn a_job_that_is_taken_over_has_the_role_and_the_settings_of_its_session()
     let transition = Transition { before, after };
     let enforced = transition.enforced();
     let left = left_behind(JobWork::Alter, JobWish::Run, &enforced);
-    let left = Job { transition: Some(Box::new(transition)), session: s.ddl_services().job_session, ..left };
+    let left = Job { transition: Some(Box::new(transition)), session: s.ddl_services().mandate, ..left };
     let changes = [CatalogChange::ReplaceTable(Box::new(enforced)), CatalogChange::SetJob(Box::new(left))];
     commit_change(&world, changes).await;
     settle(&world).await;

@@ -1,8 +1,8 @@
 //! Jobs of schema changes: what is left behind is removed, what a dead node has begun is ended by another.
 
 use meridian_catalog::{
-    CatalogCache, CatalogChange, CatalogStore, IndexId, IndexState, Job, JobPhase, JobSession, JobState,
-    JobWish, JobWork, TableDesc, TableId,
+    CatalogCache, CatalogChange, CatalogStore, IndexId, IndexState, Job, JobPhase, JobState, JobWish,
+    JobWork, Mandate, TableDesc, TableId,
 };
 use meridian_keys::JobId;
 use meridian_kv_api::{Kv, KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
@@ -91,7 +91,7 @@ pub(super) fn left_behind(work: JobWork, wish: JobWish, desc: &TableDesc) -> Job
         table: Some(desc.id),
         table_name: desc.name.clone(),
         statement: String::new(),
-        session: JobSession::default(),
+        session: Mandate::default(),
         state: JobState::Running,
         wish,
         phase: JobPhase::Waiting,
@@ -107,6 +107,7 @@ pub(super) fn left_behind(work: JobWork, wish: JobWish, desc: &TableDesc) -> Job
         rest: Vec::new(),
         error: None,
         plan: Default::default(),
+        holds: Default::default(),
     }
 }
 

@@ -15,7 +15,7 @@ use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_schema::{DdlServices, Declaration, RunOutcome, Running, ScheduleSource, is_outage};
 use meridian_services::planted::{Bug, has};
-use meridian_session::{CommandTag, Flow, OnBehalf, Origin, Session, SessionFactory};
+use meridian_session::{CommandTag, Flow, Origin, Session, SessionFactory};
 use meridian_types::{Gate, Timestamp};
 
 use crate::jobs::heed_cancellation;
@@ -147,8 +147,7 @@ impl Scheduler {
                 unless_outage(ran.await)?
             }
             (None, _) => {
-                let session =
-                    self.factory.open_on_behalf(OnBehalf::of_job(&job.session, origin_of(running))).await;
+                let session = self.factory.open_for(&job.session, origin_of(running)).await;
                 unless_outage(run_statement(session, running, &job.statement).await)?
             }
         };

@@ -17,7 +17,7 @@ use meridian_keys::JobId;
 use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
 use meridian_services::planted::{Bug, has};
-use meridian_session::{Batches, Begun, OnBehalf, Origin, SessionFactory};
+use meridian_session::{Batches, Begun, Origin, SessionFactory};
 use meridian_tuning::tunable;
 use meridian_types::{Key, Span, limits};
 use tokio::time::Instant;
@@ -112,8 +112,7 @@ impl Walker {
         let parsed = parsed.ok_or_else(|| SqlError::internal("a job has no statement"))?.in_batches()?;
         let rule = Rule::of(&job);
         let parsed = if rule.is_some() { parsed.as_expiry() } else { parsed };
-        let session =
-            factory.open_on_behalf(OnBehalf::of_job(&job.session, Origin::Runner(running.clone()))).await?;
+        let session = factory.open_for(&job.session, Origin::Runner(running.clone())).await?;
         let (cancel, batches) = (session.cancel_handle(), Batches::new(session, walk, parsed, &catalog)?);
         Ok(Walker {
             batches,

@@ -5,10 +5,11 @@ use meridian_keys::JobId;
 use meridian_types::{FamilyMember, Key, NodeId, Span, Timestamp};
 use prost::Message;
 
-use super::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, SharedRange, Transition};
+use super::{Job, JobError, JobPhase, JobState, JobWish, JobWork, Mandate, SharedRange, Transition};
 use crate::descriptor::TableDesc;
 use crate::ids::{IndexId, TableId};
-use crate::store::{CodecError, Descriptor};
+use crate::role::RoleId;
+use crate::store::{CodecError, Descriptor, HoldRecord, Holds};
 
 /// What could not be understood.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -97,7 +98,7 @@ struct JobRecord {
     after: Option<Bytes>,
     #[prost(int32, tag = "95")]
     pid: i32,
-    /// `JobSession::is_listed`.
+    /// `Mandate::is_listed`.
     #[prost(bool, tag = "33")]
     is_listed: bool,
     #[prost(bool, tag = "31")]
@@ -108,6 +109,10 @@ struct JobRecord {
     family: Option<u32>,
     #[prost(uint32, optional, tag = "561")]
     nest: Option<u32>,
+    #[prost(message, repeated, tag = "600")]
+    holds: Vec<HoldRecord>,
+    #[prost(uint32, optional, tag = "601")]
+    role: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -247,6 +252,8 @@ pub(super) fn encode(job: &Job) -> Bytes {
         plan: job.plan.clone(),
         family,
         nest,
+        holds: job.holds.records(),
+        role: job.session.role.map(|role| role.0),
     };
     record.encode_to_vec().into()
 }
@@ -331,8 +338,9 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         table: r.table.map(TableId),
         table_name: r.table_name,
         statement: r.statement,
-        session: JobSession {
+        session: Mandate {
             pid: r.pid,
+            role: r.role.map(RoleId),
             user: r.user,
             is_listed: r.is_listed,
             database: r.database,
@@ -342,6 +350,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
             settings: r.settings,
             schedule: r.schedule.map(JobId::new),
         },
+        holds: Holds::of_records(r.holds)?,
         state,
         wish,
         phase,

@@ -16,6 +16,7 @@
 //! This module knows how jobs are kept. What they do is the executor's business.
 
 mod codec;
+mod mandate;
 mod removal;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ mod times;
 mod transition;
 mod walk;
 
+pub use mandate::Mandate;
 pub(crate) use removal::gather_removals;
 pub use removal::{Removal, SharedRange};
 pub use times::Times;
@@ -36,7 +38,7 @@ use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
 use meridian_types::{Duration, Key, NodeId, Span, Timestamp, limits};
 
 use crate::ids::{IndexId, TableId};
-use crate::store::CatalogError;
+use crate::store::{CatalogError, Holds};
 
 /// A change that shall take effect at a time to come is taken up this long before: time to find it, to plan it, and to
 /// announce its activation.
@@ -280,29 +282,6 @@ impl JobError {
     }
 }
 
-/// Where and as whom a job's statement is planned.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct JobSession {
-    /// The process id of the session that began the job; 0 if that is unknown, and until `Gate::Jobs4` opens.
-    pub pid: i32,
-    /// The role.
-    pub user: String,
-    /// There was such a role when the job was made: what has been dropped since may do nothing.
-    pub is_listed: bool,
-    /// The database.
-    pub database: String,
-    /// The setting `search_path`.
-    pub search_path: String,
-    /// The setting `timezone`.
-    pub time_zone: String,
-    /// The setting `DateStyle`.
-    pub date_style: String,
-    /// The other settings that the statement's values may depend on, by name. Empty until `Gate::Jobs4` opens.
-    pub settings: std::collections::BTreeMap<String, String>,
-    /// The schedule whose run has started the job. `None` until `Gate::Migrations4` opens.
-    pub schedule: Option<JobId>,
-}
-
 /// A job.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Job {
@@ -319,7 +298,9 @@ pub struct Job {
     /// The statement.
     pub statement: String,
     /// Whose it is.
-    pub session: JobSession,
+    pub session: Mandate,
+    /// What it relies on. Empty once it is over, and until `Gate::Sql6` opens: see [`Job::held`].
+    pub holds: Holds,
     /// How far it is.
     pub state: JobState,
     /// What operators want.
@@ -387,15 +368,6 @@ impl Job {
         }
     }
 
-    /// It is unfinished, and other changes of its table must wait for it. They wait for a block by its claims instead.
-    pub fn changes_table(&self) -> bool {
-        let lets_pass = matches!(
-            self.work,
-            JobWork::Clean { .. } | JobWork::PartitionedDml { .. } | JobWork::Schedule | JobWork::Scaffold
-        );
-        self.table.is_some() && !self.state.is_over() && !lets_pass
-    }
-
     /// One job.
     pub async fn get(txn: &dyn KvTxn, id: JobId, locking: Locking) -> Result<Option<Job>, CatalogError> {
         let key = SystemKey::Job(id).encode();
@@ -424,7 +396,19 @@ impl Job {
     /// # Errors
     /// [`CatalogError::Outdated`] when somebody else has claimed the job since, or it is over.
     pub async fn put(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
+        self.replace(txn, Job::get(txn, self.id, Locking::EXCLUSIVE).await?).await
+    }
+
+    /// Like [`Job::put`], for a runner. It keeps a PAUSE or a CANCEL of which the runner has not heard yet.
+    pub(crate) async fn put_step(mut self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
         let stored = Job::get(txn, self.id, Locking::EXCLUSIVE).await?;
+        if let Some(stored) = stored.as_ref().filter(|_| self.state == JobState::Running) {
+            self.wish = stored.wish;
+        }
+        self.replace(txn, stored).await
+    }
+
+    async fn replace(&self, txn: &dyn KvTxn, stored: Option<Job>) -> Result<(), CatalogError> {
         let is_lost = match &stored {
             Some(stored) => stored.claim > self.claim || stored.state.is_over(),
             // No job begins like this, so it has ended and its record was deleted.
@@ -462,6 +446,15 @@ impl Job {
         let error = error.map(JobError::from);
         let rest = Vec::new();
         let plan = if matches!(self.work, JobWork::Clean { .. }) { Bytes::new() } else { self.plan.clone() };
-        Job { state, error, rest, plan, transition: None, finished: Some(at), ..self.clone() }
+        Job {
+            state,
+            error,
+            rest,
+            plan,
+            transition: None,
+            holds: Holds::default(),
+            finished: Some(at),
+            ..self.clone()
+        }
     }
 }

@@ -12,8 +12,9 @@ fn job() -> Job {
         table: Some(TableId(100)),
         table_name: "t".into(),
         statement: "create index on t (a)".into(),
-        session: JobSession {
+        session: Mandate {
             pid: 0,
+            role: None,
             user: "root".into(),
             is_listed: true,
             database: "defaultdb".into(),
@@ -41,6 +42,7 @@ fn job() -> Job {
         ],
         error: None,
         plan: Default::default(),
+        holds: Default::default(),
     }
 }
 

@@ -185,7 +185,7 @@ impl Applier<'_> {
                 Err(CatalogError::Gone { .. }) => Ok(()),
                 Err(error) => Err(error),
             },
-            CatalogChange::SetJob(job) => job.put(self.txn).await,
+            CatalogChange::SetJob(job) => job.put_step(self.txn).await,
             CatalogChange::Record(change) => change.put(self.txn, self.version).await,
             CatalogChange::CreateRole(role) => {
                 if self.role(&role.name).await?.is_some() {

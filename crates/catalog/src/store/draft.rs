@@ -13,6 +13,7 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use super::apply::{NameEntry, names_of};
 use super::claims::{Claims, differing};
+use super::holds::Holds;
 use super::{
     CatalogChange, CatalogError, CatalogStore, CatalogVersion, Descriptor, DroppedTable, ObjectKind, corrupt,
     descriptor_key,
@@ -36,6 +37,8 @@ pub struct Draft {
     claims: Claims,
     /// A change can invalidate plans of other sessions, so the commit needs an announced activation.
     pub concerns_plans: bool,
+    /// The holds of a job that begins with these changes.
+    taken: Holds,
     /// The job of the transaction's scaffolds, which the transaction itself does not see.
     scaffold_job: Option<JobId>,
     /// Counts the transaction's changes of tables that may have scaffolds. A savepoint returns to its count.
@@ -66,6 +69,7 @@ impl Draft {
             roles: RedBlackTreeMapSync::new_sync(),
             claims: Claims::default(),
             concerns_plans: false,
+            taken: Holds::default(),
             scaffold_job: None,
             table_changes: 0,
             reservations: VectorSync::new_sync(),
@@ -77,6 +81,17 @@ impl Draft {
     pub fn lone(base: Arc<CatalogSnapshot>, changes: Vec<CatalogChange>, planned_on: Option<u64>) -> Self {
         let (claims, source) = (Claims::of(&changes, &base), Source::Lone { planned_on });
         Draft { claims, source, steps: VectorSync::new_sync().push_back(changes), ..Draft::new(base) }
+    }
+
+    /// Lets a job begin with these holds. It waits for the open transactions that have changed what it is to hold.
+    pub fn take(&mut self, holds: Holds) {
+        self.claims.add(&Claims::needing(&holds.objects()));
+        self.taken = holds;
+    }
+
+    /// The holds of the job that begins with the draft.
+    pub fn taken(&self) -> &Holds {
+        &self.taken
     }
 
     /// `true` if there is nothing to store.

@@ -34,6 +34,7 @@ mod dropped;
 mod error;
 mod gated;
 mod history;
+mod holds;
 mod journal;
 mod prefetch;
 mod scope;
@@ -59,6 +60,8 @@ pub use draft::Draft;
 pub use dropped::DroppedTable;
 pub use error::{CatalogError, ObjectKind};
 pub use history::SchemaChange;
+pub(crate) use holds::HoldRecord;
+pub use holds::{Hold, Holds, Intent};
 pub use prefetch::{Footprint, Prefetched};
 pub use scope::AutonomyScope;
 

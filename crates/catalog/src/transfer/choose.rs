@@ -255,7 +255,7 @@ impl<'a> Chooser<'a> {
             }
         }
         self.note_what_stays_behind();
-        Ok(())
+        self.check_routines(into)
     }
 
     /// Refuses what needs an extension that the database does not have.
@@ -285,7 +285,7 @@ impl<'a> Chooser<'a> {
         (is_same && there.key_for(key, &key.referenced).is_some()).then_some(there.id)
     }
 
-    fn name(&self, id: u32) -> &str {
+    pub(super) fn name(&self, id: u32) -> &str {
         let table = self.old.table(TableId(id)).map(|t| t.name.as_str());
         table.or_else(|| Some(self.old.object(ObjectId(id))?.head().name.as_str())).unwrap_or_default()
     }
@@ -326,11 +326,7 @@ impl<'a> Chooser<'a> {
             Object::TextSearch(own) => self.now.search_object_in(own.kind(), schema, &head.name).cloned(),
             Object::Collation(_) => self.now.collation_in(schema, &head.name).cloned(),
             Object::Routine(routine) => {
-                let types =
-                    |r: &crate::object::RoutineDesc| r.inputs().map(|p| p.ty.to_string()).collect::<Vec<_>>();
-                let mut same =
-                    self.now.routines_in(schema, &head.name).filter(|r| types(r) == types(routine));
-                same.next().cloned().map(Object::Routine)
+                self.now.object(self.existing_routine(routine, into)?.head.id).cloned()
             }
             // Nothing needs one.
             Object::EventTrigger(_) | Object::Publication(_) | Object::Cast(_) | Object::Statistics(_) => {

@@ -6,6 +6,7 @@
 //! | `records.rs` | the records of single descriptors |
 //! | `choose.rs` | which of them are wanted, and what they need besides |
 //! | `types.rs` | whether an existing type can stand for one of the backup |
+//! | `routines.rs` | whether an existing function can stand for one of the backup |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
 //! | `families.rs` | which restored tables lie in a family |
 //! | `roles.rs` | which roles that are there already stand for those of the backup, and what they get |
@@ -17,6 +18,7 @@ mod land;
 mod records;
 mod renumber;
 mod roles;
+mod routines;
 #[cfg(test)]
 mod tests;
 mod types;

@@ -5,6 +5,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 
 const IS_REWRITTEN: &str = "is being rewritten by a schema change";
 const IS_UNFINISHED: &str = "has a constraint that a schema change is still validating";
+const IS_HELD: &str = "is held by a job";
 
 /// Fails with 40001 if this version of the descriptor carries [`meridian_catalog::REWRITE_LOCK`].
 pub fn check_writable(table: &TableDesc) -> Result<()> {
@@ -27,6 +28,12 @@ pub(super) fn unfinished(table: &str) -> SqlError {
         .with_hint("The statement might succeed if retried.")
 }
 
+/// The conflict of a schema change with a job that relies on the object.
+#[cold]
+pub fn held_by_job(object: &str) -> SqlError {
+    SqlError::conflict(format!("{object} {IS_HELD}")).with_hint("The statement might succeed if retried.")
+}
+
 /// Replaces the error of a row that does not fit an unfinished change of `table`. The change may still fail, so
 /// the writer waits for its end and runs again.
 #[cold]
@@ -37,7 +44,7 @@ pub(crate) fn misfit(table: &str, error: SqlError) -> SqlError {
 
 /// `true` if a conflict lasts until a running schema change ends.
 pub fn awaits_schema_change(conflict: &SqlError) -> bool {
-    conflict.message.ends_with(IS_REWRITTEN) || conflict.message.ends_with(IS_UNFINISHED)
+    [IS_REWRITTEN, IS_UNFINISHED, IS_HELD].iter().any(|end| conflict.message.ends_with(end))
 }
 
 /// The error of a transaction that was planned on a catalog version that is no longer in force.

@@ -44,7 +44,7 @@ mod writer;
 
 pub use claims::{Wanted, holders};
 pub(crate) use conflict::misfit;
-pub use conflict::{awaits_schema_change, check_writable, outdated_plan, unfinished_change};
+pub use conflict::{awaits_schema_change, check_writable, held_by_job, outdated_plan, unfinished_change};
 pub use entries::{Entries, all_entries};
 pub(crate) use generated::follows_writer;
 pub use homes::{Hit, Homes, Through, in_region};

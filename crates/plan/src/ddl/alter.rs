@@ -1,8 +1,8 @@
 //! The actions of ALTER TABLE, and what they ask of rows and of writers.
 
 use meridian_catalog::{
-    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull, SchemaId, SequenceDesc,
-    TableDesc, TableId, TableRef, Timing,
+    Bound, CatalogSnapshot, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull,
+    SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 
@@ -341,18 +341,6 @@ impl AlterAction {
         using.any(&mut |e| !is_plain(e))
     }
 
-    /// Whether it is a part of ATTACH PARTITION.
-    pub(super) fn prepares_partition(&self) -> bool {
-        matches!(
-            self,
-            AlterAction::Attach { .. }
-                | AlterAction::LookAtRows { .. }
-                | AlterAction::AddUnique { .. }
-                | AlterAction::AddForeignKey(_)
-                | AlterAction::AddPrimaryKey { .. }
-        )
-    }
-
     /// Whether it adds the column of this name, with a value for each row.
     pub(crate) fn gives_each_row_its_own(&self, name: &str) -> bool {
         matches!(self, AlterAction::AddColumn { column, .. } if column.name == name) && self.rewrites()
@@ -382,6 +370,20 @@ impl AlterAction {
         matches!(self, AlterAction::AddColumn { column, default: Some(_) } if column.sequence.is_some())
     }
 
+    /// `true` if its work on rows calls a function that may write, or read the session's temporary relations. Only the
+    /// session's own transaction can run that.
+    pub fn needs_session(&self, catalog: &CatalogSnapshot) -> bool {
+        match self {
+            AlterAction::AddColumn { default: Some(e), .. }
+            | AlterAction::SetType { using: e, .. }
+            | AlterAction::SetExpression { value: Some(e), .. }
+            | AlterAction::AddCheck(NewCheck { condition: e, not_valid: false, .. })
+            | AlterAction::LookAtRows { condition: e, .. }
+            | AlterAction::ValidateCheck { condition: e, .. } => needs_session(e, catalog),
+            _ => false,
+        }
+    }
+
     /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
     pub fn is_of_session(&self) -> bool {
         match self {
@@ -407,15 +409,23 @@ fn is_of_session(e: &Expr) -> bool {
         | Expr::Unplanned(_) => true,
         Expr::Const(value, ty @ DataType::Plain(_)) => crate::bind::text_search::is_users(value, ty),
         Expr::Const(_, ty) => ty.is_oid_like() && *ty != DataType::Oid,
-        Expr::Domain { rules, .. } => checks_by_session(rules),
+        Expr::Domain { rules, .. } => has_check(rules, &is_of_session),
         _ => false,
     })
 }
 
-/// `true` if a check of a domain, or of one of its fields, needs the session. The checks are no operands.
-fn checks_by_session(rules: &DomainRules) -> bool {
-    rules.checks.iter().any(|(_, check)| is_of_session(check))
-        || rules.fields.iter().any(|(_, field)| checks_by_session(field))
+fn needs_session(e: &Expr, catalog: &CatalogSnapshot) -> bool {
+    e.any(&mut |e| match e {
+        Expr::Routine { routine, .. } => catalog.needs_session(routine.desc.head.id),
+        Expr::Domain { rules, .. } => has_check(rules, &|check| needs_session(check, catalog)),
+        _ => false,
+    })
+}
+
+/// `true` if a check of a domain, or of one of its fields, is of a kind. The checks are no operands of their expression.
+fn has_check(rules: &DomainRules, is_of_kind: &dyn Fn(&Expr) -> bool) -> bool {
+    rules.checks.iter().any(|(_, check)| is_of_kind(check))
+        || rules.fields.iter().any(|(_, field)| has_check(field, is_of_kind))
 }
 
 /// Whether writers wait while rows are looked at or rewritten. Otherwise they heed new constraints and maintain new indexes

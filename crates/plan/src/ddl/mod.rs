@@ -26,7 +26,8 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogSnapshot, DatabaseId, GrantChange, Hint, IndexId, Locality, Object, ObjectId, Part, Placement,
-    Regions, RoleId, RowSecurity, SchemaDesc, SchemaId, Securable, SequenceDesc, TableRef, TriggerDesc,
+    Regions, RoleId, RowSecurity, SchemaDesc, SchemaId, Securable, SequenceDesc, TableId, TableRef,
+    TriggerDesc,
 };
 
 use crate::expr::Expr;
@@ -254,7 +255,7 @@ pub enum Ddl {
 
 impl Ddl {
     /// The parent that CREATE TABLE makes the root of a family if it is empty.
-    pub fn possible_root(&self) -> Option<meridian_catalog::TableId> {
+    pub fn possible_root(&self) -> Option<TableId> {
         let Ddl::CreateTable(table) = self else { return None };
         table.interleave.as_ref().filter(|i| i.layout == NewLayout::FamilyIfEmpty).map(|i| i.parent)
     }
@@ -298,45 +299,35 @@ impl Ddl {
         }
     }
 
-    /// Whether changes of several tables can be made one by one while the tables are in use: indexes of partitions before that of
-    /// their parent, and what a table needs before it becomes a partition.
-    pub fn is_made_in_steps(&self) -> bool {
-        let Ddl::Several(changes) = self else { return false };
-        let Some((last, before)) = changes.split_last() else { return false };
-        let is_index = |change: &Ddl| matches!(change, Ddl::CreateIndex { .. });
-        let is_attached = match last {
-            Ddl::AlterTable { table, actions } => {
-                table.partitioning.is_none()
-                    && matches!(actions.last(), Some(AlterAction::Attach { .. }))
-                    && actions.iter().all(AlterAction::prepares_partition)
+    /// The tables whose descriptors the change starts from. No job may be changing them when it is drafted.
+    pub fn altered_tables(&self) -> Vec<TableId> {
+        match self {
+            Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } | Ddl::AlterTable { table, .. } => {
+                vec![table.id]
             }
-            other => is_index(other),
-        };
-        is_attached && before.iter().all(is_index)
+            Ddl::DropIndex { indexes } => indexes.iter().map(|(table, _)| table.id).collect(),
+            Ddl::AlterDomain(altered) => altered.columns.iter().map(|of| of.table.id).collect(),
+            Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => {
+                let parts = dropped.parts.iter().map(|(id, _)| TableId(id.0));
+                dropped.tables.iter().map(|table| table.id).chain(parts).collect()
+            }
+            Ddl::CreateTable(table) => {
+                let above = table.partition.iter().map(|(parent, _)| *parent);
+                above.chain(table.interleave.iter().map(|i| i.parent)).collect()
+            }
+            Ddl::Several(changes) => changes.iter().flat_map(Ddl::altered_tables).collect(),
+            _ => Vec::new(),
+        }
     }
 
-    /// `true` for a change that runs in a transaction even if it is alone: a domain's new rule, a unique index of several
-    /// partitions, and ATTACH PARTITION that builds one. Made in steps, the rule would refuse rows and an index would
-    /// serve ON CONFLICT, while a later step can still fail. A new serial column needs a scaffold to hold its numbers.
+    /// `true` for a change of one table or domain that runs in a transaction even if it is alone. Made in steps, a
+    /// domain's new rule would refuse rows while a later step can still fail. A new serial column needs a scaffold to
+    /// hold its numbers.
     pub fn is_made_on_scaffolds(&self) -> bool {
-        if let Ddl::AlterTable { table, actions } = self {
-            return numbers_online(table, actions);
-        }
-        if let Ddl::AlterDomain(altered) = self {
-            return altered.fits_scaffolds();
-        }
-        let Ddl::Several(changes) = self else { return false };
-        let is_unique = |change: &Ddl| matches!(change, Ddl::CreateIndex { index, .. } if index.unique);
-        match changes.last() {
-            Some(Ddl::AlterTable { actions, .. })
-                if matches!(actions.last(), Some(AlterAction::Attach { .. })) =>
-            {
-                let is_key = |a: &AlterAction| {
-                    matches!(a, AlterAction::AddUnique { .. } | AlterAction::AddPrimaryKey { .. })
-                };
-                changes.iter().any(is_unique) || actions.iter().any(is_key)
-            }
-            _ => changes.len() > 2 && changes.iter().all(is_unique),
+        match self {
+            Ddl::AlterTable { table, actions } => numbers_online(table, actions),
+            Ddl::AlterDomain(altered) => altered.fits_scaffolds(),
+            _ => false,
         }
     }
 
@@ -352,7 +343,7 @@ impl Ddl {
                     && indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty())
             }
             Ddl::Drop(dropped) => dropped.parts.iter().any(|(id, part)| {
-                let table = || catalog.table(meridian_catalog::TableId(id.0));
+                let table = || catalog.table(TableId(id.0));
                 matches!(part, Part::Index(_)) && table().is_some_and(|table| !table.foreign_keys.is_empty())
             }),
             _ => false,

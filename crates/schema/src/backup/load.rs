@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_backup::{Checkpoint, Folder, KeyUse, Layers, Manifest, Pin, RestorePlan, Scope};
 use meridian_catalog::{
-    Carried, CatalogSnapshot, DatabaseId, Family, Job, JobPhase, Landed, Landing, TableId, Wanted,
+    Carried, CatalogSnapshot, DatabaseId, Family, Hold, Holds, Job, JobPhase, Landed, Landing, TableId,
+    Wanted,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -244,7 +245,7 @@ pub(crate) async fn prepare(services: &DdlServices, job: &Job) -> Result<Arc<dyn
     Ok(Loader::new(services, &plan, origin, &carried, &landed)?)
 }
 
-/// Returns `None` if the cluster has given commits up meanwhile, so that the restore must begin again.
+/// Returns `None` if the restore must begin again: the cluster has given commits up, or a borrowed object has changed.
 async fn restore(
     services: &DdlServices,
     running: &Running,
@@ -294,6 +295,14 @@ async fn restore(
             spaces.push((from, into));
         }
     }
+    let mut holds = Holds::of_new(&landed.changes, &now);
+    // Large objects name their roles in rows.
+    let roles = landed.roles.values().filter(|id| !spaces.is_empty() && now.roles().get(**id).is_some());
+    holds.extend(roles.map(|id| Hold::Role(*id)));
+    running.hold(&holds).await?;
+    if running.directive() != Directive::Go || !holds.are_kept(&now, &*services.committed().await?) {
+        return Ok(None);
+    }
     let families = landed.tables.values().filter_map(|t| Some((t.storage.0, t.family()?.id.0))).collect();
     let plan = RestorePlan { storages, families, shared_storages, ..plan };
     running.set_plan(plan.to_bytes()).await?;
@@ -326,14 +335,14 @@ async fn restore(
     if site_of(services) != site {
         return Ok(None);
     }
+    let latest = services.committed().await?;
+    // Below cluster version 6 the job has no holds.
+    if !holds.are_kept(&now, &latest) {
+        return abandon(services, running, &plan).await.map(|()| None);
+    }
     // A table that is referred to gets another version, so that its writers know.
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
-    let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
-    let latest = services.committed().await?;
-    if matches!(wanted, Wanted::Tables { .. }) {
-        // Loading may have taken hours, in which a domain that the tables use has got a constraint.
-        Landing::new(&carried, &wanted, &latest)?;
-    }
+    let mut changes = foreign_key::parents(&latest, outside, TableId(0))?;
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     // A role that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());

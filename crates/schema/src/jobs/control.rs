@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogStore, IndexId, Job, JobPhase, JobState, JobWish, JobWork, TableId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::{is_retry, outdated_plan, sql_error, transact_sql};
+use meridian_exec::{is_retry, sql_error, transact_sql};
 use meridian_keys::JobId;
 use meridian_kv_api::{Attempts, KvError, Locking, ReadBound, ReadOnlyOptions, transact};
 use meridian_tuning::tunable;
@@ -13,14 +13,12 @@ use meridian_types::{Duration, Timestamp};
 use tokio::task::JoinHandle;
 
 use super::{Directive, LEASE, Running};
-use crate::{DdlServices, backup, catalog_error, clean, constrain, index, near, rewrite};
+use crate::{DdlServices, backup, catalog_error, clean, constrain, index, rewrite};
 
 /// How often a waiting statement checks its job.
 pub(crate) const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 /// How often a waiting client gets a progress notice.
 pub(crate) const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
-/// How long a transaction block waits for a job that it has displaced. The job's end may need the block's own claims.
-const DISPLACE_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
 /// How long the records of finished jobs are kept.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// Most finished jobs kept of each kind. Every search for a job reads all records.
@@ -52,7 +50,7 @@ impl DdlServices {
             table,
             table_name: table_name.to_owned(),
             statement: statement.to_owned(),
-            session: self.job_session.clone(),
+            session: self.mandate.clone(),
             state: JobState::Queued,
             wish: JobWish::Run,
             phase: JobPhase::Waiting,
@@ -68,6 +66,7 @@ impl DdlServices {
             rest: Vec::new(),
             error: None,
             plan: Default::default(),
+            holds: Default::default(),
         })
     }
 
@@ -212,7 +211,7 @@ impl DdlServices {
     /// Names the regions of the session's database in which no node answers, since a job may be waiting for them.
     fn absent_regions(&self) -> String {
         let (catalog, geography) = (self.catalog.latest(), self.kv.geography());
-        let regions = catalog.database(&self.job_session.database).and_then(|own| own.notes.regions.as_ref());
+        let regions = catalog.database(&self.mandate.database).and_then(|own| own.notes.regions.as_ref());
         let is_away = |region: &&String| geography.spans_regions() && geography.nodes_in(region).is_empty();
         let away = regions.iter().flat_map(|regions| &regions.all).filter(is_away);
         away.map(|region| format!("; no node of region \"{region}\" answers")).collect::<Vec<_>>().concat()
@@ -334,51 +333,6 @@ impl DdlServices {
         })
     }
 
-    /// Waits for the jobs on these tables, because only one change of a table runs at a time. Fails with 40001 if it
-    /// had to wait, so that the statement is planned on the new descriptor.
-    pub(crate) async fn wait_turn(&self, tables: &[TableId]) -> Result<()> {
-        let (mut waited, begun) = (false, tokio::time::Instant::now());
-        while let Some(job) = self.job_on(tables).await? {
-            near::displace(self, &job).await?;
-            waited = true;
-            self.check_wait(begun.elapsed())?;
-            self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
-        }
-        if waited { Err(outdated_plan()) } else { Ok(()) }
-    }
-
-    /// Replaces `wait_turn` in a transaction block. A block must not wait for a job, which may need the block's locks.
-    ///
-    /// # Errors
-    /// 55006 while there is a job on one of the tables, and 40001 after one has given way.
-    pub(crate) async fn check_turn(&self, tables: &[TableId]) -> Result<()> {
-        let Some(mut job) = self.job_on(tables).await? else { return Ok(()) };
-        let begun = tokio::time::Instant::now();
-        while begun.elapsed() < DISPLACE_WAIT && near::displace(self, &job).await? {
-            self.check_wait(begun.elapsed())?;
-            self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
-            job = self.job_on(tables).await?.ok_or_else(outdated_plan)?;
-        }
-        let message = format!("table \"{}\" is being changed by job {}", job.table_name, job.id);
-        Err(SqlError::new(SqlState::OBJECT_IN_USE, message)
-            .with_hint("Try again when meridian.schema_changes shows that the job is over."))
-    }
-
-    /// An unfinished job that changes one of the tables. Clean-up jobs do not count.
-    pub(crate) async fn job_on(&self, tables: &[TableId]) -> Result<Option<Job>> {
-        // A job of a later version has changed its table's descriptor, so the commit finds that conflict.
-        let version = self.catalog.version();
-        if tables.iter().all(|table| table.is_temporary()) || self.pace.is_jobless(version) {
-            return Ok(None);
-        }
-        let mut open = self.cancel.guard(self.jobs()).await??;
-        open.retain(Job::changes_table);
-        if open.is_empty() {
-            self.pace.note_jobless(version);
-        }
-        Ok(open.into_iter().find(|job| job.table.is_some_and(|table| tables.contains(&table))))
-    }
-
     /// Claims jobs that have no runner, with the clean-up of at most `room` drops, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
     pub fn adopt_jobs(&self, room: usize) -> BoxFuture<'_, Result<Vec<Job>>> {
@@ -387,9 +341,7 @@ impl DdlServices {
                 (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
             let (version, mut jobs) = (self.catalog.version(), self.jobs().await?);
             // This spares the next schema change a round trip.
-            if self.defers_claims() && !jobs.iter().any(Job::changes_table) {
-                self.pace.note_jobless(version);
-            }
+            self.note_holders(version, &jobs);
             let is_migrating = self.pace.has_new_version(version) && self.distances().is_some();
             let is_deferred = |job: &Job| is_migrating && now.earliest() < job.created + CLEAN_DEFERRAL_MAX;
             let backlog: Vec<&Job> = jobs.iter().filter(|job| job.can_merge() && !is_deferred(job)).collect();
@@ -428,7 +380,7 @@ impl DdlServices {
             }
             let mut adopted = Vec::new();
             let mut cleans = 0;
-            for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest())) {
+            for job in jobs.iter().filter(|j| j.is_adoptable(now.earliest()) && !has_predecessor(j, &jobs)) {
                 let weight = match job.work {
                     JobWork::Clean { forget: true, .. } => STORAGES_PER_DROP,
                     JobWork::Clean { .. } => 1,
@@ -515,6 +467,18 @@ pub fn is_outage(e: &SqlError) -> bool {
         || e.state == SqlState::CANNOT_CONNECT_NOW
         || e.state == SqlState::STATEMENT_COMPLETION_UNKNOWN
         || e.state == SqlState::SYSTEM_ERROR
+}
+
+/// `true` for an asynchronous statement while an earlier one on its table has not begun its change. From then on the
+/// earlier one's holds keep the order.
+fn has_predecessor(job: &Job, jobs: &[Job]) -> bool {
+    let is_pending =
+        |job: &Job| job.work == JobWork::Statement && job.start_at.is_none() && !job.state.is_over();
+    is_pending(job)
+        && jobs.iter().filter(|other| is_pending(other)).any(|other| {
+            (&other.session.database, &other.table_name) == (&job.session.database, &job.table_name)
+                && (other.created, other.id) < (job.created, job.id)
+        })
 }
 
 fn past(state: JobState) -> &'static str {

@@ -31,6 +31,7 @@
 //! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
 //! waiting, PAUSE, RESUME and CANCEL.
 
+mod begin;
 mod control;
 pub(crate) mod crew;
 mod schedule;

@@ -10,7 +10,7 @@
 
 use futures::future::BoxFuture;
 use meridian_backup::SchedulePlan;
-use meridian_catalog::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, TableId, Times};
+use meridian_catalog::{Job, JobError, JobPhase, JobState, JobWish, JobWork, Mandate, TableId, Times};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_kv_api::{Attempts, transact};
 use meridian_types::{Duration, Gate, Timestamp};
@@ -87,7 +87,7 @@ impl Declaration {
     /// The schedule's record with this declaration. New times count from `now`.
     fn applied(&self, job: &Job, now: Timestamp) -> Job {
         let (user, database) = (self.user.clone(), self.database.clone());
-        let session = JobSession { user, database, is_listed: true, ..JobSession::default() };
+        let session = Mandate { user, database, is_listed: true, ..Mandate::default() };
         let mut job =
             Job { table_name: self.name.clone(), statement: self.statement.clone(), session, ..job.clone() };
         if job.start_at.is_none() || !self.has_times_of(&job) {

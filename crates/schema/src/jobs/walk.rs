@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, Checkpoint, Job, JobPhase, JobState, JobWork, TableDesc, TableId, WalkPlan,
+    CatalogChange, Checkpoint, Holds, Intent, Job, JobPhase, JobState, JobWork, TableDesc, TableId, WalkPlan,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::Prefix;
@@ -40,20 +40,47 @@ impl DdlServices {
 }
 
 impl Walks<'_> {
+    /// Waits until a job could take these holds.
+    ///
+    /// # Errors
+    /// 40001 if it had to wait, because the statement must then be planned again.
+    pub fn await_holds<'a>(&'a self, holds: &'a Holds) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.services.await_holders(&Intent::taking(holds.clone()), None).await })
+    }
+
     /// Stores the job of the current statement, claimed by this node. `parent` is the schedule whose run this is.
+    ///
+    /// Only a client's job takes its `holds`. A run of a schedule gives way to changes, and the next run goes on.
     pub fn create<'a>(
         &'a self,
         table: &'a TableDesc,
         work: JobWork,
         plan: &'a WalkPlan,
+        holds: &'a Holds,
         parent: Option<&'a Running>,
     ) -> BoxFuture<'a, Result<Job>> {
         Box::pin(async move {
             let services = self.services;
             let queued = services.queued(work, Some(table.id), &table.name, &services.statement_text).await?;
-            let now = services.timestamp()?;
-            let (state, started, lease_end) = (JobState::Running, Some(now), now + LEASE);
-            let job = Job { state, started, claim: 1, lease_end, plan: plan.to_bytes(), ..queued };
+            let claimed = || {
+                let now = services.timestamp()?;
+                let (state, started, lease_end) = (JobState::Running, Some(now), now + LEASE);
+                let job =
+                    Job { state, started, claim: 1, lease_end, plan: plan.to_bytes(), ..queued.clone() };
+                Ok::<_, SqlError>(job)
+            };
+            while parent.is_none() && services.stores_holds() {
+                let job = Job { holds: holds.clone(), ..claimed()? };
+                let set = CatalogChange::SetJob(Box::new(job.clone()));
+                match services.change_taking(vec![set], holds.clone()).await {
+                    // Another job has begun since `await_holds`. The first batch finds out what that has changed.
+                    Err(error) if is_retry(&error) => {
+                        services.cancel.guard(tokio::time::sleep(WALK_PATIENCE)).await?
+                    }
+                    stored => return stored.map(|_| job),
+                }
+            }
+            let job = claimed()?;
             let Some(parent) = parent else { return services.put_job(&job).await.map(|_| job) };
             // A runner that has lost its schedule must start no work beside the next run (J-2).
             let mut step = parent.step();

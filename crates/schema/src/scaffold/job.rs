@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::design::{Stage, Work, unused};
 use super::numbers;
 use crate::jobs::{Directive, NOTICE_INTERVAL, POLL_INTERVAL, Running, cancelled, describe};
+use crate::labels::with_new_labels;
 use crate::{ATTEMPTS_MAX, DdlServices, constrain, pieces, replace};
 
 /// How often a job that waits for its block's commit looks for a CANCEL JOB.
@@ -145,12 +146,14 @@ impl BlockJob {
         services.scaffolding.subject = Some((catalog.clone(), subject));
         let threads = services.pace.threads();
         let work = async move {
-            match &transition {
-                Some(transition) => {
-                    contained(constrain::validate(&services, &running, transition, &[])).await
+            let (running, transition) = (&*running, transition.as_deref());
+            let validate = |services: DdlServices| async move {
+                match transition {
+                    Some(transition) => constrain::validate(&services, running, transition, &[]).await,
+                    None => replace::validate(&services, running).await,
                 }
-                None => contained(replace::validate(&services, &running)).await,
-            }
+            };
+            with_new_labels(&services, validate).await
         };
         match threads.spawn(work).await.map_err(crashed)?? {
             Directive::Go => Ok(()),

@@ -139,6 +139,8 @@ impl Site<'_> {
         };
         if !self.committed.has(Gate::Migrations4) {
             Err(Obstacle::Gate)
+        } else if actions_of(ddl).iter().any(|action| action.needs_session(&self.statement.catalog)) {
+            Err(Obstacle::OfSession)
         } else if table.is_available() || self.host.is_available() {
             Err(Obstacle::Available)
         } else if self.is_written(table) || self.is_written(&self.host) {

@@ -28,11 +28,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, Claims, Draft, Numbered, ObjectId, TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, Claims, Draft, Holds, Numbered, ObjectId, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::{check_writable, unfinished_change};
-use meridian_exec::{Statement, sql_error};
+use meridian_exec::{Statement, outdated_plan, sql_error};
 use meridian_keys::JobId;
 use meridian_plan::ddl::Ddl;
 use parking_lot::Mutex;
@@ -55,6 +55,8 @@ pub struct Scaffolding {
     pub guarded: Vec<TableId>,
     /// `schema_change_locking` is `refuse`.
     pub refuses_locking: bool,
+    /// The statement is the first of an implicit transaction, which can wait for a job by running again.
+    pub may_wait: bool,
     /// In a block's job: its id. The job changes tables under the block's claims.
     pub job: Option<JobId>,
     /// In a block's job: the catalog and the descriptor by which it reads rows. They have the block's names.
@@ -319,7 +321,7 @@ impl DdlServices {
             alter::rows_in_transaction(statement, outcome.catalog(), &table, &alteration).await?;
             return Ok(outcome);
         };
-        let built = self.build(scaffolds, stages, outcome.catalog()).await;
+        let built = self.build(scaffolds, stages, committed, outcome.catalog()).await;
         if built.as_ref().is_err_and(numbers::is_held_up) && !alteration.numbered().is_empty() {
             // The successor comes after the numbers, so its storage is still empty.
             let step = scaffolds.0.lock().steps.last().cloned();
@@ -387,6 +389,7 @@ impl DdlServices {
         &self,
         scaffolds: &Scaffolds,
         stages: Vec<design::Stage>,
+        committed: &CatalogSnapshot,
         catalog: Arc<CatalogSnapshot>,
     ) -> Result<()> {
         let known = scaffolds.0.lock().job.clone();
@@ -396,7 +399,11 @@ impl DdlServices {
         };
         scaffolds.0.lock().job = Some(job.clone());
         self.block.iter().for_each(|draft| draft.lock().own_scaffolds(job.id()));
-        job.build(self, stages, catalog).await
+        let holds: Holds =
+            stages.iter().flat_map(|stage| Holds::of_scaffold(&stage.host, committed)).collect();
+        job.build(self, stages, catalog).await?;
+        // A scaffold has its holds only from its activation on.
+        if holds.are_kept(committed, &self.catalog.latest()) { Ok(()) } else { Err(outdated_plan()) }
     }
 
     /// The surroundings of a change of a committed table, which follows so many other steps.

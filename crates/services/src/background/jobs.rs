@@ -107,7 +107,7 @@ fn digest(job: &Job) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use meridian_catalog::{JobSession, JobWish};
+    use meridian_catalog::{JobWish, Mandate};
     use meridian_keys::JobId;
 
     use super::*;
@@ -124,7 +124,7 @@ mod tests {
             table: None,
             table_name: String::new(),
             statement: "BACKUP".to_owned(),
-            session: JobSession::default(),
+            session: Mandate::default(),
             state,
             wish: JobWish::Run,
             phase: JobPhase::Backup,
@@ -140,6 +140,7 @@ mod tests {
             rest: Vec::new(),
             error: None,
             plan: Default::default(),
+            holds: Default::default(),
         }
     }
 

@@ -13,7 +13,7 @@ use meridian_text::Config;
 use super::{Settings, table, value};
 
 /// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
-const OF_JOBS: [&str; 21] = [
+const OF_JOBS: [&str; 22] = [
     "IntervalStyle",
     "array_nulls",
     "bytea_output",
@@ -30,6 +30,7 @@ const OF_JOBS: [&str; 21] = [
     "postgres_version",
     "quote_all_identifiers",
     "row_security",
+    "schema_change_locking",
     "serial_values",
     "spanner.default_sequence_kind",
     "timezone_abbreviations",

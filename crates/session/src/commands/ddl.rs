@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::boxed;
-use meridian_catalog::{ColumnId, Draft, Stated, TableId, TableRef};
+use meridian_catalog::{CatalogSnapshot, ColumnId, Draft, Stated, TableId, TableRef};
 use meridian_datum::{DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_plan::ddl::{Ddl, needs_transaction};
@@ -33,7 +33,7 @@ shortcut! {
 impl Txn {
     /// `true` if the schema change runs inside this transaction. Otherwise it runs online, in store transactions of its
     /// own.
-    pub(crate) fn includes(&self, ddl: &Ddl) -> bool {
+    pub(crate) fn includes(&self, ddl: &Ddl, catalog: &CatalogSnapshot) -> bool {
         match ddl {
             // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
@@ -56,12 +56,12 @@ impl Txn {
             {
                 true
             }
-            _ => is_never_alone(ddl) || self.is_explicit() || self.attempt.has_run || self.has_more,
+            _ => is_never_alone(ddl, catalog) || self.is_explicit() || self.attempt.has_run || self.has_more,
         }
     }
 
     /// Gives a schema change the transaction's draft and scaffolds.
-    fn share_with(&mut self, services: DdlServices) -> DdlServices {
+    fn share_with(&mut self, services: DdlServices, may_wait: bool) -> DdlServices {
         let services = self.guards.share_with(services);
         let lease = self.attempt.lease.as_ref().expect("the catalog is leased");
         let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
@@ -69,6 +69,7 @@ impl Txn {
             block: Some(self.scaffolds.get_or_insert_default().clone()),
             locked: self.guards.locked_tables(),
             guarded: self.guards.tables(),
+            may_wait,
             ..services.scaffolding
         };
         let block = Some(self.attempt.changed_catalog.get_or_insert_with(begin).clone());
@@ -83,11 +84,13 @@ impl Txn {
 }
 
 /// `true` for a change that runs in the session's transaction even if it is the only statement.
-fn is_never_alone(ddl: &Ddl) -> bool {
+fn is_never_alone(ddl: &Ddl, catalog: &CatalogSnapshot) -> bool {
     match ddl {
         Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
-        Ddl::Several(_) if !ddl.is_made_in_steps() => true,
+        // Scaffolds build its parts online, and the commit publishes them together.
+        Ddl::Several(_) => true,
         Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
+        Ddl::AlterTable { actions, .. } if actions.iter().any(|action| action.needs_session(catalog)) => true,
         // It may lock and rewrite its parent.
         Ddl::CreateTable(_) if ddl.possible_root().is_some() => true,
         // These change large objects too, which are rows.
@@ -128,7 +131,7 @@ impl Session {
             memory: self.client.shared.memory_limits(&effective, self.client.memory.supervisor.account()),
             pace: self.client.shared.server.cluster.pace(),
             statement_text: "".into(),
-            job_session: self.client.job_session(),
+            mandate: self.client.mandate(),
             notices: None,
             claimants: None,
             statement_job,
@@ -163,7 +166,7 @@ impl Session {
         {
             return Err(not_in_block(name));
         }
-        let is_part = t.includes(ddl);
+        let is_part = t.includes(ddl, &self.snapshot());
         self.client.check_role_exists(&self.snapshot())?;
         self.client.check_settings_of_roles(&self.snapshot(), ddl)?;
         crate::audit::check_role_settings(&self.client, &self.snapshot(), ddl)?;
@@ -257,7 +260,8 @@ impl Session {
     ) -> Result<DdlOutcome, SqlError> {
         let planned = &plan.planned;
         let t = &self.txn;
-        if !t.is_explicit() && !t.attempt.has_run {
+        let may_wait = !t.is_explicit() && !t.attempt.has_run;
+        if may_wait {
             // This transaction holds no locks yet, so waiting cannot deadlock.
             self.ddl_services().wait_for(ddl).await?;
         }
@@ -292,7 +296,7 @@ impl Session {
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
         let sends_notices = self.client.settings.effective().sends_notices;
         let (statement_text, notices) = (plan.text(), Some(notices));
-        let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services) };
+        let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services, may_wait) };
         let mut change = services.run_in_transaction(ddl, &statement, &committed);
         let begun = tokio::time::Instant::now();
         let outcome = loop {
@@ -341,11 +345,14 @@ impl Session {
     ) -> Result<Vec<String>, SqlError> {
         let services = self.ddl_services();
         let t = &mut self.txn;
-        if t.modes.read_only || ddl.is_temporary() || !(t.is_block() || is_never_alone(ddl)) {
+        if t.modes.read_only
+            || ddl.is_temporary()
+            || !(t.is_block() || is_never_alone(ddl, &statement.catalog))
+        {
             return Ok(explain.lines.clone());
         }
         let committed = t.attempt.lease.as_ref().expect("the catalog is leased").committed().clone();
-        let services = t.share_with(services);
+        let services = t.share_with(services, false);
         let reasons =
             self.serve(std::pin::pin!(services.locking_reasons(ddl, statement, &committed))).await?;
         Ok(match reasons.is_empty() {
@@ -486,6 +493,7 @@ impl Client {
         let table = match &plan.planned.plan {
             StatementPlan::Ddl(ddl) => match &**ddl {
                 Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } => table.name.as_str(),
+                Ddl::DropIndex { indexes } => indexes.first().map_or("", |(table, _)| table.name.as_str()),
                 _ => "",
             },
             _ => "",

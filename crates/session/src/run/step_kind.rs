@@ -91,7 +91,7 @@ impl Kind {
 impl Session {
     /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
     pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
-        let includes = |ddl| self.txn.open().is_some_and(|t| t.includes(ddl));
+        let includes = |ddl| self.txn.open().is_some_and(|t| t.includes(ddl, &self.snapshot()));
         match &plan.planned.plan {
             StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
             StatementPlan::Session(command) => match &**command {

@@ -10,7 +10,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, Job, JobWork, TableId, WalkParameter, WalkPlan};
+use meridian_catalog::{
+    CatalogSnapshot, Hold, Holds, Job, JobWork, Part, TableDesc, TableId, WalkParameter, WalkPlan,
+};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, write_binary};
 use meridian_plan::PlannedStatement;
 use meridian_plan::batched::refused;
@@ -121,9 +123,9 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
     let mut services = DdlServices { statement_text: parsed.text.clone(), ..session.ddl_services() };
     for name in OF_BATCHES {
         let (name, value) = session.client.settings.lock().show(name)?;
-        services.job_session.settings.insert(name, value.to_string());
+        services.mandate.settings.insert(name, value.to_string());
     }
-    services.job_session.settings.extend(session.client.settings.lock().client_for_job());
+    services.mandate.settings.extend(session.client.settings.lock().client_for_job());
     if let Some(other) = services.walks().equal(write.table.id, &walk).await? {
         let refuses = &*session.client.settings.lock().show("partitioned_dml_duplicates")?.1 == "refuse";
         let state = if refuses { SqlState::OBJECT_IN_USE } else { SqlState::WARNING };
@@ -135,12 +137,35 @@ pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[D
         }
         session.client.view.notices.warn(duplicate);
     }
+    let holds = holds_of(&planned, &write.table, tables.iter().map(|table| table.id), &catalog);
+    if session.client.origin.runner().is_none() {
+        services.walks().await_holds(&holds).await?;
+    }
     // From here on no retry may repeat the statement, so it is no part of any transaction.
     session.commit().await?;
     let parent = session.client.origin.runner();
     let work =
         JobWork::PartitionedDml { is_expiry: parent.is_some_and(|parent| parent.job().table.is_some()) };
-    services.walks().create(&write.table, work, &walk, parent).await
+    services.walks().create(&write.table, work, &walk, &holds, parent).await
+}
+
+/// What the batches rely on: the names in the statement, and the storages of the tables that it walks.
+fn holds_of(
+    planned: &PlannedStatement,
+    table: &TableDesc,
+    walked: impl Iterator<Item = TableId>,
+    catalog: &CatalogSnapshot,
+) -> Holds {
+    let mut holds: Holds = walked.map(Hold::Walks).collect();
+    holds.extend([Hold::Uses(table.id.into(), Part::Whole)]);
+    for need in planned.needs.all() {
+        let Need::Rows(access) = need else { continue };
+        let columns = access.select.iter().chain(&access.update).flatten();
+        let columns = columns.map(|id| Hold::Uses(access.object, Part::Column(*id)));
+        holds.extend(columns.filter(|_| access.object == table.id.into()));
+    }
+    holds.use_objects(planned.uses.iter().copied(), catalog);
+    holds
 }
 
 fn parameter_type(catalog: &CatalogSnapshot, oid: u32) -> Result<DataType> {

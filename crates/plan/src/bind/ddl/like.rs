@@ -162,7 +162,8 @@ impl DdlBinder<'_> {
             d.comments
                 .extend(comment(Part::Constraint(own.oid)).map(|text| (NamedPart::Check(own.name), text)));
         }
-        for check in table.checks.iter().filter(|_| clause.constraints) {
+        for check in table.checks.iter().filter(|check| clause.constraints && !table.is_unfinished(check.oid))
+        {
             self.copy_check(check, d)?;
             let part = NamedPart::Check(check.name.clone());
             d.comments.extend(comment(Part::Constraint(check.oid)).map(|text| (part.clone(), text)));
@@ -172,7 +173,9 @@ impl DdlBinder<'_> {
             self.like_statistics(table, places, clause.comments, d);
         }
         let is_stored = self.ctx.snapshot.table(table.id).is_some();
-        let indexes = table.all_indexes().filter(|i| is_stored && table.is_named(i));
+        // The job of an unfinished index may still fail, and the index may have a column that is hidden until then.
+        let is_finished = |index: &IndexDesc| index.state == meridian_catalog::IndexState::Public;
+        let indexes = table.all_indexes().filter(|i| is_stored && table.is_named(i) && is_finished(i));
         for index in indexes.filter(|_| clause.indexes) {
             self.like_index((table, index), places, d)?;
             let copy = if table.is_key(index) { d.primary.as_ref() } else { d.indexes.last() };
