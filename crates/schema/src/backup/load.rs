@@ -259,7 +259,6 @@ async fn restore(
     let last = origin.manifest();
     let carried = carried_to(services, last)?;
     let now = services.committed().await?;
-    let wanted = wanted(&plan);
     let (mut landed, is_resumed) = match land_again(services, &plan, &carried, &now)? {
         Some(landed) => (landed, true),
         None => (land_anew(services, running, &mut plan, &carried, &now).await?, false),
