@@ -13,7 +13,6 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::cancel::CancelHandle;
-use crate::dml::WritesApart;
 use crate::eval::SubqueryCache;
 use crate::events::Events;
 use crate::foreign_keys::Deferred;
@@ -22,6 +21,7 @@ use crate::memory::MemoryAccount;
 use crate::routine::{AsOwner, Enclosing};
 use crate::run_context::{Owner, RunClock, RunContext};
 use crate::session_view::SessionView;
+use crate::sight::StatementSight;
 use crate::spill::StoredRows;
 
 /// A statement's transaction and parameters, and the services of its node. The session supplies them.
@@ -88,12 +88,10 @@ pub struct Statement {
     pub(crate) draws: crate::draws::Draws,
     /// Sequences that this statement creates. They are not in its catalog yet.
     new_sequences: Mutex<Vec<Arc<SequenceDesc>>>,
-    /// Writes held back until the statement has finished reading, so that it does not see them.
-    pub(crate) apart: WritesApart,
     /// Detects rows that a called function changes before this statement writes them.
     pub(crate) nested_writes: crate::dml::NestedWrites,
-    /// Hides the writes of volatile functions from the stable functions of the same statement.
-    pub(crate) visibility: crate::routine::Visibility,
+    /// Hides the writes of the statement, its functions and its triggers from its operators and stable functions.
+    pub(crate) sight: StatementSight,
     pub(crate) later_formats: crate::later_formats::LaterFormats,
     /// Foreign key work and AFTER triggers, queued until the end of the statement.
     pub(crate) events: Events,
@@ -154,9 +152,8 @@ impl Statement {
             affected: AtomicU64::new(0),
             draws: Default::default(),
             new_sequences: Mutex::default(),
-            apart: WritesApart::default(),
             nested_writes: Default::default(),
-            visibility: Default::default(),
+            sight: StatementSight::default(),
             later_formats: Default::default(),
             events: Events::default(),
             stats: None,
@@ -203,7 +200,7 @@ impl Statement {
             trigger_depth: self.trigger_depth,
             action_depth: self.action_depth,
             nested_writes: self.nested_writes.within(),
-            visibility: self.visibility.within(is_copy),
+            sight: StatementSight::given(self.sight()),
             ..Statement::new(planned, env)
         }
     }
@@ -221,17 +218,17 @@ impl Statement {
 
     /// The statement in which rows of `child` follow their parents.
     pub(crate) fn for_action(&self, child: &TableDesc) -> Statement {
-        Statement { action_depth: self.action_depth + 1, ..self.as_role(&child.owner) }
+        Statement {
+            action_depth: self.action_depth + 1,
+            sight: StatementSight::default(),
+            ..self.as_role(&child.owner)
+        }
     }
 
     pub(crate) fn as_owner(&self, owner: Owner) -> Statement {
         let session = Arc::new(AsOwner { session: self.session.clone(), owner });
         let env = Environment { session, ..self.within(self.params.clone()) };
-        Statement {
-            events: self.events.clone(),
-            apart: WritesApart::over(),
-            ..self.nested(self.planned.clone(), env, self.depth)
-        }
+        Statement { events: self.events.clone(), ..self.nested(self.planned.clone(), env, self.depth) }
     }
 
     /// Registers the `Arc` that owns this statement, so that operators can pass it to other threads.
@@ -260,7 +257,6 @@ impl Statement {
         self.action_depth = command.action_depth;
         self.enclosing.clone_from(&command.enclosing);
         self.nested_writes = command.nested_writes.within();
-        self.visibility = command.visibility.within(false);
         self.env.memory = command.memory.clone();
         self.drawing_from(command)
     }

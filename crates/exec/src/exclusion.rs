@@ -446,18 +446,6 @@ impl Statement {
         look: &mut Look<'_>,
     ) -> Result<()> {
         let spans: Vec<(usize, Span)> = spans.into_iter().enumerate().filter(|(at, _)| !done[*at]).collect();
-        if self.writes_apart() {
-            for (at, span) in spans {
-                let mut all = self.written_in(span, locking).await?;
-                if reverse {
-                    all.reverse();
-                }
-                for (key, value) in all {
-                    done[at] = done[at] || look(at, key.as_bytes(), &value)?;
-                }
-            }
-            return Ok(());
-        }
         let mut scans = SpanPages::new(spans, first_rows, locking).directed(reverse);
         while let Some(pages) = scans.next(self).await? {
             for (at, rows) in pages {

@@ -45,6 +45,8 @@ pub fn sql_error(e: KvError) -> SqlError {
         KvError::Stopped => {
             SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
         }
+        KvError::SightOvertaken => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string())
+            .with_hint("Write fewer rows at a time, or finish the upgrade to cluster version 6."),
         KvError::TooLargeToHold | KvError::TooLarge { .. } => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, e.to_string())
         }

@@ -82,6 +82,7 @@ pub mod routine;
 mod run;
 mod run_context;
 mod session_view;
+mod sight;
 mod slots;
 mod spill;
 pub mod statements;

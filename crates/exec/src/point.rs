@@ -100,6 +100,7 @@ impl CompiledPoint {
 
     async fn write(&self, stmt: &Statement) -> Result<(Option<Batch>, u64)> {
         self.writable.clone()?;
+        stmt.open_sight();
         stmt.find_cursor_rows().await?;
         let ctx = stmt.ctx();
         let outcome = match &stmt.planned.plan {
@@ -108,9 +109,6 @@ impl CompiledPoint {
             StatementPlan::PointInsert(m) => Box::pin(self.insert(ctx, m)).await?,
             _ => panic!("codecs of a point statement were used for another plan"),
         };
-        if stmt.planned.writes_apart {
-            Box::pin(stmt.write_apart()).await?;
-        }
         let has_keys = matches!(&stmt.planned.plan, StatementPlan::PointInsert(m) if m.has_keys);
         if has_keys || !self.writer.exclusions.is_empty() {
             stmt.settle().await?;
@@ -171,8 +169,12 @@ impl CompiledPoint {
     }
 
     async fn select(&self, ctx: Ctx<'_>, p: &PointSelect) -> Result<Option<Batch>> {
+        if ctx.stmt.may_write() {
+            ctx.stmt.open_sight();
+        }
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok(None) };
-        let found = self.read(ctx, &key, (p.filter.as_ref(), Some(&p.columns[..])), p.locking).await?;
+        let locking = ctx.stmt.rows().locking(p.locking);
+        let found = self.read(ctx, &key, (p.filter.as_ref(), Some(&p.columns[..])), locking).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(found.is_some()));
         let Some((key, value)) = found else { return Ok(None) };
         let mut batch = self.reader().batch(1);
@@ -328,10 +330,8 @@ impl CompiledPoint {
         let ModifyAction::Insert { source: InsertSource::Rows(rows), on_conflict } = &m.action else {
             panic!("a point insert has literal rows");
         };
-        let interplay = dml::Interplay::of(ctx.stmt, m);
-        interplay.arrange(ctx.stmt).await?;
         let mut target = Target::with_all(ctx, m, self.writer.clone(), self.watch.clone());
-        target.is_row_by_row = interplay.is_row_by_row;
+        target.pace = dml::Pace::of(ctx.stmt, m);
         let mut out = Vec::new();
         let mut inserter = Inserter::new(&target, on_conflict.as_ref());
         for (at, exprs) in rows.iter().enumerate() {

@@ -219,8 +219,21 @@ pub(crate) async fn hand_out(slot: &Slot, batch: Batch) {
     std::future::poll_fn(|_| if slot.lock().is_none() { Poll::Ready(()) } else { Poll::Pending }).await;
 }
 
+impl Statement {
+    /// Precedes a plan that may write.
+    pub(crate) fn begin_writes(&self) {
+        self.open_sight();
+        if self.planned.writes_in_with {
+            self.nested_writes.begin_parts();
+        }
+    }
+}
+
 async fn drive(statement: Arc<Statement>, slot: Slot, wanted: usize) -> Result<()> {
-    if statement.planned.writes_apart {
+    if statement.may_write() {
+        statement.begin_writes();
+    }
+    if statement.planned.writes_in_with {
         return write_then_answer(&statement, &slot).await;
     }
     run_plan(&statement, plan_of(&statement.planned.plan), &slot, wanted).await?;
@@ -262,11 +275,10 @@ async fn run_plan(statement: &Statement, plan: &Plan, slot: &Slot, wanted: usize
     Ok(())
 }
 
-/// Runs a statement whose writes are held back until it has finished reading. The result is buffered until the writes
-/// are done, so they happen even if the client fetches only some rows.
+/// Runs a statement with a write in WITH. The result is buffered until the writes are done, so they happen even if
+/// the client fetches only some rows.
 async fn write_then_answer(statement: &Statement, slot: &Slot) -> Result<()> {
     let plan = plan_of(&statement.planned.plan);
-    statement.arrange_parts(plan).await?;
     let op = ops::build(statement.ctx(), plan)?;
     let mut rows = RowStore::new(statement).fill(statement.ctx(), op).await?;
     finish_writes(statement).await?;
@@ -278,10 +290,9 @@ async fn write_then_answer(statement: &Statement, slot: &Slot) -> Result<()> {
     Ok(())
 }
 
-/// Makes the writes that were held back while the statement read, and runs their triggers and checks.
+/// Makes the remaining writes of the WITH list, and runs the triggers and checks of all parts.
 pub(crate) async fn finish_writes(statement: &Statement) -> Result<()> {
     run_unread_writes(statement).await?;
-    statement.write_apart().await?;
     statement.settle().await
 }
 

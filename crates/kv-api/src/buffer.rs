@@ -1,19 +1,23 @@
 //! The write buffer of a read-write transaction.
 //!
 //! The buffer is overlaid on the transaction's own reads, so that it sees its writes before they exist anywhere else.
+//! Each write has a number, by which a [`Sight`] hides it. A replaced value stays while an open sight shows it.
 //! Savepoints are positions in an undo log that is kept only once the first savepoint was taken: most transactions
 //! take none and then pay nothing for them.
 //!
 //! Invariant: `bytes` is the sum of [`write_bytes`] over the map.
 
+mod layers;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::ops::Range;
 
 use bytes::Bytes;
-use meridian_types::{Key, KeyValues, Span, SpanEntries, limits};
+use meridian_types::{Key, Span, limits};
 
-use crate::{KvError, KvWrite, Savepoint, ScanPage};
+use crate::sight::Sights;
+use crate::{KvError, KvWrite, Savepoint, ScanPage, Sight, WriteSeq};
+pub use layers::Layers;
 
 /// Default size limit of a transaction, larger than a node's disks. The gateway keeps only a small part of a large
 /// transaction in memory.
@@ -30,45 +34,42 @@ pub fn write_bytes(key: &Key, value: Option<&Bytes>) -> usize {
     key.as_bytes().len() + value.map_or(0, Bytes::len) + WRITE_OVERHEAD
 }
 
-/// The writes of a buffer, cut at some of its marks.
-#[derive(Debug, Default)]
-pub struct Layers {
-    /// The writes before the first mark, between it and the second, and so on. Each layer ascends.
-    pub writes: Vec<Vec<KvWrite>>,
-    /// The writes that were [discarded](WriteBuffer::discard) after a mark, each with the numbers of the marks that bring
-    /// it back. They are in no layer, because a higher layer can replace a write but cannot take it back.
-    pub withheld: Vec<(Range<usize>, KvWrite)>,
+/// One write of a key; `value` is `None` for a deletion.
+#[derive(Clone, Debug)]
+struct Version {
+    value: Option<Bytes>,
+    seq: WriteSeq,
 }
 
-impl Layers {
-    /// Adds a layer from the last change of each of its keys, which is `None` for a discarded one.
-    fn add_below(
-        &mut self,
-        layer: usize,
-        changes: impl IntoIterator<Item = (Key, Option<Option<Bytes>>)>,
-        withheld: &mut BTreeMap<Key, usize>,
-    ) {
-        let mut writes = Vec::new();
-        for (key, change) in changes {
-            let until = withheld.get_mut(&key).map(|until| std::mem::replace(until, layer));
-            let Some(value) = change else { continue };
-            match until {
-                Some(until) => self.withheld.push((layer..until, KvWrite { key, value })),
-                None => writes.push(KvWrite { key, value }),
-            }
-        }
-        self.writes.push(writes);
+/// A change that a savepoint can take back.
+#[derive(Debug)]
+struct Undo {
+    key: Key,
+    /// `None` if the key was not in the buffer.
+    old: Option<Version>,
+    at: WriteSeq,
+}
+
+impl Undo {
+    fn bytes(&self) -> usize {
+        write_bytes(&self.key, self.old.as_ref().and_then(|old| old.value.as_ref()))
     }
 }
 
-/// Buffered writes with undo marks.
+/// Buffered writes with sights and undo marks.
 #[derive(Debug)]
 pub struct WriteBuffer {
-    map: BTreeMap<Key, Option<Bytes>>,
-    /// What each write replaced: `None` where the key was not in the buffer.
-    undo: Vec<(Key, Option<Option<Bytes>>)>,
-    /// The size of `undo`.
-    undo_bytes: usize,
+    map: BTreeMap<Key, Version>,
+    sights: Sights,
+    /// The sight from the start of the running statement, which keeps what its undo needs.
+    statement: Option<WriteSeq>,
+    /// The replaced values that open sights show, by key and number.
+    replaced: BTreeMap<(Key, WriteSeq), Option<Bytes>>,
+    /// The entries of `replaced` in the order of their replacement, each with the number of the write that replaced it.
+    replacements: Vec<((Key, WriteSeq), WriteSeq)>,
+    undo: Vec<Undo>,
+    /// The size of `undo` and `replaced`.
+    old_bytes: usize,
     has_marks: bool,
     bytes: usize,
     /// Bytes already sent to the shards. They still count against the limit.
@@ -80,8 +81,12 @@ impl Default for WriteBuffer {
     fn default() -> Self {
         WriteBuffer {
             map: BTreeMap::new(),
+            sights: Sights::new(),
+            statement: None,
+            replaced: BTreeMap::new(),
+            replacements: Vec::new(),
             undo: Vec::new(),
-            undo_bytes: 0,
+            old_bytes: 0,
             has_marks: false,
             bytes: 0,
             sent: 0,
@@ -116,9 +121,9 @@ impl WriteBuffer {
         self.bytes
     }
 
-    /// The size of the writes, and of the values that savepoints keep.
+    /// The size of the writes, and of the values that savepoints and sights keep.
     pub fn held_bytes(&self) -> usize {
-        self.bytes + self.undo_bytes
+        self.bytes + self.old_bytes
     }
 
     /// Adds all of the writes, or none on error. The last write of a key wins.
@@ -140,21 +145,44 @@ impl WriteBuffer {
 
     fn put(&mut self, key: Key, value: Option<Bytes>) {
         self.bytes += write_bytes(&key, value.as_ref());
-        let undo_key = self.has_marks.then(|| key.clone());
+        let (undo_key, seq) = (self.has_marks.then(|| key.clone()), self.sights.now());
         let old = match self.map.entry(key) {
             Entry::Vacant(slot) => {
-                slot.insert(value);
+                slot.insert(Version { value, seq });
                 None
             }
             Entry::Occupied(mut slot) => {
-                self.bytes -= write_bytes(slot.key(), slot.get().as_ref());
-                Some(slot.insert(value))
+                let old = slot.insert(Version { value, seq });
+                let bytes = write_bytes(slot.key(), old.value.as_ref());
+                self.bytes -= bytes;
+                if self.sights.separate(old.seq, seq) {
+                    let name = (slot.key().clone(), old.seq);
+                    self.replacements.push((name.clone(), seq));
+                    self.replaced.insert(name, old.value.clone());
+                    self.old_bytes += bytes;
+                }
+                Some(old)
             }
         };
         if let Some(key) = undo_key {
-            self.undo_bytes += write_bytes(&key, old.as_ref().and_then(Option::as_ref));
-            self.undo.push((key, old));
+            self.log(key, old);
         }
+    }
+
+    fn log(&mut self, key: Key, old: Option<Version>) {
+        let undo = Undo { key, old, at: self.sights.now() };
+        self.old_bytes += undo.bytes();
+        self.undo.push(undo);
+    }
+
+    /// Puts an earlier version in the place of a key's present one.
+    fn restore(&mut self, key: Key, old: Option<Version>) {
+        let size = |version: &Version| write_bytes(&key, version.value.as_ref());
+        self.bytes = self.bytes + old.as_ref().map_or(0, size) - self.map.get(&key).map_or(0, size);
+        match old {
+            Some(old) => self.map.insert(key, old),
+            None => self.map.remove(&key),
+        };
     }
 
     /// Takes the writes in a span back, as if they had not been made. A savepoint brings them back.
@@ -162,11 +190,12 @@ impl WriteBuffer {
         let keys: Vec<Key> = self.range(span).map(|(key, _)| key.clone()).collect();
         for key in keys {
             let old = self.map.remove(&key).expect("the key was just found");
-            let bytes = write_bytes(&key, old.as_ref());
-            self.bytes -= bytes;
+            self.bytes -= write_bytes(&key, old.value.as_ref());
+            while let Some((seq, _)) = self.replaced_before(&key, old.seq) {
+                self.forget_replaced(&(key.clone(), seq));
+            }
             if self.has_marks {
-                self.undo_bytes += bytes;
-                self.undo.push((key, Some(old)));
+                self.log(key, Some(old));
             }
         }
     }
@@ -178,14 +207,20 @@ impl WriteBuffer {
 
     /// Drops the undo log once no savepoint is left.
     pub fn forget_marks(&mut self) {
-        self.undo.clear();
-        (self.undo_bytes, self.has_marks) = (0, false);
+        self.old_bytes -= self.undo.drain(..).map(|undo| undo.bytes()).sum::<usize>();
+        self.has_marks = false;
     }
 
     /// A mark to which [`WriteBuffer::rollback_to`] returns.
     pub fn savepoint(&mut self) -> Savepoint {
         self.has_marks = true;
+        self.sights.cut();
         Savepoint(self.undo.len())
+    }
+
+    /// The number of the next write.
+    pub fn next_seq(&self) -> WriteSeq {
+        self.sights.now()
     }
 
     /// Undoes the writes after the mark, which stays valid.
@@ -199,63 +234,96 @@ impl WriteBuffer {
             mark.0,
             self.undo.len()
         );
+        let Some(since) = self.undo.get(mark.0).map(|undo| undo.at) else { return };
         while self.undo.len() > mark.0 {
-            let (key, old) = self.undo.pop().expect("the log is longer than the mark");
-            self.undo_bytes -= write_bytes(&key, old.as_ref().and_then(Option::as_ref));
-            let size = |v: &Option<Bytes>| write_bytes(&key, v.as_ref());
-            self.bytes -= self.map.get(&key).map_or(0, size);
-            match old {
-                Some(value) => {
-                    self.bytes += size(&value);
-                    self.map.insert(key, value);
-                }
-                None => {
-                    self.map.remove(&key);
-                }
+            let undo = self.undo.pop().expect("the log is longer than the mark");
+            self.old_bytes -= undo.bytes();
+            self.restore(undo.key, undo.old);
+        }
+        self.forget_replacements(since);
+    }
+
+    /// See [`KvTxn::open_sight`](crate::KvTxn::open_sight).
+    pub fn open_sight(&mut self) -> WriteSeq {
+        self.sights.open()
+    }
+
+    /// Drops the replaced values that only this sight has shown.
+    pub fn close_sight(&mut self, end: WriteSeq) {
+        self.sights.close(end);
+        let first = self.replacements.partition_point(|(_, at)| *at < end);
+        for (name, at) in self.replacements.split_off(first) {
+            if self.sights.separate(name.1, at) {
+                self.replacements.push((name, at));
+            } else {
+                self.forget_replaced(&name);
             }
         }
     }
 
-    /// Cuts the writes into layers at the marks, which ascend.
-    pub fn layers(&self, marks: &[Savepoint]) -> Layers {
-        let mut layers = Layers::default();
-        if marks.is_empty() {
-            let all = self.map.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
-            layers.writes.push(all.collect());
-            return layers;
+    /// The open sights, ascending.
+    pub fn sights(&self) -> &[WriteSeq] {
+        self.sights.all()
+    }
+
+    /// The sight from the start of the running statement.
+    pub fn statement(&self) -> Option<WriteSeq> {
+        self.statement
+    }
+
+    /// Moves the point to which [`WriteBuffer::undo_statement`] returns to the present.
+    pub fn begin_statement(&mut self) {
+        if let Some(last) = self.statement.take() {
+            self.close_sight(last);
         }
-        let (mut below, mut end) = (self.map.clone(), self.undo.len());
-        // The keys that a higher layer discards, each with the next layer that changes it.
-        let mut withheld = BTreeMap::new();
-        for (number, mark) in marks.iter().enumerate().rev() {
-            let (mut changes, mut discarded) = (BTreeMap::new(), Vec::new());
-            for (key, old) in self.undo[mark.0..end].iter().rev() {
-                let written = match old {
-                    Some(value) => below.insert(key.clone(), value.clone()),
-                    None => below.remove(key),
-                };
-                if written.is_none() {
-                    discarded.push((key.clone(), number + 1));
-                }
-                // Only the last change of a key counts, which comes first here.
-                changes.entry(key.clone()).or_insert(written);
-            }
-            layers.add_below(number + 1, changes, &mut withheld);
-            withheld.extend(discarded);
-            end = mark.0;
+        self.statement = Some(self.open_sight());
+    }
+
+    /// Undoes the buffered writes of the running statement, and returns the last mark that stays valid. This needs no
+    /// undo log, but visits all writes.
+    pub fn undo_statement(&mut self) -> Savepoint {
+        let Some(since) = self.statement else { return Savepoint(self.undo.len()) };
+        let mark = Savepoint(self.undo.partition_point(|undo| undo.at < since));
+        self.rollback_to(mark);
+        let written = self.map.iter().filter(|(_, version)| version.seq >= since);
+        for key in written.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            let old =
+                self.replaced_before(&key, since).map(|(seq, value)| Version { value: value.clone(), seq });
+            self.restore(key, old);
         }
-        layers.add_below(0, below.into_iter().map(|(key, value)| (key, Some(value))), &mut withheld);
-        layers.writes.reverse();
-        layers
+        self.forget_replacements(since);
+        mark
+    }
+
+    /// The last replaced value of a key with a number below `end`.
+    fn replaced_before(&self, key: &Key, end: WriteSeq) -> Option<(WriteSeq, &Option<Bytes>)> {
+        if self.replaced.is_empty() {
+            return None;
+        }
+        let ((found, seq), value) = self.replaced.range(..(key.clone(), end)).next_back()?;
+        (found == key).then_some((*seq, value))
+    }
+
+    fn forget_replaced(&mut self, name: &(Key, WriteSeq)) {
+        if let Some(value) = self.replaced.remove(name) {
+            self.old_bytes -= write_bytes(&name.0, value.as_ref());
+        }
+    }
+
+    /// Follows the undo of all writes from a number on.
+    fn forget_replacements(&mut self, since: WriteSeq) {
+        while let Some((name, _)) = self.replacements.pop_if(|(_, at)| *at >= since) {
+            self.forget_replaced(&name);
+        }
     }
 
     /// Clears the buffer after it was sent to the shards. The bytes still count against the limit; savepoint marks
-    /// become invalid.
+    /// become invalid, and sights stay open.
     pub fn forget_sent(&mut self) {
         self.sent += std::mem::take(&mut self.bytes);
         self.map.clear();
-        self.undo = Vec::new();
-        self.undo_bytes = 0;
+        self.replaced.clear();
+        (self.undo, self.replacements, self.old_bytes) = (Vec::new(), Vec::new(), 0);
         self.has_marks = false;
     }
 
@@ -267,75 +335,65 @@ impl WriteBuffer {
         Ok(())
     }
 
-    /// What the transaction wrote to `key`: `Some(None)` is a deletion, `None` means not written.
+    /// The transaction's last write of `key`: `Some(None)` is a deletion, `None` means not written.
     pub fn get(&self, key: &Key) -> Option<&Option<Bytes>> {
-        if self.map.is_empty() { None } else { self.map.get(key) }
+        self.seen(key, Sight::Latest)
+    }
+
+    /// Like [`WriteBuffer::get`], among the writes that a sight shows.
+    pub fn seen(&self, key: &Key, sight: Sight) -> Option<&Option<Bytes>> {
+        if self.map.is_empty() { None } else { self.shown(key, self.map.get(key)?, sight) }
+    }
+
+    fn shown<'a>(&'a self, key: &Key, last: &'a Version, sight: Sight) -> Option<&'a Option<Bytes>> {
+        match sight {
+            Sight::Before(end) if !sight.shows(last.seq) => {
+                self.replaced_before(key, end).map(|(_, value)| value)
+            }
+            _ => Some(&last.value),
+        }
     }
 
     /// The writes in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Bytes>)> {
-        self.map.iter()
+        self.map.iter().map(|(key, version)| (key, &version.value))
     }
 
     /// The writes in ascending order, taken out.
     pub fn into_writes(self) -> impl Iterator<Item = (Key, Option<Bytes>)> {
-        self.map.into_iter()
+        self.map.into_iter().map(|(key, version)| (key, version.value))
     }
 
     /// The writes in a span, in ascending order.
-    pub fn range(&self, span: &Span) -> SpanEntries<'_, Option<Bytes>> {
-        span.entries(&self.map)
+    pub fn range<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Key, &'a Option<Bytes>)> + use<'a> {
+        self.seen_in(span, Sight::Latest)
     }
 
-    /// Lays the buffer over a page that the store answered for `span`: buffered values replace and add rows, buffered
-    /// deletions remove them, and the page is cut to `limit` rows.
-    pub fn overlay(&self, page: ScanPage, span: &Span, reverse: bool, limit: usize) -> ScanPage {
-        let covered = page.covered(span, reverse);
-        let ScanPage { rows, mut resume } = page;
-        if self.map.is_empty() || covered.is_empty() || self.range(&covered).next().is_none() {
-            return ScanPage { rows, resume };
-        }
-        let mine = self.range(&covered).map(|(k, v)| (k, v.as_ref()));
-        let mut rows = if reverse {
-            merge(&rows, mine.rev(), limit, |a, b| a > b)
-        } else {
-            merge(&rows, mine, limit, |a, b| a < b)
-        };
-        if rows.len() > limit {
-            rows.truncate(limit);
-            resume = Some(match rows.last() {
-                Some((last, _)) if reverse => span.ending_at(Some(Key::copy_from(last))),
-                Some((last, _)) => span.starting_at(Key::copy_from(last).next()),
-                None => span.clone(),
-            });
-        }
-        ScanPage { rows, resume }
+    /// Like [`WriteBuffer::range`], among the writes that a sight shows.
+    pub fn seen_in<'a>(
+        &'a self,
+        span: &Span,
+        sight: Sight,
+    ) -> impl DoubleEndedIterator<Item = (&'a Key, &'a Option<Bytes>)> + use<'a> {
+        span.entries(&self.map).filter_map(move |(key, last)| Some((key, self.shown(key, last, sight)?)))
     }
-}
 
-/// Merges two sequences that are both ascending under `before`; where keys meet, the buffer wins. It may stop once it
-/// has more than `limit` rows.
-fn merge<'a>(
-    stored: &'a KeyValues,
-    mine: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>,
-    limit: usize,
-    before: impl Fn(&[u8], &[u8]) -> bool,
-) -> KeyValues {
-    let mut out: Vec<(&[u8], &[u8])> = Vec::with_capacity(stored.len());
-    let mut stored = stored.iter().peekable();
-    for (key, value) in mine {
-        if out.len() > limit {
-            return out.into_iter().collect();
+    /// Lays the writes that a sight shows over a page that the store answered for `span`.
+    pub fn overlay(
+        &self,
+        page: ScanPage,
+        span: &Span,
+        reverse: bool,
+        limit: usize,
+        sight: Sight,
+    ) -> ScanPage {
+        if self.map.is_empty() {
+            return page;
         }
-        let key = key.as_bytes();
-        while let Some(row) = stored.next_if(|(k, _)| before(k, key)) {
-            out.push(row);
-        }
-        stored.next_if(|(k, _)| *k == key);
-        out.extend(value.map(|value| (key, &value[..])));
+        page.overlaid(span, reverse, limit, |covered| {
+            self.seen_in(covered, sight).map(|(k, v)| (k, v.as_ref()))
+        })
     }
-    out.extend(stored);
-    out.into_iter().collect()
 }
 
 /// Refuses a key or a value that is too large to store.

@@ -62,6 +62,9 @@ pub enum KvError {
     /// The transaction has loaded rows in bulk, or has too many locks, for PREPARE TRANSACTION: 54000.
     #[error("the transaction is too large to be prepared")]
     TooLargeToHold,
+    /// A read must not show writes that have left the buffer, and older leaders cannot hide them: 54000.
+    #[error("the statement has written too much to a table that it still reads")]
+    SightOvertaken,
     /// The snapshot is below the garbage-collection horizon: 72000.
     #[error("snapshot {at} is older than the garbage-collection horizon {horizon}")]
     SnapshotTooOld {

@@ -31,6 +31,9 @@ macro_rules! forward {
     (@ newest_under) => { $crate::forward!(fn newest_under(weakest: $crate::ReadLock) -> meridian_types::Timestamp); };
     (@ newest_locked) => { $crate::forward!(fn newest_locked() -> meridian_types::Timestamp); };
     (@ begin_again) => { $crate::forward!(fn begin_again() -> bool); };
+    (@ undo_statement) => { $crate::forward!(async fn undo_statement() -> Result<(), $crate::KvError>); };
+    (@ open_sight) => { $crate::forward!(fn open_sight() -> $crate::Sight); };
+    (@ close_sight) => { $crate::forward!(fn close_sight(sight: $crate::Sight)); };
     (@ refresh) => { $crate::forward!(async fn refresh() -> Result<bool, $crate::KvError>); };
     (@ catch_up) => { $crate::forward!(async fn catch_up() -> Result<bool, $crate::KvError>); };
     (@ may_have_read) => { $crate::forward!(fn may_have_read(span: &meridian_types::Span) -> bool); };

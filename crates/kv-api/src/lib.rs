@@ -27,8 +27,10 @@ mod lease_end;
 mod lessee;
 mod locking;
 mod memory;
+mod overlay;
 mod runs;
 mod session;
+mod sight;
 mod site;
 mod stamper;
 mod swap;
@@ -55,6 +57,7 @@ pub use locking::{LockWait, Locking, Newer, ReadLock};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv, MemoryPeers};
 pub use runs::{Run, Runs, VOUCH_EVERY};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
+pub use sight::{Sight, WriteSeq};
 pub use site::{SiteRole, SiteStatus, ViewChange};
 pub use stamper::{Stamped, Stamper, whole_microsecond};
 pub use swap::Swap;
@@ -455,10 +458,24 @@ pub trait KvTxn: Send + Sync {
     }
 
     /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
-    /// reruns that statement, and the transaction keeps its locks.
+    /// [undoes](KvTxn::undo_statement) and reruns that statement, and the transaction keeps its locks.
     fn begin_again(&self) -> bool {
         false
     }
+
+    /// Undoes the writes since [`KvTxn::begin_statement`]. Savepoints from before these writes stay valid.
+    async fn undo_statement(&self) -> Result<(), KvError> {
+        Ok(())
+    }
+
+    /// A sight of the writes so far. Reads that [name](Locking::sight) it see no later write, until it is closed. A
+    /// transaction that cannot write has no need for one, and answers [`Sight::Latest`].
+    fn open_sight(&self) -> Sight {
+        Sight::Latest
+    }
+
+    /// Frees the replaced values that only this sight has shown.
+    fn close_sight(&self, _sight: Sight) {}
 
     /// Tries to advance the snapshot to the present. Returns `false` if earlier reads tie the transaction to its
     /// snapshot.

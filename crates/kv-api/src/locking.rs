@@ -1,5 +1,7 @@
 //! How a read of a read-write transaction locks.
 
+use crate::Sight;
+
 /// How a read of a read-write transaction locks. Ignored by read-only transactions. Later variants are stronger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum ReadLock {
@@ -29,7 +31,7 @@ pub enum LockWait {
     SkipLocked,
 }
 
-/// Locking of one read.
+/// The locks of one read, and the own writes that it shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Locking {
     pub lock: ReadLock,
@@ -42,6 +44,7 @@ pub struct Locking {
     pub is_child_locked: bool,
     /// The caller asks only whether the key exists, so its value may read as empty.
     pub ignores_value: bool,
+    pub sight: Sight,
 }
 
 /// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`crate::Reads::Snapshot`] and
@@ -67,6 +70,7 @@ impl Locking {
         is_deferrable: false,
         is_child_locked: false,
         ignores_value: false,
+        sight: Sight::Latest,
     };
     /// Shared, waiting.
     pub const SHARED: Locking = Locking { lock: ReadLock::Shared, ..Locking::PLAIN };
@@ -89,7 +93,7 @@ impl Locking {
     #[must_use]
     pub fn to_find(self) -> Locking {
         let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
-        Locking { wait: self.wait, newer, ..Locking::PLAIN }
+        Locking { wait: self.wait, newer, sight: self.sight, ..Locking::PLAIN }
     }
 
     /// The locking read for rows that a [`Locking::to_find`] read returned.

@@ -6,8 +6,8 @@
 //!                   Proved     if the read set is unchanged, the snapshot advances; otherwise a conflict
 //!                   Snapshot   a conflict, unless a constraint check read the row
 //!                   Statement  a conflict if the statement found the row in its snapshot
-//!   conflict      if the current statement made all the reads and has not written, it restarts on a newer
-//!                 snapshot and keeps its locks; otherwise the transaction restarts
+//!   conflict      if the current statement made all the reads, it is undone and restarts on a newer
+//!                 snapshot with its locks; otherwise the transaction restarts
 //! ```
 //! Invariant: every span in the read set is unchanged from the time it was read up to `at`.
 
@@ -56,8 +56,6 @@ pub struct View {
     skip_locked_at: Option<Timestamp>,
     /// No read of an earlier statement ties the transaction to its snapshot.
     is_fresh: bool,
-    /// The current statement has written.
-    has_written: bool,
     /// The current statement must be restarted.
     is_outdated: bool,
 }
@@ -99,7 +97,6 @@ impl View {
             self.at = None;
         }
         self.skip_locked_at = None;
-        self.has_written = false;
         self.is_outdated = false;
     }
 
@@ -225,9 +222,9 @@ impl View {
         }
     }
 
-    /// Handles stale reads. Restarting the statement is enough if it made all of the reads and has not written.
+    /// Handles stale reads. Restarting the statement is enough if it made all of the reads.
     pub fn invalidate(&mut self) -> ReadCheck {
-        if !self.is_fresh || self.has_written {
+        if !self.is_fresh {
             return ReadCheck::RestartTransaction;
         }
         self.is_outdated = true;
@@ -246,11 +243,6 @@ impl View {
         }
         self.begin_statement();
         true
-    }
-
-    /// Records that the current statement has written.
-    pub fn wrote(&mut self) {
-        self.has_written = true;
     }
 
     /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
@@ -402,10 +394,6 @@ mod tests {
             assert_eq!(view.invalidate() == ReadCheck::RestartStatement, again, "{mode:?}");
             assert_eq!(view.begin_again(), again);
         }
-        let mut view = view(Reads::Statement);
-        read(&mut view, 3);
-        view.wrote();
-        assert_eq!(view.invalidate(), ReadCheck::RestartTransaction, "its writes would be made twice");
     }
 
     #[test]

@@ -359,7 +359,10 @@ impl Core {
         let (since, spans) = (part.reads.since, std::mem::take(&mut part.reads.spans));
         let ops: Vec<ReadOp> = spans.into_iter().map(|span| ReadOp::Changed { span, since }).collect();
         let (txn, mode) = (part.txn(id), LockMode::Shared);
-        let make = || Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops: ops.clone() };
+        let make = || Request::Read {
+            mode: ReadMode::Locking { txn, mode, wait, below_layer: None },
+            ops: ops.clone(),
+        };
         let wait_limits = WaitLimits { locks: None, ..wait_limits.clone() };
         let changed = Failure::GaveUp(KvError::Retry { reason: RetryReason::Changed });
         let answer = self.ask(&part.shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await;

@@ -22,8 +22,10 @@
 //!   writes     a b | c | d      hidden as layers 5, 6, 7; returning to the second savepoint withdraws those from 7 on
 //!   savepoints     1   2
 //! ```
+//! Open [sights](sights) cut it too.
 
 mod files;
+mod sights;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,7 +35,7 @@ use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use meridian_keys::{IndexKey, family, table_span};
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint, check_sizes,
+    KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint, WriteSeq, check_sizes,
 };
 use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
 use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet, TxnId};
@@ -51,8 +53,8 @@ use crate::wait_limits::WaitLimits;
 /// Where a savepoint lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Place {
-    /// In the buffer.
-    Held(Savepoint),
+    /// In the buffer, below the writes with this number.
+    Held(Savepoint, WriteSeq),
     /// Below this layer.
     Hidden(u32),
 }
@@ -70,6 +72,8 @@ pub(crate) struct Load {
     spans: SpanSet,
     pub(crate) fills: Fills,
     savepoints: Vec<Place>,
+    /// The open sights that were open when the buffer was sent.
+    overtaken: BTreeMap<WriteSeq, sights::Overtaken>,
     /// Discarded writes that were never hidden, each with the hidden places that bring it back.
     withheld: Vec<(Range<u32>, KvWrite)>,
     /// Some of the buffer may be at the shards, and not all of it is known to be.
@@ -127,8 +131,8 @@ impl Load {
         self.spans.overlaps(span)
     }
 
-    /// Notes writes that are in order, before they are sent.
-    fn note_spans(&mut self, mut writes: &[Write]) {
+    /// Notes writes of a layer that are in order, before they are sent.
+    fn note_spans(&mut self, layer: u32, mut writes: &[Write]) {
         let storage = |write: &Write| IndexKey::parse(write.key.as_bytes()).ok().map(|key| key.table);
         while let Some(first) = writes.first() {
             let span = match storage(first) {
@@ -140,16 +144,16 @@ impl Load {
             };
             let (own, rest) = writes.split_at(writes.partition_point(|w| span.contains(w.key.as_bytes())));
             match family::of(first.key.as_bytes()) {
-                Some(_) => members::spans(own).into_iter().for_each(|member| self.spans.insert(member)),
-                None => self.spans.insert(span),
+                Some(_) => members::spans(own).into_iter().for_each(|member| self.note_span(layer, member)),
+                None => self.note_span(layer, span),
             }
             writes = rest;
         }
     }
 
     /// Names a savepoint that lies at this mark of the buffer.
-    pub(crate) fn savepoint(&mut self, mark: Savepoint) -> Savepoint {
-        self.savepoints.push(Place::Held(mark));
+    pub(crate) fn savepoint(&mut self, (mark, seq): (Savepoint, WriteSeq)) -> Savepoint {
+        self.savepoints.push(Place::Held(mark, seq));
         Savepoint(self.savepoints.len() - 1)
     }
 
@@ -169,39 +173,48 @@ impl Load {
     }
 }
 
+/// The number of a buffer's layer, if its lowest one is hidden as `first`.
+fn layer_at(first: u32, position: usize) -> u32 {
+    first + u32::try_from(position).expect("layers are counted by a u32")
+}
+
 impl Txn {
     /// Brings all writes that are held to the shards.
     pub(crate) async fn hide_buffer(&self) -> Result<(), KvError> {
         self.live().state.lock().late.stop_assuming();
         self.confirm_guesses().await?;
         self.lock_parents().await?;
-        let (layers, first, wait_limits) = {
+        let (mut layers, first, wait_limits) = {
             let mut state = self.open()?;
             state.load.is_torn = true;
             let held = state.load.savepoints.iter().filter_map(|place| match place {
-                Place::Held(mark) => Some(*mark),
+                Place::Held(mark, seq) => Some((*mark, *seq)),
                 Place::Hidden(_) => None,
             });
-            let marks: Vec<Savepoint> = held.collect();
-            (state.buffer.layers(&marks), state.load.layer, self.wait_limits(&state))
+            let marks: Vec<(Savepoint, WriteSeq)> = held.collect();
+            let mut sights = state.buffer.sights().to_vec();
+            sights.retain(|sight| !state.load.overtaken.contains_key(sight));
+            let (layers, first) = (state.buffer.layers(&marks, &sights), state.load.layer);
+            for sight in sights {
+                state.load.overtake(sight, layer_at(first, layers.above(sight)));
+            }
+            (layers, first, self.wait_limits(&state))
         };
-        for (writes, layer) in layers.writes.into_iter().zip(first..) {
+        let next = layer_at(first, layers.writes.len());
+        for (writes, layer) in std::mem::take(&mut layers.writes).into_iter().zip(first..) {
             let writes = writes.into_iter().map(|KvWrite { key, value }| Write { key, value }).collect();
             self.note(self.hide_layer(layer, writes, Keys::Any, &wait_limits).await)?;
         }
         let mut state = self.open()?;
-        let mut below = first;
         for place in &mut state.load.savepoints {
-            if let Place::Held(_) = place {
-                below += 1;
-                *place = Place::Hidden(below);
+            if let Place::Held(_, seq) = *place {
+                *place = Place::Hidden(layer_at(first, layers.above(seq)));
             }
         }
-        let place = |mark: usize| first + 1 + u32::try_from(mark).expect("layers are counted by a u32");
-        for (marks, write) in layers.withheld {
-            state.load.withheld.push((place(marks.start)..place(marks.end), write));
+        for (above, write) in layers.withheld {
+            state.load.withheld.push((layer_at(first, above.start)..layer_at(first, above.end), write));
         }
-        state.load.layer = below + 1;
+        state.load.layer = next;
         state.load.is_torn = false;
         state.buffer.forget_sent();
         Ok(())
@@ -223,7 +236,6 @@ impl Txn {
                 .buffer
                 .count_sent(parts().map(KeyValues::len).sum(), parts().map(KeyValues::bytes).sum())?;
             state.bounds.since = self.core().latest();
-            state.view.wrote();
             state.load.is_loading = true;
             state.load.layer += 1;
             (state.load.layer - 1, self.wait_limits(&state))
@@ -260,7 +272,7 @@ impl Txn {
         wait_limits: &WaitLimits,
     ) -> Result<bool, KvError> {
         self.open()?.late.note_hidden(&writes);
-        self.open()?.load.note_spans(&writes);
+        self.open()?.load.note_spans(layer, &writes);
         let (core, id) = (self.core(), self.open_id());
         let mut tries = Tries::with(wait_limits);
         while !writes.is_empty() {
@@ -384,19 +396,22 @@ impl Txn {
         first
     }
 
-    /// Undoes what was written after a savepoint. Chunks may still be on their way to the shards when hiding them was
-    /// interrupted; what they will show can't be withdrawn, and the transaction is over.
-    pub(crate) async fn return_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
+    /// Chunks may still be on their way to the shards when hiding them was interrupted. What they will show can't be
+    /// withdrawn, and the transaction is over.
+    fn check_undoable(&self) -> Result<(), KvError> {
         let is_torn = self.open().map(|state| state.load.is_torn || state.load.is_loading)?;
-        if is_torn {
-            return self.note(Err(KvError::Retry { reason: RetryReason::LocksLost }));
-        }
+        if is_torn { self.note(Err(KvError::Retry { reason: RetryReason::LocksLost })) } else { Ok(()) }
+    }
+
+    /// Undoes what was written after a savepoint.
+    pub(crate) async fn return_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
+        self.check_undoable()?;
         let layers = {
             let mut state = self.open()?;
             let place = *state.load.savepoints.get(savepoint.0).expect("the savepoint was not released");
             state.load.savepoints.truncate(savepoint.0 + 1);
             let from = match place {
-                Place::Held(mark) => {
+                Place::Held(mark, _) => {
                     state.buffer.rollback_to(mark);
                     return Ok(());
                 }
@@ -411,8 +426,8 @@ impl Txn {
         self.withdraw(layers).await?;
         // Nothing above the savepoint is hidden any more, so the next return to it needs no message.
         let mut state = self.open()?;
-        let mark = state.buffer.savepoint();
-        state.load.savepoints[savepoint.0] = Place::Held(mark);
+        let place = Place::Held(state.buffer.savepoint(), state.buffer.next_seq());
+        state.load.savepoints[savepoint.0] = place;
         Ok(())
     }
 

@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use meridian_kv_api::{
     FragmentPage, KvError, KvTxn, LockWait, Locking, ReadCheck, ReadLock, Reads, RetryReason, ScanPage,
-    ScanRequest, SpansRequest, View, covered,
+    ScanRequest, Sight, SpansRequest, View, covered,
 };
 use meridian_shard::ReadSet;
 use meridian_tuning::shortcut;
@@ -31,22 +31,12 @@ shortcut! {
 pub(crate) const CHANGED: KvError = KvError::Retry { reason: RetryReason::Changed };
 
 impl TxnState {
-    /// True if a load must read these keys under locks. No snapshot shows its own hidden writes. At SERIALIZABLE it
-    /// locks all reads, since a validation at the commit would lose much work.
-    fn load_must_lock(&self, keys: Keys<'_>) -> bool {
-        if !self.load.is_begun() {
-            return false;
-        }
-        let has_span = |span: &Span| self.load.may_have_hidden(span);
-        let has_key = |key: &Key| has_span(&Span::point(key));
-        match keys {
-            _ if matches!(self.view.mode(), Reads::Proved | Reads::Locked) => true,
-            Keys::Point(key) => has_key(key),
-            Keys::Points(keys) => keys.iter().any(has_key),
-            Keys::Span(span) => has_span(span),
-            Keys::Spans(spans) => spans.iter().any(has_span),
-            Keys::Writes(writes) => writes.iter().any(|write| has_key(&write.key)),
-        }
+    /// True if a load must read these keys under locks. No snapshot shows the hidden writes that the sight includes. At
+    /// SERIALIZABLE it locks all reads, since a validation at the commit would lose much work.
+    fn load_must_lock(&self, keys: Keys<'_>, sight: Sight) -> bool {
+        self.load.is_begun()
+            && (matches!(self.view.mode(), Reads::Proved | Reads::Locked)
+                || self.load.may_show_hidden(keys, sight))
     }
 }
 
@@ -64,7 +54,7 @@ impl Txn {
         }
         let mut state = self.live().state.lock();
         state.check_open()?;
-        if state.load_must_lock(keys) {
+        if state.load_must_lock(keys, locking.sight) {
             return Ok(None);
         }
         let latest = || Ok(self.core().now()?.latest());
@@ -80,7 +70,7 @@ impl Txn {
     /// in the span have left the buffer meanwhile.
     fn note_read(&self, at: Timestamp, locking: Locking, span: Span) -> bool {
         let mut state = self.live().state.lock();
-        !state.load_must_lock(Keys::Span(&span))
+        !state.load_must_lock(Keys::Span(&span), locking.sight)
             && (locking.wait == LockWait::SkipLocked || state.view.note(at, span))
     }
 
@@ -132,7 +122,7 @@ impl Txn {
         fragment: Bytes,
     ) -> Option<FragmentPage> {
         let (span, reverse, locking) = (request.span.clone(), request.reverse, request.locking);
-        let has_written = self.live().state.lock().buffer.range(&span).next().is_some();
+        let has_written = self.live().state.lock().buffer.seen_in(&span, locking.sight).next().is_some();
         if has_written || !self.reads_plainly(locking) {
             return None;
         }

@@ -45,13 +45,6 @@ impl<'p> Accesses<'p> {
         found.completed(&planned.ctes)
     }
 
-    /// Finds the accesses of the subqueries in expressions, and of the WITH queries that they may read.
-    pub fn of_expressions(exprs: impl IntoIterator<Item = &'p Expr>, ctes: &'p [Plan]) -> Self {
-        let mut found = Accesses::default();
-        found.below([], exprs);
-        found.completed(ctes)
-    }
-
     fn completed(mut self, ctes: &'p [Plan]) -> Self {
         self.open.extend(ctes);
         while let Some(plan) = self.open.pop() {

@@ -448,12 +448,6 @@ impl Expr {
         found
     }
 
-    /// `true` if it calls a user's STABLE function, which must not see the writes of the calling statement.
-    pub fn calls_stable(&self) -> bool {
-        let stable = RoutineVolatility::Stable;
-        self.any(&mut |e| matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == stable))
-    }
-
     /// Whether it calls a function whose result may be many times larger than its arguments.
     pub fn expands(&self) -> bool {
         self.any(&mut |e| matches!(e, Expr::Call { function, .. } if function.def.expands()))

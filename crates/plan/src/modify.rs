@@ -47,38 +47,6 @@ impl Modify {
         self.table.notes.triggers.iter().any(|trigger| trigger.time == TriggerTime::Instead)
     }
 
-    /// The conditions that each written row must meet: checks, check options and policies.
-    pub fn row_conditions(&self) -> impl Iterator<Item = &Expr> {
-        let on_conflict = match &self.action {
-            ModifyAction::Insert { on_conflict, .. } => on_conflict.as_ref(),
-            _ => None,
-        };
-        let of_conflict = on_conflict.into_iter().flat_map(|c| c.view_checks.iter().chain(&c.update_checks));
-        let allowed = on_conflict.into_iter().flat_map(|c| &c.allowed);
-        self.checks.iter().chain(of_conflict).map(|check| &check.condition).chain(allowed)
-    }
-
-    /// `true` if a stable function, or a subquery that may call one, is among the expressions that are evaluated while
-    /// rows are written. The input is read before that.
-    pub fn may_call_stable_late(&self) -> bool {
-        let mut exprs: Vec<&Expr> = self.row_conditions().chain(self.returning.iter().flatten()).collect();
-        if let ModifyAction::Insert { source, on_conflict } = &self.action {
-            if let InsertSource::Rows(rows) = source {
-                exprs.extend(rows.iter().skip(1).flatten());
-            }
-            if let Some(OnConflict { action: ConflictAction::Update { assignments, filter, .. }, .. }) =
-                on_conflict
-            {
-                exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
-            }
-        }
-        // The triggers of a view run between the batches of its assignments.
-        if let (ModifyAction::Update { assignments, .. }, true) = (&self.action, self.is_instead()) {
-            exprs.extend(assignments.iter().map(|(_, e)| e));
-        }
-        exprs.into_iter().any(|e| e.calls_stable() || e.has_subquery())
-    }
-
     /// The types of the [`Self::width`] columns of a row that is written.
     pub fn row_types(&self) -> Vec<DataType> {
         let mut types: Vec<DataType> = self.table.columns.iter().map(|c| c.ty.of_values()).collect();

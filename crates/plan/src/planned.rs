@@ -48,8 +48,8 @@ pub struct PlannedStatement {
     /// Everything read lies in one operation (one key, one list of keys, or one span of one index), as
     /// `ReadOnlyOptions::single_operation` asks.
     pub single_operation: bool,
-    /// Something is read beside the statement's own writes, which it must not see: they wait until all is read.
-    pub writes_apart: bool,
+    /// Its WITH list has a write, so triggers and checks wait until all parts have run.
+    pub writes_in_with: bool,
     /// The tables whose commit timestamp columns it reads. They must have no pending values.
     pub commit_timestamps_read: Vec<meridian_catalog::TableId>,
     /// It has a clause such as FOR UPDATE.
@@ -191,7 +191,7 @@ impl PlannedStatement {
             is_costly: false,
             reads_clock: false,
             single_operation: false,
-            writes_apart: false,
+            writes_in_with: false,
             commit_timestamps_read: Vec::new(),
             locks_rows: false,
             guarded: Vec::new(),

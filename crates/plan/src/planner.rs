@@ -20,7 +20,7 @@ use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
 use crate::stride::{Stride, stream_ctes};
-use crate::writes::{has_write, is_read, reads_while_writing};
+use crate::writes::{has_write, is_read};
 use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
 /// Stack for planning a deep statement: the limits of nesting times what a level takes without optimisation, and room.
@@ -380,7 +380,6 @@ fn query_statement(
     };
     let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
     let writes_in_with = ctes.iter().any(has_write);
-    let writes_apart = writes_in_with || reads_while_writing(&plan);
     // Only operator trees run the WITH list, and can leave the thread of their session.
     let plan = if writes_in_with || binder.effects.is_costly || parsed.only_defines || parsed.is_batched {
         StatementPlan::Query(plan)
@@ -400,7 +399,7 @@ fn query_statement(
         needs: Needs::default(),
         is_read_only,
         single_operation,
-        writes_apart,
+        writes_in_with,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
@@ -430,11 +429,11 @@ fn finish(
     for rel in ctes {
         planned.ctes.push(lowerer.cte(rel)?);
     }
-    planned.writes_apart |=
+    planned.writes_in_with |=
         matches!(planned.plan, StatementPlan::Ddl(_)) && planned.ctes.iter().any(has_write);
     if let Some(query) = copied(&planned.plan) {
         planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
-        planned.writes_apart |= reads_while_writing(query) || planned.ctes.iter().any(has_write);
+        planned.writes_in_with |= planned.ctes.iter().any(has_write);
     }
     planned.wire_types.params.clone_from(&params.domains);
     planned.param_types = params.finish()?;
@@ -486,7 +485,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         needs: Needs::default(),
         is_read_only: false,
         single_operation: false,
-        writes_apart: false,
+        writes_in_with: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

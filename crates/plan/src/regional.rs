@@ -70,6 +70,6 @@ impl PlannedStatement {
             },
             _ => false,
         };
-        takes && !self.writes_by_calls && !self.writes_apart
+        takes && !self.writes_by_calls && !self.writes_in_with
     }
 }

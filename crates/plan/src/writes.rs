@@ -1,7 +1,5 @@
 //! Whether a physical plan writes or locks, and what.
 
-use crate::Expr;
-use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
 
 pub(crate) fn has_write(p: &Plan) -> bool {
@@ -18,31 +16,6 @@ pub(crate) fn target(p: &Plan) -> Option<meridian_catalog::TableId> {
         found.get().is_none()
     });
     found.get()
-}
-
-/// Whether a write evaluates subqueries after its first row was written: in RETURNING, in further rows, in DO UPDATE.
-pub(crate) fn reads_while_writing(p: &Plan) -> bool {
-    let of_modify = |m: &Modify| {
-        let mut exprs: Vec<&Expr> = m.returning.iter().flatten().collect();
-        if let ModifyAction::Insert { source, on_conflict } = &m.action {
-            match source {
-                InsertSource::Rows(rows) if rows.len() == 1 => {}
-                InsertSource::Rows(rows) => exprs.extend(rows.iter().flatten()),
-                InsertSource::Query { row, .. } => exprs.extend(row),
-            }
-            if let Some(ConflictAction::Update { assignments, filter, .. }) =
-                on_conflict.as_ref().map(|c| &c.action)
-            {
-                exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
-            }
-        }
-        // A BEFORE trigger must see the rows before its own, so they are not held back for a function's sake.
-        let has_before =
-            m.table.notes.triggers.iter().any(|t| t.time == meridian_catalog::TriggerTime::Before);
-        exprs.into_iter().any(Expr::has_subquery)
-            || !has_before && m.returning.iter().flatten().any(Expr::calls_stable)
-    };
-    !all(p, &|op| !matches!(op, Operator::Modify(m) if of_modify(m)))
 }
 
 /// `true` if all tables that a tree writes or locks are temporary.

@@ -506,7 +506,7 @@ fn placeholder() -> PlannedStatement {
         needs: Default::default(),
         is_read_only: true,
         single_operation: false,
-        writes_apart: false,
+        writes_in_with: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

@@ -114,7 +114,7 @@ pub fn write_placeholder() -> PlannedStatement {
         needs: Default::default(),
         is_read_only: false,
         single_operation: false,
-        writes_apart: false,
+        writes_in_with: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

@@ -113,7 +113,7 @@ impl Replica {
             {
                 return Err(Obstacle::Changed);
             }
-            let marks = self.marks_for(&txn.id);
+            let marks = self.marks_for(&txn.id, None);
             let stored = meridian_mvcc::look(cx.reader, key.as_bytes(), Timestamp::MAX, Some(&marks));
             let stored = stored.map_err(|_| missed())?;
             let (is_stored, since) =

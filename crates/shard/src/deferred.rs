@@ -64,8 +64,8 @@ impl Request {
 impl From<Work> for Request {
     fn from(work: Work) -> Request {
         match work {
-            Work::Read { txn, mode, wait, ops } => {
-                Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops }
+            Work::Read { txn, mode, wait, ops, below_layer } => {
+                Request::Read { mode: ReadMode::Locking { txn, mode, wait, below_layer }, ops }
             }
             Work::Stage { txn, chunk, lock, writes, by_keys } => {
                 Request::Stage { txn, chunk, lock, writes, by_keys }

@@ -304,8 +304,13 @@ impl Replica {
         if self.state.marks.iter().next().is_none() && !self.is_hiding() && !has_fences {
             return Ok(true);
         }
-        let read =
-            Work::Read { txn, mode, wait: WaitPolicy::SKIP_LOCKED, ops: vec![ReadOp::Get(key.clone())] };
+        let read = Work::Read {
+            txn,
+            mode,
+            wait: WaitPolicy::SKIP_LOCKED,
+            ops: vec![ReadOp::Get(key.clone())],
+            below_layer: None,
+        };
         match self.find_hidden_lock(&read, cx) {
             Found::Nothing => Ok(true),
             Found::Lock(_) | Found::Far(..) => Ok(false),

@@ -82,6 +82,7 @@ pub(crate) enum Work {
         txn: TxnRef,
         mode: crate::LockMode,
         wait: WaitPolicy,
+        below_layer: Option<u32>,
         ops: Vec<ReadOp>,
     },
     Stage {

@@ -320,8 +320,8 @@ impl Replica {
 
     /// Which versions a locking read sees that is about to be let go. There is always an answer: its transaction may lose the locks to a
     /// load before the read is done, and nobody must see what is not committed.
-    pub(crate) fn marks_for(&self, txn: &TxnId) -> Arc<Marks> {
-        self.state.marks.for_txn(txn)
+    pub(crate) fn marks_for(&self, txn: &TxnId, below_layer: Option<u32>) -> Arc<Marks> {
+        self.state.marks.for_txn(txn, below_layer)
     }
 
     /// True while a chunk with keys of this span is on its way into the data engine.

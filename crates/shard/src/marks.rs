@@ -183,9 +183,12 @@ impl MarkTable {
 
     /// What a transaction has to know that reads the newest versions. That includes those that are hidden only after the read was
     /// let go, by a load that had the lock before and was wounded: nothing but the view tells them from others.
-    pub(crate) fn for_txn(&self, txn: &TxnId) -> Arc<Marks> {
+    /// Its own layers from `below_layer` on stay hidden too.
+    pub(crate) fn for_txn(&self, txn: &TxnId, below_layer: Option<u32>) -> Arc<Marks> {
         let mut view = self.all();
-        for (at, _) in self.of(txn).filter(|(_, mark)| mark.fate == Fate::Open) {
+        let is_shown =
+            |mark: &Mark| mark.fate == Fate::Open && below_layer.is_none_or(|end| mark.layer < end);
+        for (at, _) in self.of(txn).filter(|(_, mark)| is_shown(mark)) {
             Arc::make_mut(&mut view).shown.insert(at, Some(Timestamp::ZERO));
         }
         view

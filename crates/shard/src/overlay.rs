@@ -134,15 +134,24 @@ impl Replica {
 
     /// Serves a read that holds its locks. Point reads take values from the overlay; a scan that overlaps it waits.
     pub(crate) fn read_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait, ops } = work else { unreachable!("the caller matched") };
+        let Work::Read { txn, mode, wait, ops, below_layer } = work else {
+            unreachable!("the caller matched")
+        };
         let leader = self.leader_mut();
         if leader.overlay.is_empty() {
-            return self.serve_locked(id, txn.id, ops, (Vec::new(), Timestamp::ZERO), None, cx);
+            return self.serve_locked(
+                id,
+                (txn.id, below_layer),
+                ops,
+                (Vec::new(), Timestamp::ZERO),
+                None,
+                cx,
+            );
         }
         let scans = ops.iter().filter_map(ReadOp::span);
         let scans = scans.filter_map(|span| leader.overlay.keys_in(span).map(|(_, slot)| slot).max());
         if let Some(after) = scans.max() {
-            let request = Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops };
+            let request = Request::Read { mode: ReadMode::Locking { txn, mode, wait, below_layer }, ops };
             return self.put_behind(Dependant { after, id, request }, cx);
         }
         let mut values = Vec::new();
@@ -160,7 +169,7 @@ impl Replica {
         if self.config.has(Planted::ReadUnderOverlay) {
             values.clear();
         }
-        self.serve_locked(id, txn.id, ops, (values, newest), None, cx);
+        self.serve_locked(id, (txn.id, below_layer), ops, (values, newest), None, cx);
     }
 
     /// The overlay's keys that a SKIP LOCKED read must skip.

@@ -344,7 +344,7 @@ impl Replica {
     pub(crate) fn serve_locked(
         &mut self,
         id: RequestId,
-        txn: TxnId,
+        (txn, below_layer): (TxnId, Option<u32>),
         ops: Vec<ReadOp>,
         (overlay, newest): (Vec<(usize, Option<Bytes>)>, Timestamp),
         picked: Option<crate::Picked>,
@@ -358,7 +358,7 @@ impl Replica {
         }
         let registration = self.leader_mut().registration(&txn);
         assert!(registration.is_some(), "{txn} reads under locks and is not registered");
-        let marks = self.marks_for(&txn);
+        let marks = self.marks_for(&txn, below_layer);
         cx.out.serve.push(Serve {
             id,
             ops,

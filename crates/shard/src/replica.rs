@@ -505,8 +505,8 @@ impl Replica {
             return self.wait_for_slot(after, id, request, cx);
         }
         match request {
-            Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops } => {
-                self.start(id, Work::Read { txn, mode, wait, ops }, cx);
+            Request::Read { mode: ReadMode::Locking { txn, mode, wait, below_layer }, ops } => {
+                self.start(id, Work::Read { txn, mode, wait, ops, below_layer }, cx);
             }
             Request::Read { mode, ops } => self.read(id, mode, ops, cx),
             Request::Stage { txn, chunk, lock, writes, by_keys } => {

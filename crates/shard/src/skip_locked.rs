@@ -32,20 +32,29 @@ pub struct Picked {
 
 impl Replica {
     pub(crate) fn skip_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait: wait @ WaitPolicy::SkipLocked { most, since }, ops } = work else {
+        let Work::Read { txn, mode, wait: wait @ WaitPolicy::SkipLocked { most, since }, ops, below_layer } =
+            work
+        else {
             unreachable!("the caller matched")
         };
         // Rows in the overlay count as locked.
         let rows = Picked { skipped: self.overlaid_keys(&ops).into_iter().collect(), ..Picked::default() };
-        let mut search = Search { txn, mode, marks: self.marks_for(&txn.id), rows };
+        let mut search = Search { txn, mode, marks: self.marks_for(&txn.id, below_layer), rows };
         let mut narrowed = ops.clone();
         let locked = self.lock_free_rows(&mut search, &mut narrowed, (most, since), cx);
         self.note_locks(&txn.id, cx);
         if let Err(missed) = locked {
-            let request = Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops };
+            let request = Request::Read { mode: ReadMode::Locking { txn, mode, wait, below_layer }, ops };
             return self.await_fetch(id, request, missed, cx);
         }
-        self.serve_locked(id, txn.id, narrowed, (Vec::new(), Timestamp::ZERO), Some(search.rows), cx);
+        self.serve_locked(
+            id,
+            (txn.id, below_layer),
+            narrowed,
+            (Vec::new(), Timestamp::ZERO),
+            Some(search.rows),
+            cx,
+        );
     }
 
     /// Locks up to `most` of the single rows, if they have not changed after `since`, and a page of each scan.

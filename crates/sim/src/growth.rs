@@ -122,7 +122,8 @@ async fn transaction(node: Arc<Node>, id: TxnId, shards: Vec<u32>) -> Result<(),
     let mut requests = Vec::new();
     for &shard in &shards {
         let txn = TxnRef { id, registration: None };
-        let mode = ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait };
+        let mode =
+            ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait, below_layer: None };
         let read = call(shard, Request::Read { mode, ops: vec![ReadOp::Get(row(shard))] }).await?;
         let Response::Read { registration, .. } = read else { panic!("a read was answered by {read:?}") };
         let (txn, writes) = (

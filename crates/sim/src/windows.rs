@@ -75,7 +75,12 @@ pub fn run(seed: u64, prepare: impl FnOnce(&Node)) -> Result<u64, String> {
             2 if step < STEPS => {
                 let txn =
                     TxnRef { id: TxnId { first_start: now, node: NODE, seq: step }, registration: None };
-                let call = read(ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait });
+                let call = read(ReadMode::Locking {
+                    txn,
+                    mode: LockMode::Exclusive,
+                    wait: WaitPolicy::Wait,
+                    below_layer: None,
+                });
                 open.push((call, key, Asked::Lock(txn.id)));
             }
             kind @ (3 | 4) => {

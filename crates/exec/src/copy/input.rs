@@ -18,7 +18,7 @@ use super::careful::Converter;
 use super::origin::{Origins, at_field, at_line, at_record};
 use super::record::{Fields, Records};
 use crate::context::Statement;
-use crate::dml::{self, FailedRow, Inserter, Interplay, Loader, Lot, Target, WRITE_ROWS};
+use crate::dml::{self, FailedRow, Inserter, Loader, Lot, Pace, Target, WRITE_ROWS};
 use crate::ops;
 use crate::table::TableWriter;
 
@@ -40,7 +40,7 @@ pub struct CopyIn {
     rows: u64,
     /// The triggers of the statement have been called.
     has_begun: bool,
-    interplay: Interplay,
+    pace: Pace,
     needs_header: bool,
     /// The first bytes of a character whose others come with the next piece.
     undecoded: Vec<u8>,
@@ -110,7 +110,8 @@ impl CopyIn {
         let needs_header = p.format.header != CopyHeader::Absent;
         let batch = empty_batch(&types, p.format);
         let tuples = (p.format.kind == CopyKind::Binary).then(|| Tuples::new(types.len()));
-        let interplay = Interplay::of_copy(&statement, p.insert);
+        let pace = Pace::of(&statement, p.insert);
+        statement.open_sight();
         Ok(CopyIn {
             statement,
             writer,
@@ -123,7 +124,7 @@ impl CopyIn {
             batch_bytes: 0,
             rows: 0,
             has_begun: false,
-            interplay,
+            pace,
             needs_header,
             undecoded: Vec::new(),
             header: Vec::new(),
@@ -214,7 +215,7 @@ impl CopyIn {
     }
 
     fn is_full(&self) -> bool {
-        self.interplay.is_row_by_row
+        self.pace == Pace::Row
             || WRITE_ROWS.is_reached_by(self.batch.len())
             || ops::BATCH_BYTES.is_reached_by(self.batch_bytes)
     }
@@ -389,7 +390,6 @@ impl CopyIn {
             return Ok(());
         }
         if !self.has_begun {
-            self.interplay.arrange(&self.statement).await?;
             self.call_statement_triggers(false).await?;
         }
         self.batch_bytes = 0;

@@ -9,7 +9,6 @@ use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::Plan;
 use meridian_types::{Key, Span};
 
-use super::along::may_write_along;
 use super::constraints::key_text;
 use super::{Changes, TableRow, Target, Triggers, WRITE_ROWS, lock_vacated, partitioned, refuse_newer};
 use crate::changes::Written;
@@ -26,7 +25,7 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>)
     let width = target.plan.width();
     let keeps_rest = target.plan.returning.is_some() && input.types.len() > width;
     let may_repeat = super::may_repeat(input);
-    let rows_max = target.rows_at_once(may_write_along(target, input, &[]));
+    let rows_max = target.rows_at_once();
     let mut seen: HashSet<Key> = HashSet::new();
     let mut op = target.input(input)?;
     let (mut removed, mut is_read) = (0, false);

@@ -26,16 +26,16 @@ pub fn fill_table<'a>(
     Box::pin(async move {
         let table = made_table(&catalog, table)?;
         if table.materialized.is_none() {
-            if statement.planned.writes_apart {
-                statement.arrange_parts(query).await?;
-            }
+            statement.begin_writes();
             let rows = fill_from(statement, statement, &catalog, table, query).await?;
-            if statement.planned.writes_apart {
+            if statement.planned.writes_in_with {
                 crate::run::finish_writes(statement).await?;
             }
+            statement.close_sight();
             return Ok(rows);
         }
         let operation = Restricted::begin(statement, &table.owner)?;
+        operation.statement.open_sight();
         let rows = fill_from(&operation.statement, &operation.statement, &catalog, table, query).await?;
         operation.end().map(|()| rows)
     })

@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use meridian_catalog::TriggerEvent;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
+use meridian_plan::PlanMethod;
 use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
-use meridian_plan::{Expr, Operator as Op, Plan, PlanMethod};
 use meridian_tuning::tunable;
 use meridian_types::Key;
 
-use super::along::looks_elsewhere;
 use super::{
-    Loader, Pipeline, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned,
+    Loader, Pace, Pipeline, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned,
     refuse_newer, upsert,
 };
 use crate::changes::Written;
@@ -36,40 +35,14 @@ pub(super) async fn run(
             }
         }
         InsertSource::Query { input, row } => {
-            let mut rows = target.input(input)?;
-            let gathers = !target.is_row_by_row
-                && (may_see_writes(input, target) || row.iter().any(Expr::calls_stable));
-            // A default's function may write to the tables of the query.
-            let mut may_write = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
-            if gathers && row.iter().any(|e| e.any(&mut may_write)) {
-                rows = ops::gathered(target.ctx, rows);
-            }
-            rows = ops::project_all(target.ctx, rows, row);
-            if gathers {
-                rows = ops::gathered(target.ctx, rows);
+            let mut rows = ops::project_all(target.ctx, target.input(input)?, row);
+            if target.pace == Pace::Batch {
+                rows = ops::before_writes(target.ctx, rows);
             }
             return Box::pin(inserter.take_all(rows, out)).await;
         }
     }
     inserter.finish(out).await
-}
-
-/// `true` if the query may see writes of the statement, its functions or its triggers. Operators not listed here are
-/// assumed to, and so are subqueries and stable functions.
-fn may_see_writes(plan: &Plan, target: &Target<'_>) -> bool {
-    match &plan.op {
-        // A function has all its rows before it yields the first.
-        Op::TableFunction(_) => false,
-        Op::Values { rows } => looks_elsewhere(rows.iter().flatten()),
-        Op::VirtualScan { filter, .. } => looks_elsewhere(filter.iter()),
-        Op::Scan(scan) => target.may_write_to(scan.table.id) || looks_elsewhere(scan.filter.iter()),
-        Op::Project { input, exprs } => looks_elsewhere(exprs.iter()) || may_see_writes(input, target),
-        Op::Filter { input, condition } => {
-            looks_elsewhere([condition].into_iter()) || may_see_writes(input, target)
-        }
-        Op::Limit { input, .. } => may_see_writes(input, target),
-        _ => true,
-    }
 }
 
 impl Target<'_> {
@@ -160,12 +133,9 @@ impl<'t, 'a> Inserter<'t, 'a> {
         }
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
-        if !self.is_row_by_row {
-            if self.rows.len() < WRITE_ROWS.get() && !crate::ops::BATCH_BYTES.is_reached_by(self.bytes) {
-                return Ok(());
-            }
-            // Single rows have been expected from the start.
-            self.target.expect_several_writes();
+        let has_room = self.rows.len() < WRITE_ROWS.get();
+        if !self.is_row_by_row && has_room && !crate::ops::BATCH_BYTES.is_reached_by(self.bytes) {
+            return Ok(());
         }
         self.flush(out).await
     }
@@ -223,11 +193,6 @@ impl<'t, 'a> Inserter<'t, 'a> {
             return Ok(());
         }
         self.target.ctx.stmt.checkpoint().await?;
-        if rows.len() > 1
-            && self.on_conflict.is_some_and(|c| matches!(c.action, ConflictAction::Update { .. }))
-        {
-            self.target.expect_several_writes();
-        }
         if let Some(parts) = &self.target.parts {
             let count = rows.len();
             let written = Box::pin(partitioned::insert(self.target, parts, rows, &mut self.upsert)).await;

@@ -2,27 +2,21 @@
 
 use meridian_catalog::TriggerEvent;
 use meridian_datum::{Batch, Result};
-use meridian_plan::Plan;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 
 use super::merge::{Deed, decide, deeds_of, give_back};
-use super::{Constraints, TableRow, Triggers, events_and_columns, literal_row};
+use super::{Constraints, Pace, TableRow, Triggers, events_and_columns, literal_row};
 use crate::context::Ctx;
-use crate::ops::{self, BoxOperator};
+use crate::ops;
 
 fn triggers_of(ctx: Ctx<'_>, plan: &Modify) -> Triggers {
     Triggers::of(ctx.stmt, &plan.table).unwrap_or_else(|| Triggers::none(&plan.table))
 }
 
-/// Hands each row to the triggers; returns how many they have not left alone. With `is_row_by_row`, a row is computed
+/// Hands each row to the triggers; returns how many they have not left alone. At [`Pace::Row`], a row is computed
 /// only when they are done with the one before it.
-pub(super) async fn run(
-    ctx: Ctx<'_>,
-    plan: &Modify,
-    is_row_by_row: bool,
-    out: &mut Vec<Batch>,
-) -> Result<u64> {
-    let triggers = triggers_of(ctx, plan);
+pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, pace: Pace, out: &mut Vec<Batch>) -> Result<u64> {
+    let (triggers, is_row_by_row) = (triggers_of(ctx, plan), pace == Pace::Row);
     call_view_triggers(ctx, plan, false).await?;
     let mut written = 0;
     match &plan.action {
@@ -40,7 +34,7 @@ pub(super) async fn run(
         ModifyAction::Insert { source: InsertSource::Query { input, row }, .. } => {
             let mut rows = match is_row_by_row {
                 true => ops::project_all(ctx, ops::single_rows(ctx, input)?, row),
-                false => ops::gathered(ctx, ops::project_all(ctx, read_first(ctx, input)?, row)),
+                false => ops::before_writes(ctx, ops::project_all(ctx, ops::build(ctx, input)?, row)),
             };
             while let Some(batch) = rows.next().await? {
                 let deeds = insertions((0..batch.len()).map(|row| batch.row(row)).collect());
@@ -52,8 +46,11 @@ pub(super) async fn run(
         ModifyAction::Update { input, .. }
         | ModifyAction::Delete { input }
         | ModifyAction::Merge { input, .. } => {
-            let mut rows =
-                if is_row_by_row { ops::single_rows(ctx, input)? } else { read_first(ctx, input)? };
+            let mut rows = if is_row_by_row {
+                ops::single_rows(ctx, input)?
+            } else {
+                ops::before_writes(ctx, ops::build(ctx, input)?)
+            };
             while let Some(batch) = rows.next().await? {
                 let deeds = match &plan.action {
                     ModifyAction::Merge { clauses, .. } => decide(ctx, plan, clauses, &batch).await?,
@@ -126,9 +123,4 @@ async fn check_options(ctx: Ctx<'_>, plan: &Modify, row: &TableRow) -> Result<()
     };
     let constraints = Constraints::of_statement(&plan.table, checks);
     constraints.check(ctx, std::slice::from_ref(row)).await.map_err(|(_, error)| error)
-}
-
-/// Reads all rows of a query before it yields the first, so that the query sees nothing of what the triggers do.
-fn read_first<'a>(ctx: Ctx<'a>, input: &'a Plan) -> Result<BoxOperator<'a>> {
-    Ok(ops::gathered(ctx, ops::build(ctx, input)?))
 }

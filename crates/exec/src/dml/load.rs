@@ -85,8 +85,7 @@ impl Target<'_> {
                 .iter()
                 .all(|index| index.state == IndexState::Public && !index.is_of_successor())
             && table.foreign_keys.iter().all(|key| key.parent != table.id)
-            && !stmt.planned.writes_apart
-            && !stmt.visibility.keeps_rows()
+            && !stmt.nested_writes.has_parts()
             && self.is_unknown_to_routines()
     }
 

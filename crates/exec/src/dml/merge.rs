@@ -11,9 +11,8 @@ use meridian_plan::modify::{InsertSource, MergeClause, Modify, ModifyAction};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
-use super::along::keys_stay;
 use super::deeds::{DeedStore, Deeds, StoredDeeds};
-use super::{Changes, Pipeline, Returning, TableRow, Target, WRITE_ROWS};
+use super::{Changes, Pace, Pipeline, Returning, TableRow, Target, WRITE_ROWS};
 use crate::context::Ctx;
 use crate::ops;
 
@@ -43,12 +42,12 @@ pub(super) async fn run<'t>(
         Merger { target, targets: &targets, input: &input.types, touched: HashSet::new(), affected: 0, out };
     let is_watched =
         target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers());
-    let (mut store, mut count) = (DeedStore::new(ctx.stmt, target.plan, &input.types), 0_usize);
+    let mut store = DeedStore::new(ctx.stmt, target.plan, &input.types);
     let mut op = target.input(input)?;
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
         for deed in decide(ctx, target.plan, clauses, &batch).await? {
-            if target.is_row_by_row {
+            if target.pace == Pace::Row {
                 merger.one_by_one(vec![deed]).await?;
                 continue;
             }
@@ -58,16 +57,9 @@ pub(super) async fn run<'t>(
                 return Err(second_time());
             }
             store.push(ctx.stmt, deed).await?;
-            count += 1;
         }
     }
     drop(op);
-    if count > 1 {
-        targets.iter().flatten().for_each(Target::expect_several_writes);
-    }
-    if target.plan.returning.is_some() {
-        target.expect_several_writes();
-    }
     // A row may take the unique value that an earlier row has given up under another clause.
     let keeps_order = is_watched || targets.iter().flatten().filter(|own| may_vacate_values(own)).count() > 1;
     match store.finish(ctx.stmt).await? {
@@ -93,7 +85,7 @@ fn may_vacate_values(own: &Target<'_>) -> bool {
     let changed = Pipeline::of(own, TriggerEvent::Update).changed;
     // Partitions may have constraints of their own.
     own.parts.is_some()
-        || !keys_stay(own, &changed)
+        || !own.keeps_keys(&changed)
         || own.writer.exclusions.iter().any(|exclusion| exclusion.is_constrained_by(&changed))
 }
 
@@ -166,7 +158,7 @@ impl<'a, 't> Merger<'a, 't> {
         let stmt = self.target.ctx.stmt;
         for (clause, own) in self.clauses() {
             let may_trade = matches!(own.plan.action, ModifyAction::Update { .. })
-                && !keys_stay(own, &Pipeline::of(own, TriggerEvent::Update).changed);
+                && !own.keeps_keys(&Pipeline::of(own, TriggerEvent::Update).changed);
             let (mut held, mut memory, mut at) = (Vec::new(), stmt.memory.reservation(), 0);
             while let Some(deeds) = stored.get(stmt, at, Some(clause)).await? {
                 if may_trade {

@@ -1,25 +1,22 @@
 //! INSERT, UPDATE, DELETE and MERGE: constraints, index maintenance, triggers and RETURNING.
 //!
-//! A statement must not see its own writes. So UPDATE and DELETE read all rows before they write the first, unless
-//! every write lands behind the scan's position ([`along`]). An INSERT does the same if its query may read a table
-//! that the statement, its functions or its triggers write.
+//! A statement does not [see](crate::sight) its own writes, so it writes its rows batch by batch as it reads them, or
+//! one by one if its [`pace`] demands that. Only an UPDATE whose rows may trade unique values reads all of them first.
 //!
-//! All rows then take the same steps ([`pipeline`]). NOT NULL and CHECK are tested in memory. Uniqueness takes one
+//! All rows take the same steps ([`pipeline`]). NOT NULL and CHECK are tested in memory. Uniqueness takes one
 //! locking read per batch of rows.
 
-mod along;
-mod apart;
 mod constraints;
 mod deeds;
 mod delete;
 mod fill;
 mod insert;
 mod instead;
-mod interplay;
 mod key_locks;
 mod load;
 mod merge;
 mod nested_writes;
+mod pace;
 mod partition_triggers;
 mod partitioned;
 mod pipeline;
@@ -46,17 +43,16 @@ use crate::foreign_keys::Watch;
 use crate::ops::{Next, Operator, Pieces};
 use crate::table::TableWriter;
 
-pub(crate) use apart::WritesApart;
 pub use constraints::key_text;
 pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::{Orphans, remove};
 pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter, insert_new};
 pub(crate) use instead::{call_view_triggers, insert_into_view};
-pub(crate) use interplay::{Interplay, write_of};
 pub(crate) use key_locks::{given_up, lock_rekeyed, lock_vacated, refuse_newer};
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
+pub(crate) use pace::Pace;
 use partitioned::Parts;
 pub(crate) use pipeline::Changes;
 use pipeline::Pipeline;
@@ -71,7 +67,7 @@ tunable! {
     /// Rows written by one call of the store.
     pub(crate) const WRITE_ROWS: usize = 1024, small = 2;
 
-    /// Rows that an UPDATE or a DELETE buffers when it may write while it reads.
+    /// Rows that an UPDATE or a DELETE reads before it writes them.
     const ROWS_AT_ONCE: usize = 4 * WRITE_ROWS.usual(), small = 3;
 }
 
@@ -108,8 +104,7 @@ pub(crate) struct Target<'a> {
     pub(crate) triggers: Option<Triggers>,
     /// Routes rows to partitions, if the table is partitioned.
     parts: Option<Parts<'a>>,
-    /// Each row is written before the next one is computed; see [`Interplay`].
-    pub(crate) is_row_by_row: bool,
+    pub(crate) pace: Pace,
 }
 
 impl<'a> Target<'a> {
@@ -118,10 +113,9 @@ impl<'a> Target<'a> {
     }
 
     /// Like `new`, for a referential action, which runs in a statement of its own.
-    pub(crate) async fn of_action(stmt: &'a Statement, plan: &'a Modify) -> Result<Self> {
-        let interplay = Interplay::of_triggers(stmt, plan);
-        interplay.arrange(stmt).await?;
-        Ok(Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(stmt.ctx(), plan)? })
+    pub(crate) fn of_action(stmt: &'a Statement, plan: &'a Modify) -> Result<Self> {
+        stmt.open_sight();
+        Ok(Target { pace: Pace::of_triggers(stmt, plan), ..Target::new(stmt.ctx(), plan)? })
     }
 
     /// Like `new`, on a catalog that includes the transaction's own schema changes.
@@ -154,21 +148,13 @@ impl<'a> Target<'a> {
         let triggers = Triggers::of(ctx.stmt, &plan.table);
         let watch = watch
             .and_then(|watch| if ctx.stmt.session.is_replica() { watch.for_replica() } else { Some(watch) });
-        let target = Target { ctx, plan, writer, constraints, watch, triggers, parts, is_row_by_row: false };
-        if target.triggers.is_some() || target.parts.as_ref().is_some_and(Parts::have_triggers) {
-            target.expect_several_writes();
-        }
-        target
+        Target { ctx, plan, writer, constraints, watch, triggers, parts, pace: Pace::Batch }
     }
 
-    /// Announces that expressions of the statement will be evaluated after a write of it or of its triggers.
-    fn expect_several_writes(&self) {
-        if self.plan.may_call_stable_late() {
-            if self.checks_may_see_writes() {
-                self.ctx.stmt.hide_nested_writes();
-            }
-            self.ctx.stmt.hide_own_writes();
-        }
+    /// `true` if no unique key of a row can change, so that rows cannot trade theirs.
+    fn keeps_keys(&self, changed: &[usize]) -> bool {
+        !self.writer.primary.is_constrained_by(changed)
+            && self.writer.unique_indexes().all(|index| !index.is_constrained_by(changed))
     }
 
     /// Refuses UPDATE and DELETE on a published table without a replica identity: subscribers could not find the rows.
@@ -211,7 +197,8 @@ impl<'a> Target<'a> {
 
     /// `true` if another part of this statement, such as a write in its WITH list, has already written the row.
     fn is_taken(&self, row: &[Datum]) -> Result<bool> {
-        Ok(self.ctx.stmt.writes_apart() && self.ctx.stmt.has_written(&self.key(row)?))
+        let writes = &self.ctx.stmt.nested_writes;
+        Ok(writes.has_parts() && writes.is_taken(&self.key(row)?))
     }
 
     /// Refuses rows that a function has changed since they were read.
@@ -341,6 +328,15 @@ pub(crate) fn table_batch(table: &TableDesc, rows: &[TableRow]) -> Batch {
     batch
 }
 
+/// The write that a statement or a WITH query is, if any.
+pub(crate) fn write_of(plan: &Plan) -> Option<&Modify> {
+    match &plan.op {
+        Op::Modify(write) => Some(write),
+        Op::Filter { input, .. } | Op::Project { input, .. } | Op::Limit { input, .. } => write_of(input),
+        _ => None,
+    }
+}
+
 /// `true` if the input may yield a target row twice, as a join can.
 fn may_repeat(plan: &Plan) -> bool {
     match &plan.op {
@@ -365,17 +361,12 @@ impl<'a> ModifyOp<'a> {
 
     async fn run(&mut self) -> Result<()> {
         self.ctx.stmt.find_cursor_rows().await?;
-        let interplay = Interplay::of(self.ctx.stmt, self.plan);
-        interplay.arrange(self.ctx.stmt).await?;
+        let pace = Pace::of(self.ctx.stmt, self.plan);
         if self.plan.is_instead() {
-            if self.plan.may_call_stable_late() {
-                self.ctx.stmt.hide_own_writes();
-            }
-            let affected =
-                Box::pin(instead::run(self.ctx, self.plan, interplay.is_row_by_row, &mut self.out)).await?;
+            let affected = Box::pin(instead::run(self.ctx, self.plan, pace, &mut self.out)).await?;
             return self.end(affected).await;
         }
-        let target = Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(self.ctx, self.plan)? };
+        let target = Target { pace, ..Target::new(self.ctx, self.plan)? };
         target.check_replica_identity()?;
         // The statement does not see what its BEFORE STATEMENT triggers write, so it must not overwrite that.
         if !matches!(self.plan.action, ModifyAction::Insert { .. }) {
@@ -405,12 +396,11 @@ impl<'a> ModifyOp<'a> {
         if self.is_top {
             self.ctx.stmt.add_affected(affected);
         }
-        // With `writes_apart` other parts of the statement may still run, so `write_then_answer` runs the queued
-        // events.
+        // Beside a write in WITH, other parts may still run, so `write_then_answer` runs the queued events.
         let has_more = self.plan.has_keys
             || !self.plan.children.is_empty()
             || self.is_top && !self.ctx.stmt.deferred.is_empty();
-        if has_more && !self.ctx.stmt.planned.writes_apart {
+        if has_more && !self.ctx.stmt.planned.writes_in_with {
             self.ctx.stmt.settle().await?;
         }
         self.out.reverse();

@@ -2,6 +2,8 @@
 //!
 //! The statement would overwrite that change and delete the wrong index entries. So it fails with 27000, as in
 //! PostgreSQL. For a statement that calls no function, the only cost is one flag.
+//!
+//! Where one part of a statement meets a row that another part has written, it skips that row instead.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +25,8 @@ pub(crate) struct NestedWrites {
     written: OnceLock<Keys>,
     /// The `written` sets of the enclosing statements.
     outer: Vec<Keys>,
+    /// The keys that the statement itself has written, if it has a write in WITH.
+    own: OnceLock<Mutex<HashSet<Key>>>,
 }
 
 impl NestedWrites {
@@ -49,9 +53,25 @@ impl NestedWrites {
         }
     }
 
-    /// Reports this statement's writes to the enclosing statements.
+    /// Prepares for a statement with a write in WITH. Each part has read its rows as of the statement's start, so
+    /// tracking starts there.
+    pub(crate) fn begin_parts(&self) {
+        self.hold_rows();
+        self.own.get_or_init(Mutex::default);
+    }
+
+    pub(crate) fn has_parts(&self) -> bool {
+        self.own.get().is_some()
+    }
+
+    /// `true` if another part has written the key. A statement changes a row once.
+    pub(crate) fn is_taken(&self, key: &Key) -> bool {
+        self.own.get().is_some_and(|own| own.lock().contains(key))
+    }
+
+    /// Reports this statement's writes to its other parts, and to the enclosing statements.
     pub(crate) fn record(&self, writes: &[KvWrite]) {
-        for keys in &self.outer {
+        for keys in self.outer.iter().map(|keys| &**keys).chain(self.own.get()) {
             keys.lock().extend(writes.iter().map(|write| write.key.clone()));
         }
     }

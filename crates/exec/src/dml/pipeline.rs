@@ -13,7 +13,7 @@ use meridian_datum::{Batch, DataType, Datum, Result};
 use meridian_plan::modify::ModifyAction;
 use meridian_plan::partition::EXTRA_COLUMNS;
 
-use super::{Inserter, Returning, TableRow, Target, WRITE_ROWS, partitioned, remove, update};
+use super::{Inserter, Pace, Returning, TableRow, Target, WRITE_ROWS, partitioned, remove, update};
 use crate::large;
 
 /// Changes of one kind, as parallel lists. Insertions have no old rows, and deletions no new ones.
@@ -87,7 +87,7 @@ impl Target<'_> {
 
     /// Drops the rows that another part of the statement has written, because a statement changes a row once.
     fn without_taken(&self, changes: Changes) -> Result<Changes> {
-        if !self.ctx.stmt.writes_apart() {
+        if !self.ctx.stmt.nested_writes.has_parts() {
             return Ok(changes);
         }
         let mut kept = Changes::default();
@@ -149,7 +149,7 @@ impl<'t, 'a> Pipeline<'t, 'a> {
 
     /// `true` if a trigger or a function must find each row written before the next one begins.
     pub(super) fn is_row_by_row(&self) -> bool {
-        self.has_before_triggers || self.target.is_row_by_row
+        self.has_before_triggers || self.target.pace == Pace::Row
     }
 
     /// Runs a row's BEFORE triggers, and then computes its generated columns. Returns `false` if a trigger skips it.

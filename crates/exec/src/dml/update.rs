@@ -8,7 +8,6 @@ use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
-use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
 use super::regional::check_regional;
 use super::{
@@ -44,22 +43,16 @@ pub(super) async fn run(
     out: &mut Vec<Batch>,
 ) -> Result<u64> {
     let pipeline = Pipeline::of(target, TriggerEvent::Update);
-    let writes_along = !looks_elsewhere(assignments.iter().map(|(_, e)| e))
-        && may_write_along(target, input, &pipeline.changed);
-    let rows_max = target.rows_at_once(writes_along);
     let mut reader = Reader::new(target, input, assignments)?;
     let mut updated = 0;
-    let may_trade_keys = !pipeline.is_row_by_row() && !keys_stay(target, &pipeline.changed);
-    if rows_max == usize::MAX && !may_trade_keys && !target.ctx.stmt.planned.writes_apart {
+    let may_trade_keys = !pipeline.is_row_by_row() && !target.keeps_keys(&pipeline.changed);
+    let rows_max = if may_trade_keys { usize::MAX } else { target.rows_at_once() };
+    if rows_max == usize::MAX && !may_trade_keys {
         // All rows must be read first. But none takes another's key, so they can spill and be written batch by batch.
         let stmt = target.ctx.stmt;
-        let (mut rows, mut batches) = (RowStore::new(stmt), 0);
+        let mut rows = RowStore::new(stmt);
         while let Some(batch) = reader.next().await? {
             rows.push(stmt, batch).await?;
-            batches += 1;
-        }
-        if batches > 1 {
-            target.expect_several_writes();
         }
         let (mut rows, mut next) = (rows.finish(stmt).await?, 0);
         while let Some(batch) = rows.take(stmt, next).await? {
@@ -73,9 +66,6 @@ pub(super) async fn run(
     while !reader.is_done {
         let mut memory = target.ctx.stmt.memory.reservation();
         let changes = reader.read(rows_max, &mut memory).await?;
-        if !reader.is_done && !target.is_row_by_row {
-            target.expect_several_writes();
-        }
         updated += target.apply(changes, &input.types, out).await?;
     }
     Ok(updated)
@@ -183,7 +173,7 @@ pub(crate) async fn write(
     changed: &[usize],
 ) -> Result<()> {
     target.check_unchanged("updated", old)?;
-    let may_rekey = !keys_stay(target, changed);
+    let may_rekey = !target.keeps_keys(changed);
     lock_vacated(target.ctx.stmt, &target.writer, old, Some((new, changed))).await?;
     if may_rekey {
         let mut keys = Vec::new();

@@ -12,7 +12,6 @@ use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
 use meridian_plan::{Expr, PlanMethod, same_value};
 use meridian_types::Key;
 
-use super::along::keys_stay;
 use super::insert::insert_new;
 use super::{Constraints, Pipeline, TableRow, Target, Upserted, update};
 use crate::eval::Row;
@@ -77,7 +76,7 @@ impl Unwritten {
     ) -> Result<()> {
         let differing =
             || changed.iter().copied().filter(|at| !same_value(&old[*at], &new[*at])).collect::<Vec<_>>();
-        if self.keeps_changes && (keys_stay(target, &changed) || keys_stay(target, &differing())) {
+        if self.keeps_changes && (target.keeps_keys(&changed) || target.keeps_keys(&differing())) {
             self.old.push(old);
             self.new.push(new);
             self.changed = changed;
@@ -164,7 +163,7 @@ async fn resolve(
                     let changed =
                         change(target, on_conflict, (&old, mark), &row, assignments, filter.as_ref()).await?;
                     if let Some((new, changed)) = changed {
-                        if !keys_stay(target, &changed) {
+                        if !target.keeps_keys(&changed) {
                             for index in target.writer.unique_indexes() {
                                 let key = index.existing_constrained_key(&old);
                                 vacated.extend(key.map(|key| index.identity(&key)).transpose()?);

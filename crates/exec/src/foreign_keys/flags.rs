@@ -295,7 +295,7 @@ impl Link {
             return Ok(());
         }
         let mut has_children = vec![true; keys.len()];
-        if flags.hold && !stmt.writes_apart() {
+        if flags.hold {
             let values: Vec<&[Datum]> = keys.iter().map(Vec::as_slice).collect();
             has_children =
                 self.finder(stmt)?.are_referred_to(stmt, Side::Parent, &values, Locking::SHARED).await?;

@@ -174,7 +174,7 @@ impl KeyEvent {
 pub(crate) async fn delete_children(stmt: &Statement, child: &TableRef, rows: Vec<TableRow>) -> Result<()> {
     let plan = delete_of(stmt, child)?;
     let changes = Changes { old: rows, ..Changes::default() };
-    Target::of_action(stmt, &plan).await?.apply(changes, &[], &mut Vec::new()).await.map(drop)
+    Target::of_action(stmt, &plan)?.apply(changes, &[], &mut Vec::new()).await.map(drop)
 }
 
 /// Computes the values that an action gives to columns of referring rows.
@@ -234,7 +234,7 @@ async fn write_children(
         Some(setter) => update_of(stmt, link.child(), setter.changed)?,
         None => delete_of(stmt, link.child())?,
     };
-    let target = Target::of_action(stmt, &plan).await?;
+    let target = Target::of_action(stmt, &plan)?;
     // In PostgreSQL each key's action is a statement, which finds the rows as earlier triggers have left them.
     let is_by_key = keys.len() > 1 && target.triggers_may_write_own_table() && !takes_later_key(keys);
     let mut changes = Changes::default();

@@ -271,8 +271,7 @@ async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec
     let needs_rows = of_statements().any(|trigger| !trigger.sees_empty_actions);
     let fires_anyway = !needs_rows && of_statements().next().is_some();
     let looks_now = needs_rows || stmt.memory.used() > stmt.memory.least_share();
-    // What the statement keeps back is not to be found yet.
-    if !changes.is_empty() && !stmt.writes_apart() && looks_now && !link.key().has_period {
+    if !changes.is_empty() && looks_now && !link.key().has_period {
         // One key stays, so that the action runs and fires the child's statement triggers.
         let kept = changes.pop_if(|_| fires_anyway);
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;

@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
-use meridian_catalog::{Object, TableId};
 use meridian_datum::DataType;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 use meridian_plan::physical::{AggregateCall, Aggregation, SetOpKind};
@@ -82,16 +81,6 @@ pub(super) fn mark<'e>(needed: &mut [bool], exprs: impl IntoIterator<Item = &'e 
             *needed = true;
         }
     }
-}
-
-/// `false` if a function may replace a value between the statement's encoding of its row and the write of that row.
-pub(super) fn may_keep_pieces(stmt: &Statement) -> bool {
-    let catalog = &stmt.catalog;
-    !stmt.planned.writes_apart
-        || !stmt.planned.uses.iter().any(|id| {
-            matches!(catalog.object(*id), Some(Object::Routine(_)))
-                || catalog.table(TableId(id.0)).is_some_and(|table| !catalog.triggers(table).is_empty())
-        })
 }
 
 /// The needed output columns of the operator that reads a table at this address; `None` for all.

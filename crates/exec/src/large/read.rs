@@ -8,7 +8,6 @@ use meridian_keys::{self as keys, IndexKey};
 use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadLock, ReadOnlyOptions, Reads};
 use meridian_types::{Key, Span};
 
-use super::needs::may_keep_pieces;
 use super::pieces::{self, PIECE_BYTES};
 use crate::context::Statement;
 use crate::kv_error::sql_error;
@@ -21,7 +20,7 @@ type Payloads = Vec<Option<Vec<u8>>>;
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
     Txn(&'a dyn KvTxn, Locking),
-    /// The newest pieces, with the writes that the statement holds back.
+    /// The newest pieces, with the statement's own writes.
     Newest(&'a Statement),
 }
 
@@ -92,7 +91,7 @@ pub(super) fn payloads<'a>(
         let room = stmt.memory.node().holding();
         room.resize(2 * values.iter().map(|value| value.reference.bytes()).sum::<usize>())?;
         let found = stmt.cancel.guard(as_rows_were_read(stmt, values, locking)).await??;
-        if !stmt.planned.is_read_only && may_keep_pieces(stmt) {
+        if !stmt.planned.is_read_only {
             let read = values.iter().zip(&found).filter(|(_, payload)| payload.is_some());
             stmt.large.found.get_or_init(Box::default).lock().extend(read.map(|(value, _)| value.clone()));
         }
@@ -136,6 +135,8 @@ async fn as_rows_were_read(stmt: &Statement, values: &[StandIn], locking: Lockin
         (ReadLock::None | ReadLock::KeyShare, _) => Locking::PLAIN,
         _ => Locking::SHARED,
     };
+    // Below cluster version 6 the store would refuse the sight of a load, and the checksums tell other versions apart.
+    let locking = if stmt.writes_while_reading() { stmt.rows().locking(locking) } else { locking };
     Source::Txn(&*stmt.txn, locking).read(values).await
 }
 

@@ -8,7 +8,7 @@ use meridian_kv_api::Locking;
 use meridian_plan::Expr;
 use meridian_plan::modify::{ConflictAction, OnConflict};
 
-use super::needs::{mark, may_keep_pieces};
+use super::needs::mark;
 use super::{in_row, read};
 use crate::context::Statement;
 use crate::dml::{TableRow, Target};
@@ -26,7 +26,7 @@ pub(crate) struct RowWrite<'a> {
 impl RowWrite<'_> {
     /// By ordinal: whether the table's indexes, keys, triggers or publications look at the old value.
     pub(super) fn needs(self, stmt: &Statement) -> Vec<bool> {
-        if may_keep_pieces(stmt) && stmt.catalog.triggers(self.table).is_empty() {
+        if stmt.catalog.triggers(self.table).is_empty() {
             self.needs_besides_triggers()
         } else {
             vec![true; self.table.columns.len()]

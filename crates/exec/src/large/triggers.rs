@@ -7,7 +7,7 @@ use meridian_datum::large::StandIn;
 use meridian_plan::modify::{Modify, ModifyAction};
 use meridian_plan::same_value;
 
-use super::needs::{mark, may_keep_pieces};
+use super::needs::mark;
 use super::rows::wanted;
 use super::{RowWrite, load_rows};
 use crate::context::Statement;
@@ -112,7 +112,7 @@ fn mark_named(stmt: &Statement, table: &TableDesc, needed: &mut [bool]) -> Optio
 /// The input columns that an UPDATE of one table with triggers looks at. `None` for any other write.
 pub(super) fn needs_of_update(stmt: &Statement, write: &Modify) -> Option<Vec<bool>> {
     let ModifyAction::Update { input, assignments, .. } = &write.action else { return None };
-    if write.routing.is_some() || stmt.catalog.triggers(&write.table).is_empty() || !may_keep_pieces(stmt) {
+    if write.routing.is_some() || stmt.catalog.triggers(&write.table).is_empty() {
         return None;
     }
     let mut needed = vec![false; input.types.len().max(write.table.columns.len())];

@@ -268,6 +268,11 @@ pub(crate) fn gathered<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>) -> BoxOperator<
     Box::new(source::Gathered::new(ctx, input))
 }
 
+/// The input of a write, which is [gathered] unless the statement may write while it reads.
+pub(crate) fn before_writes<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>) -> BoxOperator<'a> {
+    if ctx.stmt.writes_while_reading() { input } else { gathered(ctx, input) }
+}
+
 /// An input whose first rows may be read before they are asked for.
 pub(crate) struct Ahead<'a> {
     input: BoxOperator<'a>,

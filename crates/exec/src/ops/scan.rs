@@ -282,7 +282,10 @@ impl<'a> ScanOp<'a> {
             }
             State::Merged(merged, pages) => {
                 *pages += 1;
-                Ok(merged.page(stmt, stmt.rows(), limit, locking).await?.map(Stored::Page))
+                Ok(merged
+                    .page(stmt, &*stmt.txn, limit, stmt.rows().locking(locking))
+                    .await?
+                    .map(Stored::Page))
             }
             State::Short(spans, pages) => {
                 *pages += 1;

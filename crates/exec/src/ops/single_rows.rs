@@ -2,11 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use meridian_catalog::{Object, ObjectId, RoutineVolatility, TableId};
 use meridian_datum::Result;
 use meridian_plan::{Expr, Plan, Stride};
 
-use super::{BoxOperator, Next, Operator, Pieces, build, gathered};
+use super::{BoxOperator, Next, Operator, Pieces, before_writes, build};
 use crate::context::{Ctx, Statement};
 
 impl Statement {
@@ -21,7 +20,7 @@ impl Statement {
     }
 }
 
-/// The input of an operator with these expressions. The statement must not see what their routines write.
+/// The input of an operator with these expressions.
 pub(super) fn input_of_calls<'a, 'e>(
     ctx: Ctx<'a>,
     input: &'a Plan,
@@ -33,25 +32,14 @@ pub(super) fn input_of_calls<'a, 'e>(
     }
     let (built, mut writes) =
         (build(ctx, input)?, |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile());
-    Ok(if exprs.any(|e| e.any(&mut writes)) { gathered(ctx, built) } else { built })
+    Ok(if exprs.any(|e| e.any(&mut writes)) { before_writes(ctx, built) } else { built })
 }
 
 /// The rows of a plan in batches of one.
 pub(crate) fn single_rows<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
-    let (catalog, uses) = (&ctx.stmt.catalog, &ctx.stmt.planned.uses);
-    let is_volatile = |id: &ObjectId| matches!(catalog.object(*id), Some(Object::Routine(r)) if r.volatility == RoutineVolatility::Volatile);
-    let tables = || uses.iter().map(|id| TableId(id.0)).filter(|id| catalog.table(*id).is_some());
-    if tables().next().is_some()
-        && uses.iter().any(|id| is_volatile(id) && catalog.reach_with_writes(*id).includes_any(tables()))
-    {
-        ctx.stmt.hide_nested_writes();
-    }
     let mut input = build(ctx, plan)?;
-    // Before-images have a limit, so rows are read ahead where that has no effect.
-    if (uses.iter().any(is_volatile) || ctx.stmt.has_single_rows.load(Ordering::Relaxed))
-        && !plan.has_effects()
-    {
-        input = gathered(ctx, input);
+    if !ctx.stmt.planned.is_read_only && !plan.has_effects() {
+        input = before_writes(ctx, input);
     }
     Ok(Box::new(SingleRows { input, rest: Pieces::default() }))
 }

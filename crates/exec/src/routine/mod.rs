@@ -35,7 +35,6 @@ mod steps;
 mod tablefunc;
 mod trigger;
 mod variables;
-mod visibility;
 mod within;
 
 use std::sync::Arc;
@@ -49,7 +48,6 @@ use meridian_plan::routine::syntax::{Block, Kept, Level};
 
 use crate::context::Statement;
 pub(crate) use definer::AsOwner;
-pub(crate) use visibility::Visibility;
 pub use within::run_statement;
 pub(crate) use within::{Within, name_of};
 
@@ -195,14 +193,7 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     if stmt.deferred.is_tentative() {
         stmt.note_call(&stmt.session.user(), routine.desc.head.id);
     }
-    let only_reads = only_reads(&routine.desc);
-    if !only_reads {
-        stmt.keep_overwritten_rows();
-    }
     let mut host = Within::new(stmt, &routine.desc)?;
-    if let Some(own) = stmt.visibility.for_call(host.statement(), only_reads) {
-        host.adopt(own);
-    }
     stack::grown(std::pin::pin!(call(&mut host, routine, args))).await
 }
 

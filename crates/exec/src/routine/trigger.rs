@@ -45,11 +45,6 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     let Code::Block(block) = &body.code else {
         return Err(SqlError::internal("the function of a trigger is written in PL/pgSQL"));
     };
-    if super::only_reads(&routine.desc)
-        && let Some(own) = stmt.visibility.for_call(host.statement(), true)
-    {
-        host.adopt(own);
-    }
     let mut run = Run::new(&mut host, Some(&**routine), &body.coercions);
     run.frame.enter(&routine.desc.head.name);
     stack::grown(run.trigger(block, call, &body)).await

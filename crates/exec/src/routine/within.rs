@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_catalog::RoutineDesc;
 use meridian_datum::{Datum, Input, Result, SqlError, SqlState};
-use meridian_kv_api::{KvTxn, Savepoint};
+use meridian_kv_api::{KvTxn, Savepoint, Sight};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::syntax::Level;
 use meridian_plan::session::SessionStatement;
@@ -18,6 +18,7 @@ use crate::current_of::CursorScan;
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
 use crate::run::Execution;
+use crate::sight::StatementSight;
 
 /// The host of a function that a statement calls.
 pub(crate) struct Within<'s> {
@@ -59,8 +60,10 @@ impl<'s> Within<'s> {
         Ok(host)
     }
 
-    /// Puts a statement at the depth of the function.
+    /// Puts a statement at the depth of the function. Only a volatile function sees more than its caller.
     fn placed(&self, mut statement: Statement) -> Statement {
+        statement.sight =
+            StatementSight::given(if self.only_reads { self.outer.sight() } else { Sight::Latest });
         (statement.depth, statement.trigger_depth) = (self.outer.depth + 1, self.trigger_depth);
         statement
     }
@@ -91,7 +94,7 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
     let mut outcome = Outcome { scan: CursorScan::begin(&statement), ..Outcome::default() };
     if let StatementPlan::Query(_) = &planned.plan {
         let enough = match wanted {
-            Wanted::First(rows) if planned.tag == CommandTag::Select && !planned.writes_apart => rows,
+            Wanted::First(rows) if planned.tag == CommandTag::Select && !planned.writes_in_with => rows,
             _ => usize::MAX,
         };
         let mut memory = statement.memory.reservation();

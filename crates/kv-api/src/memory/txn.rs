@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::memory::{Inner, State};
 use crate::{
     KvError, KvTxn, KvWrite, LockWait, Locking, ReadCheck, ReadLock, Reads, RetryReason, Savepoint, ScanPage,
-    ScanRequest, View, WriteBuffer,
+    ScanRequest, Sight, View, WriteBuffer,
 };
 
 /// A read-write transaction. Dropping it releases its locks.
@@ -323,7 +323,24 @@ impl KvTxn for MemoryTxn {
     }
 
     fn begin_statement(&self) {
-        self.local.lock().view.begin_statement();
+        let mut local = self.local.lock();
+        local.view.begin_statement();
+        local.buffer.begin_statement();
+    }
+
+    async fn undo_statement(&self) -> Result<(), KvError> {
+        self.local.lock().buffer.undo_statement();
+        Ok(())
+    }
+
+    fn open_sight(&self) -> Sight {
+        Sight::Before(self.local.lock().buffer.open_sight())
+    }
+
+    fn close_sight(&self, sight: Sight) {
+        if let Sight::Before(end) = sight {
+            self.local.lock().buffer.close_sight(end);
+        }
     }
 
     fn begin_again(&self) -> bool {
@@ -346,8 +363,8 @@ impl KvTxn for MemoryTxn {
         self.local.lock().view.may_have_read(span)
     }
 
-    async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
-        let written = self.local.lock().buffer.get(&key).cloned();
+    async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
+        let written = self.local.lock().buffer.seen(&key, std::mem::take(&mut locking.sight)).cloned();
         match written {
             // A locking read of an own write still locks: FOR UPDATE NOWAIT must notice who else holds the row.
             Some(value)
@@ -409,12 +426,17 @@ impl KvTxn for MemoryTxn {
                 self.until(|state| self.scan_step(state, &request)).await?
             }
         };
-        Ok(self.local.lock().buffer.overlay(page, &request.span, request.reverse, request.limit))
+        Ok(self.local.lock().buffer.overlay(
+            page,
+            &request.span,
+            request.reverse,
+            request.limit,
+            request.locking.sight,
+        ))
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         let mut local = self.local.lock();
-        local.view.wrote();
         local.buffer.write(writes)?;
         let bytes = local.buffer.bytes() as u64;
         let mut state = self.inner.lock();

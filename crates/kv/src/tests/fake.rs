@@ -627,7 +627,7 @@ impl State {
         match request {
             Request::Read { mode, ops } => {
                 let mode = match mode {
-                    ReadMode::Locking { txn, mode, wait } => {
+                    ReadMode::Locking { txn, mode, wait, .. } => {
                         let mode = if *mode == LockMode::Shared { "S" } else { "X" };
                         if *wait == WaitPolicy::SKIP_LOCKED {
                             let txn = format!("{}{}", self.name(txn.id), registered(txn.registration));

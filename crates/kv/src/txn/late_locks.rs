@@ -241,6 +241,7 @@ impl Txn {
     /// Like [`Txn::guess_all`], for spans that each fit into their page.
     pub(super) async fn guess_spans(&self, request: &SpansRequest) -> Result<Option<Vec<ScanPage>>, KvError> {
         let SpansRequest { ref spans, reverse, limit, locking } = *request;
+        let locking = Locking { sight: meridian_kv_api::Sight::Latest, ..locking };
         if reverse || !spans.iter().all(|span| self.saves_a_trip(&span.start)) {
             return Ok(None);
         }

@@ -21,6 +21,7 @@ use crate::ids::PRECEDENCE;
 use crate::read;
 use crate::read::{Reader, value_of};
 use crate::router::Shard;
+use crate::site::Keys;
 use crate::wait_limits::WaitLimits;
 
 shortcut! {
@@ -55,7 +56,8 @@ impl Txn {
             LockWait::NoWait => WaitPolicy::NoWait,
             LockWait::SkipLocked => WaitPolicy::SKIP_LOCKED,
         };
-        ReadMode::Locking { txn: TxnRef { id, registration }, mode, wait }
+        let below_layer = self.layer_bound(locking.sight).filter(|_| self.core.is_open(Gate::Replication6));
+        ReadMode::Locking { txn: TxnRef { id, registration }, mode, wait, below_layer }
     }
 
     /// Resolves if a read in `mode` is part of a deadlock. The caller then sends it again, and it wounds.
@@ -150,7 +152,7 @@ impl Txn {
             let is_too_weak = |value: &Option<Bytes>| {
                 value.is_some() && locking.lock == ReadLock::Exclusive && state.weak.has_row(key)
             };
-            state.buffer.get(key).filter(|value| !is_too_weak(value)).cloned()
+            state.buffer.seen(key, locking.sight).filter(|value| !is_too_weak(value)).cloned()
         };
         let mut values = Vec::with_capacity(keys.len());
         while let Some(first) = keys.get(values.len()).filter(|_| wanted > 0) {
@@ -176,7 +178,9 @@ impl Txn {
                 if value.is_some() {
                     state.weak.note_row(key, locking);
                 }
-                values.push(value.and_then(|stored| state.buffer.get(key).cloned().unwrap_or(Some(stored))));
+                values.push(value.and_then(|stored| {
+                    state.buffer.seen(key, locking.sight).cloned().unwrap_or(Some(stored))
+                }));
             }
         }
         values.resize(keys.len(), None);
@@ -185,6 +189,7 @@ impl Txn {
 
     /// Locks and reads one key at its leader (life of a write, step 3).
     pub(super) async fn get_stored(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
+        self.check_sight(Keys::Point(&key), locking.sight)?;
         let keys = [key];
         let (value, newest) = match self.get_quickly(&keys[0], locking).await {
             Some(result) => self.note(result)?,

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
     Batching, FragmentPage, KvError, KvTxn, KvWrite, Loading, LockWait, Locking, NewRows, Reads, Savepoint,
-    ScanPage, ScanRequest, SpansRequest, Stretch, Traffic, Waits, WriteBuffer, check_member,
+    ScanPage, ScanRequest, Sight, SpansRequest, Stretch, Traffic, Waits, WriteBuffer, check_member,
 };
 use meridian_shard::ReadSet;
 use meridian_types::{Key, Span, Timestamp, TxnId};
@@ -21,6 +21,11 @@ use crate::plain::CHANGED;
 use crate::site::Keys;
 use crate::{read, sweep};
 
+/// The locking of a guess. Only keys without hidden writes are guessed, so all statements can share one request.
+fn without_sight(locking: Locking) -> Locking {
+    Locking { sight: Sight::Latest, ..locking }
+}
+
 impl Txn {
     /// The transaction's own write of `key`, or the row that it has locked, if that answers the read. NOWAIT and SKIP
     /// LOCKED reads must still ask the shard, to detect other lock holders.
@@ -30,7 +35,11 @@ impl Txn {
         if locking.wait != LockWait::Wait {
             return Ok(None);
         }
-        Ok(state.buffer.get(key).cloned().or_else(|| state.held_value(key, locking).map(Some)))
+        Ok(state
+            .buffer
+            .seen(key, locking.sight)
+            .cloned()
+            .or_else(|| state.held_value(key, locking).map(Some)))
     }
 
     /// Reports an aborted commit as stopped if it was cancelled, so that the caller does not retry it.
@@ -143,7 +152,26 @@ impl KvTxn for Txn {
 
     fn begin_statement(&self) {
         self.is_deadlocked.store(false, Ordering::Relaxed);
-        self.live.state.lock().view.begin_statement();
+        let state = &mut *self.live.state.lock();
+        state.view.begin_statement();
+        state.buffer.statement().into_iter().for_each(|last| state.load.close_sight(last));
+        state.buffer.begin_statement();
+    }
+
+    async fn undo_statement(&self) -> Result<(), KvError> {
+        self.return_to_statement().await
+    }
+
+    fn open_sight(&self) -> Sight {
+        Sight::Before(self.live.state.lock().buffer.open_sight())
+    }
+
+    fn close_sight(&self, sight: Sight) {
+        if let Sight::Before(end) = sight {
+            let mut state = self.live.state.lock();
+            state.buffer.close_sight(end);
+            state.load.close_sight(end);
+        }
     }
 
     fn begin_again(&self) -> bool {
@@ -190,24 +218,25 @@ impl KvTxn for Txn {
         if is_deferrable && Box::pin(self.defer_parents(std::slice::from_ref(&key), is_child_locked)).await? {
             return Ok(Some(Bytes::new()));
         }
-        if let Some(value) = self.assume(std::slice::from_ref(&key), locking) {
+        let of_stored = without_sight(locking);
+        if let Some(value) = self.assume(std::slice::from_ref(&key), of_stored) {
             return Ok(value);
         }
         if self.may_guess_far(&key, locking)
             && !self.reads_plainly(locking)
-            && let Some(value) = Box::pin(self.guess_far(&key, locking)).await?
+            && let Some(value) = Box::pin(self.guess_far(&key, of_stored)).await?
         {
             return Ok(Some(value));
         }
         if !self.reads_plainly(locking)
             && self.may_guess(1, locking)
-            && let Some(value) = Box::pin(self.guess(&key, locking)).await?
+            && let Some(value) = Box::pin(self.guess(&key, of_stored)).await?
         {
             return Ok(value);
         }
         if self.reads_plainly(locking) {
             if let Some(value) = self.get_plainly(&key, locking).await? {
-                return Ok(self.live.state.lock().buffer.get(&key).cloned().unwrap_or(value));
+                return Ok(self.live.state.lock().buffer.seen(&key, locking.sight).cloned().unwrap_or(value));
             }
             locking = Box::pin(self.lock_plainly(locking)).await?;
         }
@@ -215,7 +244,7 @@ impl KvTxn for Txn {
             return self.get_stored(key, locking).await;
         }
         let stored = self.get_stored(key.clone(), locking).await?;
-        Ok(self.live.state.lock().buffer.get(&key).cloned().unwrap_or(stored))
+        Ok(self.live.state.lock().buffer.seen(&key, locking.sight).cloned().unwrap_or(stored))
     }
 
     async fn lock_free(
@@ -225,6 +254,7 @@ impl KvTxn for Txn {
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
         self.enter(Keys::Points(&keys)).await?;
+        self.check_sight(Keys::Points(&keys), locking.sight)?;
         self.lock_first_free(&keys, Locking { wait: LockWait::SkipLocked, ..locking }, most).await
     }
 
@@ -254,20 +284,21 @@ impl KvTxn for Txn {
             positions.into_iter().for_each(|i| values[i] = Some(Bytes::new()));
             return Ok(values);
         }
-        if let Some(value) = self.assume(&stored, locking) {
+        if let Some(value) = self.assume(&stored, without_sight(locking)) {
             positions.into_iter().for_each(|i| values[i].clone_from(&value));
             return Ok(values);
         }
         let plain = match self.reads_plainly(locking) {
             true => self.multi_get_plainly(&stored, locking).await?,
             false if self.may_guess(stored.len(), locking) => {
-                Box::pin(self.guess_all(&stored, locking)).await?
+                Box::pin(self.guess_all(&stored, without_sight(locking))).await?
             }
             false => None,
         };
         let read = match plain {
             Some(read) => read,
             None => {
+                self.check_sight(Keys::Points(&stored), locking.sight)?;
                 locking = Box::pin(self.lock_plainly(locking)).await?;
                 let reader = LockingReader::new(self, locking);
                 let read = self.note(read::points(&reader, &stored).await)?;
@@ -282,7 +313,8 @@ impl KvTxn for Txn {
                 state.weak.note_row(key, locking);
             }
             // A read that waits has looked into the buffer already.
-            let own = if locking.wait == LockWait::Wait { None } else { state.buffer.get(key) };
+            let own =
+                if locking.wait == LockWait::Wait { None } else { state.buffer.seen(key, locking.sight) };
             values[i] = own.cloned().unwrap_or(value);
         }
         Ok(values)
@@ -300,14 +332,15 @@ impl KvTxn for Txn {
             None => {
                 request.locking = Box::pin(self.lock_plainly(request.locking)).await?;
                 let reader = LockingReader::new(self, request.locking);
-                let page = self.note(read::page(&reader, &request).await)?;
+                let read = || read::page(&reader, &request);
+                let page = self.scan_stored(Keys::Span(&request.span), request.locking.sight, read).await?;
                 self.check_locked_read(reader.newest(), request.locking).await?;
                 page
             }
         };
         let mut state = self.live.state.lock();
         state.weak.note_span(&request.span, request.locking);
-        Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit))
+        Ok(state.buffer.overlay(page, &request.span, request.reverse, request.limit, request.locking.sight))
     }
 
     async fn scan_spans(&self, mut request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
@@ -328,17 +361,23 @@ impl KvTxn for Txn {
             None => {
                 request.locking = Box::pin(self.lock_plainly(request.locking)).await?;
                 let reader = LockingReader::new(self, request.locking);
-                let pages = self.note(match self.series.is_on() {
-                    true => sweep::pages(&reader, &request, false).await,
-                    false => read::pages(&reader, &request, Vec::new()).await,
-                })?;
+                let read = || async {
+                    match self.series.is_on() {
+                        true => sweep::pages(&reader, &request, false).await,
+                        false => read::pages(&reader, &request, Vec::new()).await,
+                    }
+                };
+                let pages =
+                    self.scan_stored(Keys::Spans(&request.spans), request.locking.sight, read).await?;
                 self.check_locked_read(reader.newest(), request.locking).await?;
                 pages
             }
         };
         let mut state = self.live.state.lock();
         request.spans.iter().for_each(|span| state.weak.note_span(span, request.locking));
-        let overlaid = |(page, span)| state.buffer.overlay(page, span, request.reverse, request.limit);
+        let overlaid = |(page, span)| {
+            state.buffer.overlay(page, span, request.reverse, request.limit, request.locking.sight)
+        };
         Ok(pages.into_iter().zip(&request.spans).map(overlaid).collect())
     }
 
@@ -389,7 +428,6 @@ impl KvTxn for Txn {
             // Life of a write, step 4. Advance `since`, because the write may be planned on a schema version that took
             // effect after the last read.
             state.bounds.since = self.core.latest();
-            state.view.wrote();
             state.buffer.write(writes)?;
             if !HELD_BYTES_MAX.is_exceeded_by(state.buffer.bytes()) {
                 return Ok(());
@@ -410,7 +448,7 @@ impl KvTxn for Txn {
 
     fn savepoint(&self) -> Savepoint {
         let mut state = self.live.state.lock();
-        let mark = state.buffer.savepoint();
+        let mark = (state.buffer.savepoint(), state.buffer.next_seq());
         let savepoint = state.load.savepoint(mark);
         state.parents.mark(savepoint);
         savepoint

@@ -111,7 +111,12 @@ fn results(call: Call) -> Vec<ReadResult> {
 #[test]
 fn cold_keys_are_read_side_by_side_while_cached_rows_are_served() {
     let (mut cluster, slow) = cold_node();
-    let locking = ReadMode::Locking { txn: cluster.txn(0), mode: LockMode::Shared, wait: WaitPolicy::Wait };
+    let locking = ReadMode::Locking {
+        txn: cluster.txn(0),
+        mode: LockMode::Shared,
+        wait: WaitPolicy::Wait,
+        below_layer: None,
+    };
     let gets = || KEYS.map(|k| ReadOp::Get(key(k))).to_vec();
     let span = Span::new(key("a"), Some(key("i")));
     let scan = ReadOp::Scan { span, reverse: false, limit_rows: 100, limit_bytes: 1 << 20 };

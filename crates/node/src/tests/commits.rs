@@ -71,7 +71,7 @@ fn a_lock_wait_is_answered_when_the_holder_ends() {
     let older = cluster.txn(0);
     let younger = cluster.txn(1);
     let read = |txn| Request::Read {
-        mode: ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait },
+        mode: ReadMode::Locking { txn, mode: LockMode::Exclusive, wait: WaitPolicy::Wait, below_layer: None },
         ops: vec![ReadOp::Get(key("a"))],
     };
     let held = block_on(cluster.node(0).call(node_id(0), GROUP, read(older)));

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_available::{Context, WRITE_BYTES_MAX};
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, RetryReason, Savepoint, ScanPage, ScanRequest, WriteBuffer,
+    KvError, KvTxn, KvWrite, Locking, RetryReason, Savepoint, ScanPage, ScanRequest, Sight, WriteBuffer,
 };
 use meridian_types::{Key, NodeId, Timestamp, TxnId};
 use parking_lot::Mutex;
@@ -123,8 +123,8 @@ impl KvTxn for CopyTxn {
         None
     }
 
-    async fn get(&self, key: Key, _: Locking) -> Result<Option<Bytes>, KvError> {
-        let own = self.buffer.lock().get(&key).cloned();
+    async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
+        let own = self.buffer.lock().seen(&key, locking.sight).cloned();
         match own {
             Some(value) => Ok(value),
             None if self.is_of_successor(&key) => Ok(None),
@@ -145,12 +145,12 @@ impl KvTxn for CopyTxn {
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
-        let ScanRequest { span, reverse, limit, .. } = request;
+        let ScanRequest { span, reverse, limit, locking } = request;
         if span.is_empty() || self.is_of_successor(&span.start) {
             return Ok(ScanPage::default());
         }
         let page = self.state_for(&span.start).await?.scan(&span, reverse, limit).await?;
-        Ok(self.buffer.lock().overlay(page, &span, reverse, limit))
+        Ok(self.buffer.lock().overlay(page, &span, reverse, limit, locking.sight))
     }
 
     async fn write(&self, mut writes: Vec<KvWrite>) -> Result<(), KvError> {
@@ -161,6 +161,16 @@ impl KvTxn for CopyTxn {
             state.base.schema.quorums_of(&write.key)?;
         }
         self.buffer.lock().write(writes)
+    }
+
+    fn open_sight(&self) -> Sight {
+        Sight::Before(self.buffer.lock().open_sight())
+    }
+
+    fn close_sight(&self, sight: Sight) {
+        if let Sight::Before(end) = sight {
+            self.buffer.lock().close_sight(end);
+        }
     }
 
     fn savepoint(&self) -> Savepoint {

@@ -111,7 +111,7 @@ pub(crate) fn exposure_of_statement(
         if planned.uses.iter().any(|id| runs_code(&catalog, *id)) { Impact::ALL } else { otherwise }
     };
     let impact = match &planned.plan {
-        StatementPlan::Ddl(_) if planned.writes_apart => Some(Impact::ALL),
+        StatementPlan::Ddl(_) if planned.writes_in_with => Some(Impact::ALL),
         StatementPlan::Ddl(ddl) => {
             matches!(**ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }).then(|| with_code(Impact::READS))
         }

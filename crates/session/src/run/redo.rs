@@ -104,7 +104,7 @@ impl Session {
                     self.client.rewind_statement(resume.statement.as_ref().expect("a statement has a mark"));
                     match decision {
                         Decision::Carry => crate::carry::undo(self).await?,
-                        _ => self.txn.attempt.deferred.undo_statement(),
+                        _ => self.txn.undo_statement().await?,
                     }
                     return Ok(true);
                 }

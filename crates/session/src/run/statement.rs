@@ -35,6 +35,13 @@ pub(crate) enum Task<'a> {
     },
 }
 
+/// A point statement reads the newest row, but the statements of its functions and triggers may read snapshots.
+fn may_meet_newer_row(plan: &crate::cache::CachedPlan) -> bool {
+    plan.point.is_none()
+        || plan.planned.runs_routines
+        || matches!(&plan.planned.plan, StatementPlan::PointInsert(insert) if insert.has_keys)
+}
+
 impl Session {
     /// Runs a client's statement, and again if a schema change has overtaken it.
     pub(super) async fn run_call(
@@ -125,12 +132,13 @@ impl Session {
     /// Runs a statement, and again if the store asks for that. Its error has yet to pass [`Session::confirm_error`].
     async fn run_task(&mut self, mut task: Task<'_>, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {
         let (restarts, start) = match &task {
-            // Point statements read the newest row, and a routine restarts its statements one by one.
+            // A routine restarts its statements one by one.
             Task::Call(Call { plan, .. }) => (
-                plan.point.is_none() && !is_routine(&plan.planned) && !self.txn.calls.is_nested(),
+                may_meet_newer_row(plan) && !is_routine(&plan.planned) && !self.txn.calls.is_nested(),
                 Some(sink.position()),
             ),
-            Task::Query { .. } => (true, None),
+            // To the store, a function's command is a part of the query that has called the function.
+            Task::Query { .. } => (self.txn.calls.command.is_none(), None),
         };
         loop {
             let mark = restarts.then(|| self.client.mark_statement());

@@ -3,6 +3,8 @@
 //! A session has one transaction at a time, so that nothing is locked and a write takes effect at once; what it replaced is
 //! kept until the transaction ends.
 
+mod undo;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,12 +15,14 @@ use bytes::Bytes;
 use meridian_catalog::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, TableId};
 use meridian_keys::{DescriptorId, SystemKey, table_span};
 use meridian_kv_api::{
-    EarlierRead, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, SpansRequest, forward,
-    write_bytes,
+    EarlierRead, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, Sight, SpansRequest,
+    forward, write_bytes,
 };
 use meridian_types::limits::SCAN_PAGE_BYTES;
 use meridian_types::{Key, Span, Timestamp};
 use parking_lot::Mutex;
+
+use undo::Undo;
 
 /// What the temporary tables of one session may take.
 const BYTES_MAX: usize = 256 << 20;
@@ -115,9 +119,6 @@ fn bounds(span: &Span) -> (Bound<Key>, Bound<Key>) {
     }
 }
 
-/// What a write replaced.
-type Undo = Vec<(Key, Option<Bytes>)>;
-
 /// A transaction of the store, beside which the session reads and writes its temporary tables.
 pub(super) struct Beside {
     kv: Arc<dyn KvTxn>,
@@ -140,8 +141,13 @@ impl Beside {
         self
     }
 
+    fn read(&self, key: &Key, sight: Sight) -> Option<Bytes> {
+        let earlier = self.undo.lock().replaced(key, sight).cloned();
+        earlier.unwrap_or_else(|| self.own.rows.lock().map.get(key).cloned())
+    }
+
     fn undo_to(&self, length: usize) {
-        let undone = self.undo.lock().split_off(length);
+        let undone = self.undo.lock().take_from(length);
         let mut rows = self.own.rows.lock();
         undone.into_iter().rev().for_each(|(key, value)| drop(rows.put(key, value)));
     }
@@ -161,8 +167,19 @@ impl KvTxn for Beside {
         self.kv.begin_statement();
     }
 
-    fn begin_again(&self) -> bool {
-        self.begun.load(Ordering::Relaxed) == self.undo.lock().len() && self.kv.begin_again()
+    async fn undo_statement(&self) -> Result<(), KvError> {
+        self.undo_to(self.begun.load(Ordering::Relaxed));
+        self.kv.undo_statement().await
+    }
+
+    fn open_sight(&self) -> Sight {
+        let stores = self.kv.open_sight();
+        self.undo.lock().open_sight(stores)
+    }
+
+    fn close_sight(&self, sight: Sight) {
+        self.undo.lock().close_sight(sight);
+        self.kv.close_sight(sight);
     }
 
     fn may_have_written(&self, span: &Span) -> bool {
@@ -186,7 +203,7 @@ impl KvTxn for Beside {
 
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         if self.own.has(&key) {
-            return Ok(self.own.rows.lock().map.get(&key).cloned());
+            return Ok(self.read(&key, locking.sight));
         }
         self.kv.get(key, locking).await
     }
@@ -196,13 +213,13 @@ impl KvTxn for Beside {
         if keys.first().is_none_or(|first| !self.own.has(first)) {
             return self.kv.multi_get(keys, locking).await;
         }
-        let rows = self.own.rows.lock();
-        Ok(keys.iter().map(|key| rows.map.get(key).cloned()).collect())
+        Ok(keys.iter().map(|key| self.read(key, locking.sight)).collect())
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
         if self.own.has(&request.span.start) {
-            Ok(self.own.scan(&request))
+            let page = self.own.scan(&request);
+            Ok(self.undo.lock().set_back(page, &request))
         } else {
             self.kv.scan(request).await
         }
@@ -254,7 +271,7 @@ impl KvTxn for Beside {
         if !own.is_empty() {
             let (mut rows, mut undo) = (self.own.rows.lock(), self.undo.lock());
             for KvWrite { key, value } in own {
-                undo.push((key.clone(), rows.put(key, value)));
+                undo.push(key.clone(), rows.put(key, value));
             }
             if rows.bytes > BYTES_MAX {
                 let what = "data of temporary tables";
@@ -290,7 +307,7 @@ impl KvTxn for Beside {
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         let committed = self.kv.commit().await?;
-        self.undo.lock().clear();
+        self.undo.lock().take_from(0);
         Ok(committed)
     }
 
@@ -319,7 +336,7 @@ impl KvTxn for Beside {
 
     forward!(newest_locked, newest_under, lead_beside, stamp_at_commit);
     forward! {
-        id, read_timestamp, reads, swap_snapshot, take_snapshot, refresh, catch_up, may_have_read,
+        id, read_timestamp, reads, swap_snapshot, take_snapshot, begin_again, refresh, catch_up, may_have_read,
         take_precedence, set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout,
         set_hedging, set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp,
         raise_commit_timestamp, written_bytes, buffered, discard_writes, is_large, expect_several_reads,

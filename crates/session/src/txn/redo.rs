@@ -62,7 +62,7 @@ pub(crate) enum Output {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
-    /// The statement runs again, on a newer snapshot and with the locks that it has taken.
+    /// The statement is undone and runs again, on a newer snapshot and with the locks that it has taken.
     Statement,
     /// The statement is undone, the transaction is carried, and the statement is planned again.
     Carry,

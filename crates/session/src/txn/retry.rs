@@ -44,6 +44,15 @@ impl Txn {
         self.retries = self.retries.min(ATTEMPTS_MAX / 2);
     }
 
+    /// Undoes the writes and the deferred work of a statement that runs again. Its locks stay.
+    pub(crate) async fn undo_statement(&mut self) -> Result<(), SqlError> {
+        self.attempt.deferred.undo_statement();
+        match &self.attempt.kv {
+            Some(kv) => kv.undo_statement().await.map_err(meridian_exec::sql_error),
+            None => Ok(()),
+        }
+    }
+
     /// Rolls the attempt back, and begins the next one with its age and its table locks.
     pub(crate) async fn next_attempt(&mut self) {
         self.retries += 1;

@@ -99,7 +99,7 @@ impl KvTxn for Watched<Box<dyn KvTxn>> {
     }
 
     forward! {
-        id, read_timestamp, reads, newest_locked, newest_under, lead_beside, stamp_at_commit, begin_statement, swap_snapshot, take_snapshot,
+        id, read_timestamp, reads, newest_locked, newest_under, lead_beside, stamp_at_commit, undo_statement, open_sight, close_sight, begin_statement, swap_snapshot, take_snapshot,
         begin_again, refresh, catch_up, may_have_read, take_precedence, set_batching, has_late_locks,
         take_late_locks, end_statement, stretches, savepoint, release, rollback_to, set_lock_timeout, set_hedging,
         set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp,

@@ -45,8 +45,9 @@ impl WaitPolicy {
 /// How a read is isolated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadMode {
-    /// Under two-phase locking, at the leader, the newest version.
-    Locking { txn: TxnRef, mode: LockMode, wait: WaitPolicy },
+    /// Under two-phase locking, at the leader, the newest version. With `below_layer`, the transaction's own hidden
+    /// versions count only in lower layers. That needs `Gate::Replication6`, because older leaders would show them all.
+    Locking { txn: TxnRef, mode: LockMode, wait: WaitPolicy, below_layer: Option<u32> },
     /// Lock-free at the leader, at a timestamp of its choice that is at or above every transaction answered before
     /// the request. Only when one shard holds all that the statement reads.
     Strong,

@@ -30,7 +30,7 @@ impl Shard {
 
     /// Asks for a lock without wounding, and runs the fetches that this takes.
     fn wants(&mut self, age: u64, mode: LockMode, op: ReadOp) -> RequestId {
-        let mode = ReadMode::Locking { txn: blind(age), mode, wait: WaitPolicy::Patient };
+        let mode = ReadMode::Locking { txn: blind(age), mode, wait: WaitPolicy::Patient, below_layer: None };
         let id = self.ask(Request::Read { mode, ops: vec![op] });
         while let Some(fetch) = self.fetches.pop() {
             self.step(Input::Fetched(fetch.run(&self.engine).unwrap()));

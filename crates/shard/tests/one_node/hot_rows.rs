@@ -134,7 +134,12 @@ fn scans_wait_and_skip_locked_passes_over() {
     let gone = Write { key: key("a"), value: None };
     let write = shard.begin_commit(blind(2), vec![gone, put("b", "2")]);
     let skips = Request::Read {
-        mode: ReadMode::Locking { txn: blind(3), mode: LockMode::Exclusive, wait: WaitPolicy::SKIP_LOCKED },
+        mode: ReadMode::Locking {
+            txn: blind(3),
+            mode: LockMode::Exclusive,
+            wait: WaitPolicy::SKIP_LOCKED,
+            below_layer: None,
+        },
         ops: vec![scan("a", "z")],
     };
     let skips = shard.ask(skips);

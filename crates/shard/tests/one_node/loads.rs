@@ -67,7 +67,12 @@ fn a_hidden_version_is_a_lock() {
     let scanning = shard.lock(blind(21), LockMode::Shared, vec![scan]);
     shard.pass(Duration::from_secs(2));
     assert!(shard.answers.is_empty());
-    let nowait = ReadMode::Locking { txn: blind(23), mode: LockMode::Shared, wait: WaitPolicy::NoWait };
+    let nowait = ReadMode::Locking {
+        txn: blind(23),
+        mode: LockMode::Shared,
+        wait: WaitPolicy::NoWait,
+        below_layer: None,
+    };
     assert_eq!(shard.call(Request::Read { mode: nowait, ops: get("a") }), Err(ShardError::WouldBlock));
     let id = shard.ask(commit_of(first, vec![]));
     shard.pass(Duration::from_millis(100));
@@ -143,7 +148,12 @@ fn a_row_of_a_settled_load_is_not_said_to_be_older_than_its_commit() {
     let s = shard.commit(load, vec![]).unwrap();
     shard.pass(Duration::from_secs(1));
     shard.step(Input::Collect(shard.time.saturating_sub(Duration::from_millis(10))));
-    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Exclusive, wait: WaitPolicy::Wait };
+    let mode = ReadMode::Locking {
+        txn: blind(20),
+        mode: LockMode::Exclusive,
+        wait: WaitPolicy::Wait,
+        below_layer: None,
+    };
     let Ok(Response::Read { read_ts, .. }) = shard.call(Request::Read { mode, ops: get("a") }) else {
         panic!("not read")
     };
@@ -237,7 +247,12 @@ fn the_rows_of_a_file_are_hidden_and_locked_as_those_of_a_chunk() {
     shard.call(hide_file(opened, 1, ["a", "c"])).expect("a second copy is answered as the first");
     shard.call(hide(load, 2, 0, vec![put("c", "later")])).unwrap();
     assert_eq!(shard.strong("a").0, None);
-    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Shared, wait: WaitPolicy::NoWait };
+    let mode = ReadMode::Locking {
+        txn: blind(20),
+        mode: LockMode::Shared,
+        wait: WaitPolicy::NoWait,
+        below_layer: None,
+    };
     assert_eq!(shard.call(Request::Read { mode, ops: get("a") }), Err(ShardError::WouldBlock));
     shard.commit(blind(30), vec![put("b", "between")]).expect("what is not in the file is not locked");
     shard.commit(load, vec![]).unwrap();

@@ -221,7 +221,10 @@ impl Shard {
     }
 
     fn lock(&mut self, txn: TxnRef, mode: LockMode, ops: Vec<ReadOp>) -> RequestId {
-        self.ask(Request::Read { mode: ReadMode::Locking { txn, mode, wait: WaitPolicy::Wait }, ops })
+        self.ask(Request::Read {
+            mode: ReadMode::Locking { txn, mode, wait: WaitPolicy::Wait, below_layer: None },
+            ops,
+        })
     }
 
     fn locked(&mut self, id: RequestId) -> (Vec<ReadResult>, Registration) {
@@ -576,7 +579,7 @@ fn nowait_and_skip_locked() {
     let held = shard.lock(blind(10), LockMode::Exclusive, get("a"));
     shard.locked(held);
     let ask = |wait, op| Request::Read {
-        mode: ReadMode::Locking { txn: blind(5), mode: LockMode::Exclusive, wait },
+        mode: ReadMode::Locking { txn: blind(5), mode: LockMode::Exclusive, wait, below_layer: None },
         ops: vec![op],
     };
     let nowait = ask(WaitPolicy::NoWait, ReadOp::Get(key("a")));

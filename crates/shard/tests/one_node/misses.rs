@@ -81,7 +81,7 @@ fn a_rollback_does_not_overtake_a_deferred_request() {
         let since = shard.commit(blind(1), vec![put("a", "1")]).unwrap();
         shard.chill();
         let wait = WaitPolicy::SkipLocked { most: 1, since };
-        let mode = ReadMode::Locking { txn: blind(2), mode: LockMode::Exclusive, wait };
+        let mode = ReadMode::Locking { txn: blind(2), mode: LockMode::Exclusive, wait, below_layer: None };
         let read = shard.ask(Request::Read { mode, ops: get("a") });
         let rollback = shard.ask(Request::Rollback { id: txn(2) });
         assert!(shard.is_waiting(read) && shard.is_waiting(rollback));

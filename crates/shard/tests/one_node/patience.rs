@@ -15,7 +15,12 @@ fn quiet_split() -> Request {
 fn a_patient_read_waits_for_a_younger_holder() {
     let mut shard = Shard::new();
     let (young, _) = shard.reads(20, "a");
-    let mode = ReadMode::Locking { txn: blind(10), mode: LockMode::Exclusive, wait: WaitPolicy::Patient };
+    let mode = ReadMode::Locking {
+        txn: blind(10),
+        mode: LockMode::Exclusive,
+        wait: WaitPolicy::Patient,
+        below_layer: None,
+    };
     let old = shard.ask(Request::Read { mode, ops: get("a") });
     assert_eq!(shard.replica.waits_for(), [(txn(10), txn(20))]);
     shard.commit(young, vec![put("a", "1")]).unwrap();

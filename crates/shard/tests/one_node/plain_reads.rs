@@ -78,7 +78,7 @@ fn the_first_free_rows_that_have_not_changed_are_locked() {
     let held = shard.lock(blind(3), LockMode::Exclusive, get("a"));
     shard.locked(held);
     let wait = WaitPolicy::SkipLocked { most: 2, since };
-    let mode = ReadMode::Locking { txn: blind(4), mode: LockMode::Exclusive, wait };
+    let mode = ReadMode::Locking { txn: blind(4), mode: LockMode::Exclusive, wait, below_layer: None };
     let id = shard.ask(Request::Read { mode, ops: all.iter().map(|k| ReadOp::Get(key(k))).collect() });
     let (results, _) = shard.locked(id);
     assert_eq!(rows(results), [false, false, true, true, false]);

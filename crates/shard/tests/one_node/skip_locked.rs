@@ -5,7 +5,7 @@ use super::*;
 /// `true` if a transaction with the snapshot `since` gets the row. It then rolls back.
 fn gets_row(shard: &mut Shard, age: u64, row: &str, since: Timestamp) -> bool {
     let wait = WaitPolicy::SkipLocked { most: 1, since };
-    let mode = ReadMode::Locking { txn: blind(age), mode: LockMode::Exclusive, wait };
+    let mode = ReadMode::Locking { txn: blind(age), mode: LockMode::Exclusive, wait, below_layer: None };
     let id = shard.ask(Request::Read { mode, ops: get(row) });
     let (results, _) = shard.locked(id);
     shard.call(Request::Rollback { id: txn(age) }).unwrap();
@@ -37,7 +37,7 @@ fn a_snapshot_below_the_horizon_skips_a_row_that_it_did_not_see() {
 }
 
 fn try_lock(shard: &mut Shard, row: &str, wait: WaitPolicy) -> RequestId {
-    let mode = ReadMode::Locking { txn: blind(30), mode: LockMode::Exclusive, wait };
+    let mode = ReadMode::Locking { txn: blind(30), mode: LockMode::Exclusive, wait, below_layer: None };
     shard.ask(Request::Read { mode, ops: get(row) })
 }
 
@@ -105,7 +105,7 @@ fn a_holder_strengthens_its_lock_ahead_of_an_older_transaction_that_waits_for_it
         let mut shard = Shard::new();
         shard.commit(blind(1), vec![put("parent", "1")]).unwrap();
         let mut read = |age, mode, wait| {
-            let mode = ReadMode::Locking { txn: blind(age), mode, wait };
+            let mode = ReadMode::Locking { txn: blind(age), mode, wait, below_layer: None };
             shard.ask(Request::Read { mode, ops: get("parent") })
         };
         read(20, LockMode::KeyShare, WaitPolicy::Patient);
@@ -120,7 +120,12 @@ fn a_holder_strengthens_its_lock_ahead_of_an_older_transaction_that_waits_for_it
 fn a_scan_leaves_out_a_row_that_arrives_between_its_locks_and_its_read() {
     let mut shard = Shard::new();
     shard.commit(blind(1), vec![put("a", "1"), put("c", "1")]).unwrap();
-    let mode = ReadMode::Locking { txn: blind(20), mode: LockMode::Exclusive, wait: WaitPolicy::SKIP_LOCKED };
+    let mode = ReadMode::Locking {
+        txn: blind(20),
+        mode: LockMode::Exclusive,
+        wait: WaitPolicy::SKIP_LOCKED,
+        below_layer: None,
+    };
     let ops = vec![ReadOp::Scan { span: Span::ALL, reverse: false, limit_rows: 9, limit_bytes: 99 }];
     let (input, now) =
         (Input::Request { id: RequestId(99), request: Request::Read { mode, ops } }, shard.now());

@@ -385,7 +385,7 @@ impl Client {
             let key = access.key.clone();
             let mode = access.read.expect("steps without a read were skipped");
             let txn = txn.reference(w.group_of(&key));
-            let mode = ReadMode::Locking { txn, mode, wait: WaitPolicy::Wait };
+            let mode = ReadMode::Locking { txn, mode, wait: WaitPolicy::Wait, below_layer: None };
             let ops = vec![ReadOp::Get(key.clone())];
             self.call(&key, Request::Read { mode, ops }, Route::Leader, w);
             let patience = w.rng.chance(1, 40).then(|| Duration::from_micros(w.rng.below(150_000)));

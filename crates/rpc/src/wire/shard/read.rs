@@ -57,7 +57,7 @@ impl From<ReadMode> for proto::ReadMode {
     fn from(m: ReadMode) -> Self {
         use proto::read_mode::{Kind as K, Locking, Past};
         let kind = match m {
-            ReadMode::Locking { txn, mode, wait } => {
+            ReadMode::Locking { txn, mode, wait, below_layer } => {
                 let (most, since) = match wait {
                     WaitPolicy::SkipLocked { most, since } => {
                         (Some(most).filter(|most| *most < u32::MAX), unless_present(since))
@@ -71,6 +71,7 @@ impl From<ReadMode> for proto::ReadMode {
                     is_patient: wait == WaitPolicy::Patient,
                     most,
                     since,
+                    below_layer,
                 })
             }
             ReadMode::Strong => K::Strong(proto::Empty {}),
@@ -89,6 +90,7 @@ impl TryFrom<proto::ReadMode> for ReadMode {
             K::Locking(l) => ReadMode::Locking {
                 mode: l.mode().try_into()?,
                 wait: wait_policy(&l)?,
+                below_layer: l.below_layer,
                 txn: txn(l.txn, "read_mode.txn")?,
             },
             K::Strong(_) => ReadMode::Strong,

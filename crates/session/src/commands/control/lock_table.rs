@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::TableRef;
 use meridian_datum::SqlError;
 use meridian_exec::{Statement, lock_table};
-use meridian_kv_api::{LockWait, Locking, Newer, ReadLock, ReadWriteOptions, Reads};
+use meridian_kv_api::{LockWait, Locking, ReadLock, ReadWriteOptions, Reads};
 use meridian_services::unattended::write_placeholder;
 
 use super::only_in_block;
@@ -23,12 +23,9 @@ impl Session {
             return Err(only_in_block("LOCK TABLE"));
         }
         let locking = Locking {
-            ignores_value: false,
             lock: if exclusive { ReadLock::Exclusive } else { ReadLock::Shared },
             wait: if nowait { LockWait::NoWait } else { LockWait::Wait },
-            newer: Newer::Fits,
-            is_deferrable: false,
-            is_child_locked: false,
+            ..Locking::PLAIN
         };
         let statement = self.statement(&Arc::new(write_placeholder()), Vec::new())?;
         meridian_introspection::check_dump_of_tables(tables, &*self.client.view)?;

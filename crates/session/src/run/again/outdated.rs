@@ -17,7 +17,7 @@ struct Outdating {
     kv: Arc<dyn KvTxn>,
     again: Arc<Again>,
     has_begun: AtomicBool,
-    /// The statement has not written, and no earlier one shares its snapshot. The store restarts no other statement.
+    /// No earlier statement shares this one's snapshot. The store restarts no other statement.
     may_restart: AtomicBool,
     is_outdated: AtomicBool,
 }
@@ -100,12 +100,10 @@ impl KvTxn for Outdating {
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
-        self.may_restart.store(false, Relaxed);
         self.kv.write(writes).await
     }
 
     async fn begin_load(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
-        self.may_restart.store(false, Relaxed);
         self.kv.clone().begin_load(rows).await
     }
 
@@ -117,7 +115,15 @@ impl KvTxn for Outdating {
         self.kv.are_unchanged(reads).await
     }
 
-    forward!(newest_locked, newest_under, lead_beside, stamp_at_commit);
+    forward!(
+        newest_locked,
+        newest_under,
+        lead_beside,
+        stamp_at_commit,
+        undo_statement,
+        open_sight,
+        close_sight
+    );
     forward! {
         id, read_timestamp, reads, swap_snapshot, take_snapshot, refresh, catch_up, may_have_read,
         take_precedence, set_batching, has_late_locks, take_late_locks, end_statement, stretches, savepoint,

@@ -95,7 +95,15 @@ impl KvTxn for Guarded {
         Ok(vec![false; reads.len()])
     }
 
-    forward!(newest_locked, newest_under, lead_beside, stamp_at_commit);
+    forward!(
+        newest_locked,
+        newest_under,
+        lead_beside,
+        stamp_at_commit,
+        undo_statement,
+        open_sight,
+        close_sight
+    );
     forward! {
         id, read_timestamp, begin_statement, swap_snapshot, take_snapshot, begin_again, refresh, catch_up,
         may_have_read, take_precedence, set_batching, has_late_locks, take_late_locks, end_statement,

@@ -22,6 +22,8 @@ pub(super) struct Weak {
     /// The statement at hand, and whether it has found the row that it is about to lock.
     statement: Option<usize>,
     has_found: bool,
+    /// The client has no undo for a single statement.
+    has_written: bool,
     /// Since when rows that were written must be as they were found.
     found: Vec<(Key, Timestamp)>,
 }
@@ -40,6 +42,7 @@ impl Weak {
             since: Timestamp::ZERO,
             statement: None,
             has_found: false,
+            has_written: false,
             found: Vec::new(),
         })
     }
@@ -54,6 +57,7 @@ impl Weak {
             }
             if !keeps_snapshot {
                 self.view.begin_statement();
+                self.has_written = false;
             }
         }
     }
@@ -83,7 +87,10 @@ impl Weak {
     pub(super) fn lock(&mut self, key: &Key, newest: Timestamp, writes: bool, overwrites: bool) -> ReadCheck {
         let newer = if self.has_found { Newer::Conflicts } else { Newer::Counts };
         let at = self.view.at();
-        let check = self.view.check_locked_read(newest, newer);
+        let check = match self.view.check_locked_read(newest, newer) {
+            ReadCheck::RestartStatement if self.has_written => ReadCheck::RestartTransaction,
+            check => check,
+        };
         if check != ReadCheck::Valid && !overwrites {
             if check == ReadCheck::RestartStatement {
                 assert!(self.view.begin_again(), "the view said that the statement may be run again");
@@ -95,7 +102,7 @@ impl Weak {
             if at > Timestamp::ZERO && (self.has_found || self.is_one_snapshot) {
                 self.found.push((key.clone(), at));
             }
-            self.view.wrote();
+            self.has_written = true;
         }
         ReadCheck::Valid
     }

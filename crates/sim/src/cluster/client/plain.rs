@@ -110,7 +110,8 @@ impl Client {
         for span in std::mem::take(&mut txn.noted) {
             let first = span.start.clone();
             let txn = self.txn().reference(w.group_of(&first));
-            let mode = ReadMode::Locking { txn, mode: LockMode::Shared, wait: WaitPolicy::Wait };
+            let mode =
+                ReadMode::Locking { txn, mode: LockMode::Shared, wait: WaitPolicy::Wait, below_layer: None };
             let ops = vec![ReadOp::Changed { span, since }];
             self.call(&first, Request::Read { mode, ops }, Route::Leader, w);
         }

@@ -160,7 +160,12 @@ impl Change {
         self.txns += 1;
         let txn = TxnId { first_start: w.now, node: self.node, seq: (self.id << 16) + self.txns };
         let reference = TxnRef { id: txn, registration: None };
-        let mode = ReadMode::Locking { txn: reference, mode: LockMode::Exclusive, wait: WaitPolicy::Wait };
+        let mode = ReadMode::Locking {
+            txn: reference,
+            mode: LockMode::Exclusive,
+            wait: WaitPolicy::Wait,
+            below_layer: None,
+        };
         let ops = vec![ReadOp::Get(record_key()), ReadOp::Get(fence_key())];
         self.stage = Stage::Looking(Mini { txn, goal, registration: None });
         self.call(record_key(), Request::Read { mode, ops }, Route::Leader, w);

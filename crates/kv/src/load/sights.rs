@@ -1,0 +1,128 @@
+//! Sights of a transaction whose writes have left its buffer (docs/decisions/0199).
+//!
+//! The buffer is cut into layers at each open sight. Such a sight is *overtaken*: its locking reads name the first layer
+//! above it, and the leaders hide the transaction's versions from that layer on.
+
+use meridian_kv_api::{KvError, Sight, WriteSeq};
+use meridian_types::{Gate, Key, Span, SpanSet};
+
+use super::{Load, Place};
+use crate::site::Keys;
+use crate::txn::Txn;
+
+/// A sight whose writes are all at the shards.
+#[derive(Debug)]
+pub(super) struct Overtaken {
+    /// The first layer that it does not show.
+    layer: u32,
+    /// Cover the hidden keys of the lower layers, and those of the others.
+    earlier: SpanSet,
+    later: SpanSet,
+}
+
+fn overlaps(spans: &SpanSet, keys: Keys<'_>) -> bool {
+    let has_key = |key: &Key| spans.contains(key);
+    match keys {
+        Keys::Point(key) => has_key(key),
+        Keys::Points(keys) => keys.iter().any(has_key),
+        Keys::Span(span) => spans.overlaps(span),
+        Keys::Spans(others) => others.iter().any(|span| spans.overlaps(span)),
+        Keys::Writes(writes) => writes.iter().any(|write| has_key(&write.key)),
+    }
+}
+
+impl Load {
+    /// Notes the first layer above a sight, before any layer of the buffer is sent.
+    pub(super) fn overtake(&mut self, sight: WriteSeq, layer: u32) {
+        self.overtaken
+            .insert(sight, Overtaken { layer, earlier: self.spans.clone(), later: SpanSet::default() });
+    }
+
+    pub(crate) fn close_sight(&mut self, sight: WriteSeq) {
+        self.overtaken.remove(&sight);
+    }
+
+    /// Notes a span in which a layer hides keys.
+    pub(super) fn note_span(&mut self, layer: u32, span: Span) {
+        for sight in self.overtaken.values_mut() {
+            let spans = if layer < sight.layer { &mut sight.earlier } else { &mut sight.later };
+            spans.insert(span.clone());
+        }
+        self.spans.insert(span);
+    }
+
+    fn overtaken(&self, sight: Sight) -> Option<&Overtaken> {
+        match sight {
+            Sight::Before(end) => self.overtaken.get(&end),
+            Sight::Latest => None,
+        }
+    }
+
+    /// `true` if the sight may show a hidden write of these keys.
+    pub(crate) fn may_show_hidden(&self, keys: Keys<'_>, sight: Sight) -> bool {
+        overlaps(self.overtaken(sight).map_or(&self.spans, |sight| &sight.earlier), keys)
+    }
+}
+
+impl Txn {
+    /// The first layer that a leader must hide from a read. While the buffer is being sent, it still has all writes of
+    /// the layers on their way, so those are hidden too.
+    pub(crate) fn layer_bound(&self, sight: Sight) -> Option<u32> {
+        (sight != Sight::Latest).then(|| {
+            let load = &self.live().state.lock().load;
+            load.overtaken(sight).map_or(load.layer, |sight| sight.layer.min(load.layer))
+        })
+    }
+
+    /// Refuses a locking read whose bound matters, if a leader may ignore it.
+    pub(crate) fn check_sight(&self, keys: Keys<'_>, sight: Sight) -> Result<(), KvError> {
+        if sight == Sight::Latest || self.core().is_open(Gate::Replication6) {
+            return Ok(());
+        }
+        match self.live().state.lock().load.overtaken(sight) {
+            Some(sight) if overlaps(&sight.later, keys) => Err(KvError::SightOvertaken),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs a locking scan that the buffer will be laid over. It runs again if writes that its sight shows have left the
+    /// buffer meanwhile.
+    pub(crate) async fn scan_stored<T, F>(
+        &self,
+        keys: Keys<'_>,
+        sight: Sight,
+        scan: impl Fn() -> F,
+    ) -> Result<T, KvError>
+    where
+        F: Future<Output = Result<T, KvError>>,
+    {
+        loop {
+            let bound = self.layer_bound(sight);
+            let found = self.note(scan().await)?;
+            self.check_sight(keys, sight)?;
+            if self.layer_bound(sight) == bound {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// See [`KvTxn::undo_statement`](meridian_kv_api::KvTxn::undo_statement).
+    pub(crate) async fn return_to_statement(&self) -> Result<(), KvError> {
+        self.check_undoable()?;
+        let layers = {
+            let mut state = self.open()?;
+            let last = state.buffer.undo_statement();
+            for place in &mut state.load.savepoints {
+                if let Place::Held(mark, _) = place {
+                    *mark = last.min(*mark);
+                }
+            }
+            let begun = state.buffer.statement().and_then(|sight| state.load.overtaken.get(&sight));
+            begun.map(|sight| sight.layer..state.load.layer)
+        };
+        match layers {
+            Some(layers) => self.withdraw(layers).await,
+            None => Ok(()),
+        }
+    }
+}
