@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::RoutineVolatility;
 use meridian_datum::{CastContext, DataType, Datum, ResolvedFunction};
 use meridian_introspection::CatalogFunction;
 
