@@ -11,7 +11,7 @@ use meridian_plan::{PlanContext, VariableType, ctid_function};
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Held, RowValue, Slot};
-use super::{Body, Code, Host, Within, shown, stack};
+use super::{Body, Code, Within, shown, stack};
 use crate::context::Statement;
 use crate::dml::Trigger;
 use crate::events::Written;

@@ -125,7 +125,7 @@ impl State {
         // With one row too many, the overlay ends the page before the changes that are left out.
         let mut changes = WriteBuffer::new();
         changes.write(self.changes_in(&page.covered(span, reverse), reverse, limit + 1))?;
-        Ok(changes.overlay(page, span, reverse, limit))
+        Ok(changes.overlay(page, span, reverse, limit, meridian_kv_api::Sight::Latest))
     }
 
     fn set(&mut self, key: Key, entry: Option<Option<Bytes>>) {
