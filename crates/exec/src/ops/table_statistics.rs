@@ -69,7 +69,7 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
             text(&schema.name),
             text(&table.name),
             Datum::Int(live),
-            Datum::Int(live.saturating_mul(row_bytes)),
+            Datum::Int(meridian_introspection::in_pages(live.saturating_mul(row_bytes))),
             Datum::Int(live.saturating_mul(entry_bytes)),
             int(table.indexes.len() as u64),
             int(own.len() as u64),

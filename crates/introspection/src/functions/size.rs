@@ -51,9 +51,13 @@ pub fn bytes_per_row(table: &TableDesc, snapshot: &CatalogSnapshot) -> (i64, i64
     (row_bytes(table, snapshot), table.indexes.iter().map(|index| entry_bytes(table, index)).sum())
 }
 
+/// Rounds a table's bytes up to whole pages.
+pub fn in_pages(bytes: i64) -> i64 {
+    i64::try_from((bytes.max(0) as u64).next_multiple_of(PAGE_BYTES)).unwrap_or(i64::MAX)
+}
+
 fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
-    ((rows(table, scope) * row_bytes(table, scope.snapshot)).max(0) as u64).next_multiple_of(PAGE_BYTES)
-        as i64
+    in_pages(rows(table, scope) * row_bytes(table, scope.snapshot))
 }
 
 fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {
