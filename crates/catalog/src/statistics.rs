@@ -161,6 +161,17 @@ impl TableStatistics {
         self.combinations.iter().map(move |columns| columns.iter().filter_map(part).collect())
     }
 
+    /// The statistics to store when a conversion has replaced the values of these columns. Each gets a record of no type,
+    /// which says nothing.
+    #[must_use]
+    pub fn forgetting(&self, converted: &[ColumnId]) -> TableStatistics {
+        let mut next = self.clone();
+        next.columns = converted.iter().map(|id| (*id, Kept::from(Bytes::new()))).collect();
+        next.groups.retain(|group| !group.columns.iter().any(|id| converted.contains(id)));
+        next.combinations.retain(|parts| !parts.iter().any(|(id, _)| converted.contains(id)));
+        next
+    }
+
     /// Whether plans that were made with other statistics of the table are about as good with these.
     pub(crate) fn are_like(&self, other: &TableStatistics) -> bool {
         let (a, b) = (self.rows.max(SMALL_ROWS), other.rows.max(SMALL_ROWS));

@@ -117,6 +117,7 @@ impl Alteration {
         changes.extend(self.dropped.objects.iter().map(|object| CatalogChange::DropObject(object.id())));
         changes.extend(self.publications.iter().cloned());
         changes.extend(self.sequences());
+        changes.extend(self.stale_statistics(services));
         if self.rewrites {
             changes.push(services.clean_storage_later(old).await?);
             return Ok(changes);
@@ -131,6 +132,13 @@ impl Alteration {
     /// The sequence changes to commit together with the table.
     pub(crate) fn sequences(&self) -> impl Iterator<Item = CatalogChange> + '_ {
         self.new_sequences.iter().cloned().map(sequence::create).chain(self.sequences.iter().cloned())
+    }
+
+    /// The change that forgets the statistics of converted columns, to commit together with the table.
+    pub(crate) fn stale_statistics(&self, services: &DdlServices) -> Option<CatalogChange> {
+        let converted =
+            self.slots.iter().filter(|slot| slot.using.is_some()).filter_map(|s| s.column.as_ref());
+        forget_converted(services, (&*self.old, &self.table), converted.map(|column| column.id).collect())
     }
 
     /// The new serial and identity columns, in the order of their ids.
@@ -256,6 +264,18 @@ impl Alteration {
         }
         Ok(())
     }
+}
+
+/// Forgets the statistics of some columns if a USING leads from one descriptor to the other. A plain cast keeps them.
+pub(crate) fn forget_converted(
+    services: &DdlServices,
+    (old, new): (&TableDesc, &TableDesc),
+    columns: Vec<ColumnId>,
+) -> Option<CatalogChange> {
+    let catalog = services.catalog.latest();
+    let known = catalog.stored_statistics(old.id).filter(|known| known.has_columns())?;
+    (old.notes.conversions != new.notes.conversions)
+        .then(|| CatalogChange::SetStatistics(old.id, known.forgetting(&columns)))
 }
 
 /// Computes the effect of the actions. A default of a new column that is the same for all rows is evaluated here, once.

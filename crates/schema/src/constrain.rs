@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use std::time::Duration;
 
-use crate::alter::Alteration;
+use crate::alter::{Alteration, forget_converted};
 use crate::failed_row::naming_row;
 use crate::foreign_key::{self, Parents};
 use crate::jobs::{Directive, Running, cancelled, is_outage};
@@ -30,7 +30,9 @@ use crate::labels::with_new_labels;
 use crate::rows::RowPages;
 use crate::violations::{has_nulls, is_violated};
 use crate::{DdlServices, backfill, catalog_error, index, null_columns, replace, rewrite};
-use meridian_catalog::{CatalogChange, IndexId, IndexState, Job, JobPhase, JobWork, TableRef, Transition};
+use meridian_catalog::{
+    CatalogChange, IndexId, IndexState, Job, JobPhase, JobWork, Source, TableRef, Transition,
+};
 use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, sql_error};
@@ -109,6 +111,9 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         let mut changes: Vec<CatalogChange> =
             crate::sequence::dropped_with(&catalog, table.id, &gone).collect();
         changes.extend(crate::pieces::remove_later(services, &table, &end).await?);
+        let sources = table.successor.iter().flat_map(|next| next.table.columns.iter().zip(&next.sources));
+        let converted = sources.filter(|(_, source)| matches!(source, Source::Using(_))).map(|(c, _)| c.id);
+        changes.extend(forget_converted(services, (&*table, &end), converted.collect()));
         changes.extend([CatalogChange::ReplaceTable(Box::new(end)), running.over(error.as_ref())?]);
         for (gone, id) in &unused {
             // Queries may have read a finder since it became complete.

@@ -83,7 +83,7 @@ async fn run(
     };
     let mut changes = vec![running.over(error.as_ref())?];
     if error.is_none() {
-        changes.extend(alteration.sequences());
+        changes.extend(alteration.sequences().chain(alteration.stale_statistics(services)));
         changes.extend(crate::pieces::remove_later(services, old, &alteration.table).await?);
     }
     let is_undone = error.is_some();

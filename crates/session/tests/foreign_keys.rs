@@ -212,12 +212,12 @@ async fn a_key_and_its_hidden_index_are_one_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_fails_if_its_parent_changes_while_its_index_is_built() {
-    for (change, error) in [
-        ("drop table p", "ERROR 42P01"),
-        ("delete from p", "ERROR 23503"),
-        ("begin; lock p; alter table p drop constraint k; commit", "ERROR 42830"),
-        ("alter table p add n int", "ALTER TABLE"),
+async fn a_key_holds_its_parent_while_its_index_is_built() {
+    for (change, refusal, error) in [
+        ("drop table p", "ERROR 2BP01", "ALTER TABLE"),
+        ("delete from p", "DELETE 1", "ERROR 23503"),
+        ("begin; alter table p drop constraint k", "ERROR 55006", "ALTER TABLE"),
+        ("alter table p add n int", "ALTER TABLE", "ALTER TABLE"),
     ] {
         let world = World::new().await;
         let (mut s, mut other) = (world.session().await, world.session().await);
@@ -227,7 +227,8 @@ async fn a_key_fails_if_its_parent_changes_while_its_index_is_built() {
             while table(&world, "c").await.indexes.is_empty() {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
-            run(&mut other, change).await;
+            let told = run_block(&mut other, change).await;
+            assert!(told.contains(refusal), "{change}: {told}");
         };
         let (told, ()) =
             tokio::join!(run_block(&mut s, "alter table c add foreign key (p) references p"), meanwhile);

@@ -515,5 +515,5 @@ async fn a_scheduled_change_of_a_role_that_was_dropped_does_nothing() {
     settle(&world).await;
     let job = job(&world, number(&soon)).await;
     assert_eq!(job.state, JobState::Failed);
-    assert_eq!(job.error.unwrap().message, "must be owner of table t");
+    assert_eq!(job.error.unwrap().message, "permission denied: role \"maker\" of the job was dropped");
 }

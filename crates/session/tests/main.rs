@@ -35,6 +35,7 @@ mod foreign_keys;
 mod forks;
 mod gates;
 mod guards;
+mod holds;
 mod identities;
 mod imported;
 mod injection;

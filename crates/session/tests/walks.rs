@@ -185,7 +185,8 @@ async fn a_job_stops_when_it_is_cancelled_or_loses_its_meaning() {
         ("alter table t drop constraint t_pkey", "55000"),
         ("alter table t rename n to m", "42703"),
     ] {
-        let world = World::new().await;
+        // From version 6 on, these changes wait for the job.
+        let world = World::at(meridian_types::Gate::Migrations5).await;
         let mut session = world.session().await;
         let id = half_done(&world, &mut session).await;
         let done = value(&mut session, "select sum(n) from t").await;
@@ -195,6 +196,24 @@ async fn a_job_stops_when_it_is_cancelled_or_loses_its_meaning() {
         assert_eq!(error.code, code, "{change}");
         assert!(error.detail.unwrap().contains(&format!("has changed {done} rows")), "{change}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_holds_its_table_and_its_columns_until_it_ends() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    let id = half_done(&world, &mut session).await;
+    for change in [
+        "alter table t drop n, add n int default 0",
+        "alter table t drop constraint t_pkey",
+        "alter table t rename n to m",
+        "drop table t",
+    ] {
+        super::unfinished::assert_waits(&mut session, change).await;
+    }
+    run_for(&world, id, FOR_EVER).await;
+    assert_eq!(value(&mut session, "select count(*) from t where n = 1").await, "200");
+    run(&mut session, "alter table t rename n to m").await;
 }
 
 #[tokio::test(start_paused = true)]

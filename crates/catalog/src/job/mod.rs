@@ -329,7 +329,7 @@ pub struct Job {
     pub rest: Vec<Span>,
     /// Why it failed.
     pub error: Option<JobError>,
-    /// What a backup, a restore, a schedule, a clean-up or partitioned DML has to know besides; empty for other work.
+    /// What a backup, a restore, a schedule, a clean-up, partitioned DML or a deferred statement has to know besides.
     pub plan: Bytes,
 }
 

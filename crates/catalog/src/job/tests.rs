@@ -47,6 +47,23 @@ fn job() -> Job {
 }
 
 #[test]
+fn a_record_keeps_its_holds_and_its_role() {
+    use crate::{Hold, ObjectId, Part, RoleId};
+    let (table, mut job) = (TableId(100), job());
+    let used = Hold::Uses(ObjectId(7), Part::Column(ColumnId(2)));
+    job.holds.extend([
+        used,
+        Hold::Walks(table),
+        Hold::Extends(table),
+        Hold::Replaces(table),
+        Hold::Role(RoleId(9)),
+    ]);
+    job.session.role = Some(RoleId(9));
+    assert_eq!(codec::decode(job.id, &job.to_bytes()), Ok(job.clone()));
+    assert!(job.ended(job.created, None).holds.is_empty());
+}
+
+#[test]
 fn records_round_trip() {
     let works = [
         JobWork::Statement,

@@ -12,6 +12,7 @@ use meridian_tuning::tunable;
 use meridian_types::{Duration, Timestamp};
 use tokio::task::JoinHandle;
 
+use super::deferred::has_predecessor;
 use super::{Directive, LEASE, Running};
 use crate::{DdlServices, backup, catalog_error, clean, constrain, index, rewrite};
 
@@ -67,18 +68,6 @@ impl DdlServices {
             error: None,
             plan: Default::default(),
             holds: Default::default(),
-        })
-    }
-
-    /// Queues the current statement as a job, to run at `start_at` or as soon as a node adopts it.
-    pub fn defer<'a>(
-        &'a self,
-        table_name: &'a str,
-        start_at: Option<Timestamp>,
-    ) -> BoxFuture<'a, Result<JobId>> {
-        Box::pin(async move {
-            let queued = self.queued(JobWork::Statement, None, table_name, &self.statement_text).await?;
-            self.put_job(&Job { start_at, ..queued }).await
         })
     }
 
@@ -467,18 +456,6 @@ pub fn is_outage(e: &SqlError) -> bool {
         || e.state == SqlState::CANNOT_CONNECT_NOW
         || e.state == SqlState::STATEMENT_COMPLETION_UNKNOWN
         || e.state == SqlState::SYSTEM_ERROR
-}
-
-/// `true` for an asynchronous statement while an earlier one on its table has not begun its change. From then on the
-/// earlier one's holds keep the order.
-fn has_predecessor(job: &Job, jobs: &[Job]) -> bool {
-    let is_pending =
-        |job: &Job| job.work == JobWork::Statement && job.start_at.is_none() && !job.state.is_over();
-    is_pending(job)
-        && jobs.iter().filter(|other| is_pending(other)).any(|other| {
-            (&other.session.database, &other.table_name) == (&job.session.database, &job.table_name)
-                && (other.created, other.id) < (job.created, job.id)
-        })
 }
 
 fn past(state: JobState) -> &'static str {

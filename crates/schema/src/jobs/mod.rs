@@ -29,11 +29,12 @@
 //! lack some of their fills.
 //!
 //! This file has the runner's side: lease, progress and end. `control` has the operations on job records: adoption,
-//! waiting, PAUSE, RESUME and CANCEL.
+//! waiting, PAUSE, RESUME and CANCEL. `begin` takes a job's holds, and `deferred` queues statements.
 
 mod begin;
 mod control;
 pub(crate) mod crew;
+mod deferred;
 mod schedule;
 mod walk;
 mod writes;

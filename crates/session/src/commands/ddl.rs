@@ -167,6 +167,9 @@ impl Session {
             return Err(not_in_block(name));
         }
         let is_part = t.includes(ddl, &self.snapshot());
+        if matches!(self.client.origin, Origin::Job { .. }) {
+            self.ddl_services().check_deferred(ddl, &self.snapshot())?;
+        }
         self.client.check_role_exists(&self.snapshot())?;
         self.client.check_settings_of_roles(&self.snapshot(), ddl)?;
         crate::audit::check_role_settings(&self.client, &self.snapshot(), ddl)?;
@@ -480,7 +483,7 @@ impl Client {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let plan = &call.plan;
-        let Tag::Plain(name) = plan.planned.tag else {
+        let (&Tag::Plain(name), StatementPlan::Ddl(ddl)) = (&plan.planned.tag, &plan.planned.plan) else {
             return Err(SqlError::internal("schema changes have plain tags"));
         };
         if txn.modes.read_only {
@@ -490,17 +493,9 @@ impl Client {
         if txn.is_explicit() || txn.attempt.has_run || (txn.is_implicit_block && txn.has_more) {
             return Err(not_in_block("a schema change that becomes a job"));
         }
-        let table = match &plan.planned.plan {
-            StatementPlan::Ddl(ddl) => match &**ddl {
-                Ddl::AlterTable { table, .. } | Ddl::CreateIndex { table, .. } => table.name.as_str(),
-                Ddl::DropIndex { indexes } => indexes.first().map_or("", |(table, _)| table.name.as_str()),
-                _ => "",
-            },
-            _ => "",
-        };
         let statement_text = defer.statement.clone();
         let services = DdlServices { statement_text, ..services };
-        let id = services.defer(table, defer.at).await?;
+        let id = services.defer(ddl, defer.at).await?;
         call.send([vec![Datum::Int(id.get() as i64)]], &self.eval_context(txn), sink)?;
         self.complete(sink, CommandTag::Plain(name));
         Ok(())

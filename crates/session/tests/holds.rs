@@ -1,0 +1,271 @@
+//! A job holds all that it relies on (M-6), and knows its session by its mandate.
+
+use std::time::Duration;
+
+use meridian_catalog::{JobState, JobWork};
+use meridian_session::Session;
+use meridian_types::Gate;
+
+use super::backups::Place;
+use super::jobs::{all, settle};
+use super::walks::{run, value};
+use super::{World, run_block};
+
+const SCHEMA: &str = "
+    create role reader; create role bystander;
+    create type size as (w int); create type mood as enum ('calm'); create domain small as int;
+    create function twice(int) returns int immutable language sql as 'select 2 * $1';
+    create function four(int) returns int immutable language sql as 'select twice(twice($1))';
+    create function idle() returns trigger language plpgsql as 'begin return new; end';
+    create table p (id int primary key, code int constraint by_code unique); insert into p values (1, 1);
+    create table other (id int primary key);
+    create table t (id int primary key, code int references p (code), a int, b int, s size, m mood);
+    create trigger idle after delete on t for each row execute function idle();
+    insert into t select g, 1, g, 1 from generate_series(1, 5000) g;
+    grant select on t to reader";
+
+/// Changes that no job may keep waiting.
+const UNRELATED: &[&str] = &[
+    "grant update on t to bystander",
+    "revoke update on t from bystander",
+    "revoke execute on function twice from public",
+    "grant execute on function twice to public",
+    "comment on type size is 'wide'",
+    "alter table t owner to reader",
+    "alter type mood add value 'glad'",
+    "create index on other (id)",
+    "create view of_other as table other",
+    "drop role bystander",
+];
+
+/// Runs `statement`, and `meanwhile` once its job rests. The second session gives up every wait.
+async fn beside(world: &World, statement: &str, meanwhile: impl AsyncFnOnce(&mut Session)) -> String {
+    let (mut own, mut other) = (world.session().await, world.session().await);
+    run(&mut other, "set cluster setting schema_changes.rest = '1h'").await;
+    run(&mut other, "set lock_timeout = '1ms'").await;
+    let rival = async {
+        let is_working = |job: &meridian_catalog::Job| job.state == JobState::Running;
+        while !all(world).await.iter().any(is_working) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        meanwhile(&mut other).await;
+        run(&mut other, "set cluster setting schema_changes.rest = '0s'").await;
+    };
+    tokio::join!(run_block(&mut own, statement), rival).0
+}
+
+/// The same for a job that must succeed, while some changes wait for it and others pass.
+async fn check_holds(world: &World, statement: &str, waiting: &[&str], passing: &[&str]) {
+    let told = beside(world, statement, async |other| {
+        for change in waiting {
+            let told = run_block(other, change).await;
+            assert!(told.contains("ERROR 55P03"), "{change}, beside {statement}: {told}");
+        }
+        for change in passing {
+            run(other, change).await;
+        }
+    });
+    let told = told.await;
+    assert!(!told.contains("ERROR"), "{statement}: {told}");
+}
+
+async fn furnished(world: World) -> (World, Session) {
+    let mut session = world.session().await;
+    run(&mut session, SCHEMA).await;
+    run(&mut session, "set cluster setting schema_changes.rest = '0s'").await;
+    (world, session)
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
+    let cases: [(&str, &[&str], &[&str]); 5] = [
+        (
+            "alter table t alter a type text, alter b type small",
+            &[
+                "create view v as select a + 1 from t",
+                "alter table other add foreign key (id) references t",
+                "create table heir () inherits (t)",
+                "create policy own on t using (a > 0)",
+                "create trigger some after update on t for each row when (new.a > 0) execute function idle()",
+                "alter table p drop constraint by_code cascade",
+                "alter type size add attribute h int",
+                "drop domain small",
+            ],
+            &[
+                "create or replace function idle() returns trigger language plpgsql as 'begin return old; end'",
+            ],
+        ),
+        (
+            "alter table t drop b, add check (a > 0)",
+            &["create view v as select b from t", "drop table p cascade"],
+            &[],
+        ),
+        (
+            "alter table t add check (four(a) > 0)",
+            &["create or replace function twice(int) returns int immutable language sql as 'select 0'"],
+            &["create view v as select a from t"],
+        ),
+        (
+            "alter table t add foreign key (b) references p (id)",
+            &["alter table p alter id type text", "drop table p cascade"],
+            &["alter table p add more int"],
+        ),
+        (
+            "create index on t (a)",
+            &["create table heir () inherits (t)", "drop type size cascade"],
+            &["create table child (t int references t)", "alter type size add attribute h int"],
+        ),
+    ];
+    // Below version 6 no record has holds, and they follow from the job's descriptors.
+    for gate in [Gate::Sql6, Gate::Migrations5] {
+        for (statement, waiting, passing) in cases {
+            let (world, mut s) = furnished(World::at(gate).await).await;
+            check_holds(&world, statement, waiting, &[passing, UNRELATED].concat()).await;
+            assert_eq!(
+                value(&mut s, "select tableowner from pg_tables where tablename = 't'").await,
+                "reader"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_meets_a_hold_is_refused() {
+    let (world, _) = furnished(World::new().await).await;
+    beside(&world, "alter table t alter a type text", async |other| {
+        let told = run_block(other, "begin; alter type size add attribute h int").await;
+        assert!(told.contains("ERROR 55006: type \"size\" is being used by job"), "{told}");
+        run(other, "rollback").await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scaffold_holds_the_types_and_functions_of_its_rows() {
+    let (world, _) = furnished(World::new().await).await;
+    let block = "begin; alter table t alter a type text; commit";
+    check_holds(
+        &world,
+        block,
+        &["alter type size add attribute h int"],
+        &["alter type mood add value 'glad'"],
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_reads_rows_with_labels_that_are_newer_than_itself() {
+    for statement in [
+        "create unique index on t (m)",
+        "alter table t add check (m is not null or a > 0)",
+        "alter table t alter m type text",
+        "begin; create index on t (m); commit",
+        "begin; alter table t alter a type text; commit",
+    ] {
+        let (world, mut s) = furnished(World::new().await).await;
+        let writes = ["alter type mood add value 'glad'", "update t set m = 'glad' where id = 5000"];
+        check_holds(&world, statement, &[], &writes).await;
+        assert_eq!(value(&mut s, "select id from t where m = 'glad'").await, "5000", "{statement}");
+        run(&mut s, "select meridian.check_table('t')").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_partitioned_table_holds_it_and_leaves_nothing_if_it_is_cancelled() {
+    let (world, mut s) = furnished(World::new().await).await;
+    let setup = "create table whole (id int, code int references p (code)) partition by range (id);
+        create table part as select id, code from t";
+    run(&mut s, setup).await;
+    let attach = "alter table whole attach partition part for values from (0) to (9000)";
+    let told = beside(&world, attach, async |other| {
+        let id = value(other, "select job_id from meridian.jobs where state = 'running'").await;
+        run(other, &format!("cancel job {id}")).await;
+    });
+    assert!(told.await.contains("ERROR 57014"));
+    run(&mut s, "insert into part values (9000, 2); delete from part where id = 9000").await;
+    run(&mut s, attach).await;
+    let late = "create table late partition of whole for values from (9000) to (9999)";
+    check_holds(&world, "create unique index on whole (id)", &[late], &[]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_holds_the_objects_and_roles_that_it_borrows() {
+    let ((world, mut s), place) = (furnished(World::new().await).await, Place::new("holds"));
+    run(&mut s, "create index on t (four(a))").await;
+    run(&mut s, &format!("backup table t into {}", place.url())).await;
+    run(&mut s, "drop table t").await;
+    let waiting = [
+        "drop function four",
+        "drop function twice",
+        "drop role reader",
+        "alter role reader rename to writer",
+        "alter type size add attribute h int",
+        "alter table p drop constraint by_code",
+    ];
+    let passing = ["drop role bystander", "grant select on p to reader", "alter table p add more int"];
+    check_holds(&world, &format!("restore table t from {}", place.url()), &waiting, &passing).await;
+    run(&mut s, "drop table t; drop function four; drop role if exists bystander").await;
+}
+
+#[tokio::test]
+async fn a_restore_refuses_another_function_below_a_constraint() {
+    let ((_world, mut s), place) = (furnished(World::new().await).await, Place::new("other-function"));
+    run(&mut s, "create unique index by_four on t (four(a))").await;
+    run(&mut s, &format!("backup table t into {}", place.url())).await;
+    run(&mut s, &format!("restore table t from {} into same", place.url())).await;
+    run(&mut s, "drop table t, same").await;
+    run(&mut s, "create or replace function twice(int) returns int immutable language sql as 'select 0'")
+        .await;
+    let told = run_block(&mut s, &format!("restore table t from {}", place.url())).await;
+    assert!(told.contains("ERROR 42710: function \"twice\" already exists"), "{told}");
+}
+
+/// The states and errors of the statements that were deferred, once all have run.
+async fn outcomes(world: &World, text: &str) -> Vec<(JobState, Option<String>)> {
+    let jobs = settle(world).await.into_iter();
+    let own = jobs.filter(|job| job.statement.contains(text) && !matches!(job.work, JobWork::Clean { .. }));
+    own.map(|job| (job.state, job.error.map(|error| error.code))).collect()
+}
+
+#[tokio::test]
+async fn a_job_follows_its_role_by_id_and_not_to_a_namesake() {
+    for (change, outcome) in [
+        ("alter role reader rename to writer; create role reader", (JobState::Succeeded, None)),
+        (
+            "reassign owned by reader to root; drop owned by reader; drop role reader; create role reader superuser",
+            (JobState::Failed, Some("42501".to_owned())),
+        ),
+    ] {
+        let (world, mut s) = furnished(World::new().await).await;
+        let mut owner = world.session().await;
+        run(&mut s, "alter table other owner to reader").await;
+        run(&mut owner, "set role reader; set schema_change_mode = 'async'").await;
+        run(&mut owner, "alter table other add late int").await;
+        for statement in change.split("; ") {
+            run(&mut s, statement).await;
+        }
+        assert_eq!(outcomes(&world, "add late").await, [outcome], "{change}");
+    }
+}
+
+#[tokio::test]
+async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
+    let (world, mut s) = furnished(World::new().await).await;
+    let mut late = world.session().await;
+    let failed = |code: &str| [(JobState::Failed, Some(code.to_owned()))];
+    run(&mut late, "set schema_change_mode = 'async'; set schema_change_locking = 'refuse'").await;
+    run(&mut late, "alter table other add swapped int").await;
+    run(&mut s, "alter table other rename to former; create table other (id int)").await;
+    assert_eq!(outcomes(&world, "add swapped").await, failed("55000"));
+
+    run(&mut late, "alter table t alter a type text using current_user").await;
+    assert_eq!(outcomes(&world, "using current_user").await, failed("55000"));
+
+    run(&mut late, "alter table t alter b set default 1").await;
+    run(&mut late, "alter table t alter b set default 2").await;
+    let services = world.factory.services().job_services().unwrap();
+    let adopted = services.adopt_jobs(0).await.unwrap();
+    let statements: Vec<&str> = adopted.iter().map(|job| job.statement.as_str()).collect();
+    assert_eq!(statements, ["alter table t alter b set default 1"]);
+}
