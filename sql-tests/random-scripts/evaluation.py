@@ -13,7 +13,7 @@ from typing import NamedTuple
 from client import SUCCESS, Server, Sessions, scratch_database
 from grammar import script
 
-KINDS = ["errors", "effects", "locks"]
+KINDS = ["errors", "effects", "counts", "locks"]
 WRITER, WATCHER = "root", "root -c application_name=watcher"
 BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED"
 DATA_EXCEPTION = "22"
@@ -40,6 +40,8 @@ def outcome(sessions: Sessions, kind: str, sql: str) -> Outcome:
     writer.require(BEGIN)
     answer = writer.run(sql)
     calls = writer.run("SELECT calls FROM trace").lines[:-1]
+    if kind == "counts":
+        calls = [f"{count} of {name}" for name, count in sorted(Counter("".join(calls)).items())]
     locked = locked_rows(sessions) if kind == "locks" else []
     writer.require("ROLLBACK")
     return Outcome(answer.state, sorted(answer.lines), calls, locked)
