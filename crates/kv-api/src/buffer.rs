@@ -279,6 +279,11 @@ impl WriteBuffer {
         self.statement = Some(self.open_sight());
     }
 
+    /// `true` if the buffer has a write of the running statement. This may visit all writes.
+    pub fn has_statement_writes(&self) -> bool {
+        self.statement.is_some_and(|since| self.map.values().any(|version| version.seq >= since))
+    }
+
     /// Undoes the buffered writes of the running statement, and returns the last mark that stays valid. This needs no
     /// undo log, but visits all writes.
     pub fn undo_statement(&mut self) -> Savepoint {

@@ -377,6 +377,9 @@ pub struct Batching {
     /// A conflict would reach a client that does not expect one, so the commit spends a request to avoid it. This holds
     /// until the transaction ends.
     pub is_last_attempt: bool,
+    /// The caller cannot run the transaction again, so a commit that misses its [chosen timestamp](Stamper) chooses
+    /// another. This holds until the transaction ends, and counts only before its first lock.
+    pub stamps_again: bool,
 }
 
 /// How a statement locks rows that it names by key, if they are led in another region (docs/decisions/0140).

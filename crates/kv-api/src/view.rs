@@ -19,6 +19,10 @@ use crate::{KvError, Newer, Reads, SpanSet};
 tunable! {
     /// Most spans in a read set. Beyond that, neighbours are merged, which can cause false conflicts but misses none.
     const READ_SET_SPANS_MAX: usize = 4096, small = 4;
+
+    /// A statement's writes are undone so often before it reads under locks. Each run would otherwise get only a little
+    /// further through a busy table.
+    const UNDOS_MAX: u32 = 3, small = 1;
 }
 
 /// What the transaction must do after a locking read, which may have returned a row newer than its snapshot.
@@ -58,6 +62,10 @@ pub struct View {
     is_fresh: bool,
     /// The current statement must be restarted.
     is_outdated: bool,
+    /// The next statement to begin is the current one again.
+    runs_again: bool,
+    /// How often the current statement's writes have been undone.
+    undos: u32,
 }
 
 impl View {
@@ -88,6 +96,13 @@ impl View {
 
     /// Starts a statement. Drops the snapshot unless earlier reads depend on it.
     pub fn begin_statement(&mut self) {
+        if !std::mem::take(&mut self.runs_again) {
+            self.undos = 0;
+        }
+        self.renew();
+    }
+
+    fn renew(&mut self) {
         self.is_fresh = match self.mode {
             Reads::Statement => true,
             Reads::Snapshot => self.at.is_none(),
@@ -224,7 +239,8 @@ impl View {
 
     /// Handles stale reads. Restarting the statement is enough if it made all of the reads.
     pub fn invalidate(&mut self) -> ReadCheck {
-        if !self.is_fresh {
+        // The stricter levels read under locks only in a new attempt.
+        if !self.is_fresh || (self.mode != Reads::Statement && UNDOS_MAX.is_reached_by(self.undos)) {
             return ReadCheck::RestartTransaction;
         }
         self.is_outdated = true;
@@ -241,8 +257,19 @@ impl View {
         if self.mode == Reads::Snapshot {
             self.unproved = SpanSet::default();
         }
-        self.begin_statement();
+        self.renew();
+        self.runs_again = true;
         true
+    }
+
+    /// Records that a restart has undone writes.
+    pub fn note_undo(&mut self) {
+        self.undos += 1;
+    }
+
+    /// True if the statement has been undone too often, so that its plain reads must lock.
+    pub fn must_lock(&self) -> bool {
+        self.mode == Reads::Statement && UNDOS_MAX.is_reached_by(self.undos)
     }
 
     /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
@@ -393,6 +420,25 @@ mod tests {
             let again = mode == Reads::Statement;
             assert_eq!(view.invalidate() == ReadCheck::RestartStatement, again, "{mode:?}");
             assert_eq!(view.begin_again(), again);
+        }
+    }
+
+    #[test]
+    fn a_statement_is_undone_only_so_often() {
+        for mode in [Reads::Proved, Reads::Snapshot, Reads::Statement] {
+            let mut view = view(mode);
+            for _ in 0..UNDOS_MAX.get() {
+                assert!(!view.must_lock());
+                read(&mut view, 3);
+                assert_eq!(view.invalidate(), ReadCheck::RestartStatement, "{mode:?}");
+                assert!(view.begin_again());
+                view.note_undo();
+                view.begin_statement();
+            }
+            assert_eq!(view.must_lock(), mode == Reads::Statement);
+            assert_eq!(view.invalidate() == ReadCheck::RestartTransaction, mode != Reads::Statement);
+            view.begin_statement();
+            assert!(!view.must_lock(), "the next statement reads a snapshot again");
         }
     }
 

@@ -61,6 +61,7 @@ impl Txn {
         let view: &mut View = &mut state.view;
         let at = match locking.wait {
             LockWait::SkipLocked => Some(view.skip_locked_snapshot(latest)?),
+            LockWait::Wait | LockWait::NoWait if view.must_lock() => None,
             LockWait::Wait | LockWait::NoWait => view.snapshot(latest)?,
         };
         Ok(at.map(|at| (at, Snapshot::new_at(self, at))))

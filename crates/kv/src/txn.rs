@@ -19,6 +19,7 @@ mod lead;
 mod locking;
 mod moved_locks;
 mod operations;
+mod relock;
 mod routes;
 mod stamped;
 mod swap;
@@ -84,6 +85,8 @@ pub(crate) struct TxnState {
     far: far_locks::FarLocks,
     held: held::HeldRows,
     weak: weak_locks::WeakLocks,
+    /// See [`meridian_kv_api::Batching::stamps_again`].
+    locked_reads: Option<Box<relock::LockedReads>>,
     lock_timeout: Option<Duration>,
     /// See [`meridian_kv_api::Batching::is_last_attempt`].
     is_last_attempt: bool,
@@ -168,6 +171,8 @@ pub(crate) struct Txn {
     has_entered: AtomicBool,
     /// Spares the reads of other transactions a look at their [far guesses](far_locks).
     has_guessed_far: AtomicBool,
+    /// The same for the [record of locking reads](relock).
+    records_locks: AtomicBool,
 }
 
 impl Txn {
@@ -191,6 +196,7 @@ impl Txn {
             far: Default::default(),
             held: Default::default(),
             weak: Default::default(),
+            locked_reads: None,
             lock_timeout: None,
             is_last_attempt: false,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
@@ -215,6 +221,7 @@ impl Txn {
             epoch,
             has_entered: AtomicBool::new(false),
             has_guessed_far: AtomicBool::new(false),
+            records_locks: AtomicBool::new(false),
         }
     }
 

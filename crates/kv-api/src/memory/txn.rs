@@ -116,6 +116,8 @@ impl MemoryTxn {
         let skims = locking.wait == LockWait::SkipLocked;
         let at = if skims {
             Some(local.view.skip_locked_snapshot(|| Ok(now))?)
+        } else if local.view.must_lock() {
+            None
         } else {
             local.view.snapshot(|| Ok(now))?
         };
@@ -329,7 +331,11 @@ impl KvTxn for MemoryTxn {
     }
 
     async fn undo_statement(&self) -> Result<(), KvError> {
-        self.local.lock().buffer.undo_statement();
+        let mut local = self.local.lock();
+        if local.buffer.has_statement_writes() {
+            local.view.note_undo();
+            local.buffer.undo_statement();
+        }
         Ok(())
     }
 

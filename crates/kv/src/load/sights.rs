@@ -111,14 +111,18 @@ impl Txn {
         self.check_undoable()?;
         let layers = {
             let mut state = self.open()?;
+            let begun = state.buffer.statement().and_then(|sight| state.load.overtaken.get(&sight));
+            let layers = begun.map(|sight| sight.layer..state.load.layer);
+            if layers.is_some() || state.buffer.has_statement_writes() {
+                state.view.note_undo();
+            }
             let last = state.buffer.undo_statement();
             for place in &mut state.load.savepoints {
                 if let Place::Held(mark, _) = place {
                     *mark = last.min(*mark);
                 }
             }
-            let begun = state.buffer.statement().and_then(|sight| state.load.overtaken.get(&sight));
-            begun.map(|sight| sight.layer..state.load.layer)
+            layers
         };
         match layers {
             Some(layers) => self.withdraw(layers).await,

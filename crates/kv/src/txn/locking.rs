@@ -106,7 +106,8 @@ impl Txn {
         locking: Locking,
     ) -> Option<Result<(Option<Bytes>, Timestamp), KvError>> {
         let shard = self.core.router.shard(key)?;
-        let node = shard.leader().filter(|_| QUICK_GET.is_allowed())?;
+        let is_quick = || !self.records_locks.load(Ordering::Relaxed) && QUICK_GET.is_allowed();
+        let node = shard.leader().filter(|_| is_quick())?;
         let (registration, wait_limits) = match self.open() {
             Ok(mut state) => (state.touch(&shard), self.wait_limits(&state)),
             Err(error) => return Some(Err(error)),
@@ -292,6 +293,7 @@ impl Reader for LockingReader<'_> {
         }
         let response = response?;
         let (results, newest) = self.txn.accept(shard, response).map_err(Failure::GaveUp)?;
+        self.txn.record_locked(self.locking, &ops, &results);
         self.newest.fetch_max(newest.as_nanos(), Ordering::Relaxed);
         if self.free.is_some() {
             let rows = results.iter().filter(|result| matches!(result, ReadResult::Value(Some(_)))).count();

@@ -6,19 +6,21 @@
 //!                                                                                 v
 //!                                                                  a miss: the transaction is retried
 //! ```
+//! Where SQL cannot run again, a successor [takes the locks](super::relock) and stamps the same rows again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::join_all;
-use meridian_kv_api::{Geography, KvError, RetryReason, Stamped, Stamper, whole_microsecond};
+use meridian_kv_api::{Geography, KvError, KvTxn, KvWrite, ReadWriteOptions, RetryReason, Stamped, Stamper, whole_microsecond};
 use meridian_shard::{Expectation, ReadSet};
 use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, Key, Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::Txn;
+use super::relock::LockedReads;
 use crate::call::Tries;
 use crate::commit::Bounds;
 use crate::gateway::Core;
@@ -40,6 +42,9 @@ const DOUBLINGS_MAX: u32 = 8;
 /// The limit of a retry's margin.
 const RETRY_MARGIN_MAX: Duration = Duration::from_millis(500);
 
+/// A commit gives up after so many successors.
+const SUCCESSORS_MAX: u32 = 2 * DOUBLINGS_MAX;
+
 /// A timestamp this near lies within the short lease of a shard that was only read.
 const PROMPT: Duration = Duration::from_millis(100);
 
@@ -54,15 +59,64 @@ struct Allowed<'c> {
     length: Duration,
 }
 
+/// A transaction as it was before its rows were stamped.
+struct Unstamped {
+    writes: Vec<KvWrite>,
+    bounds: Bounds,
+    locked: Box<LockedReads>,
+}
+
 impl Txn {
-    /// Chooses the timestamp, stamps the pending rows, and commits exactly there.
+    /// Commits at a timestamp that the pending rows contain.
     pub(super) async fn commit_stamped(
         &self,
         stamper: Arc<dyn Stamper>,
+        reads: ReadSet,
+    ) -> Result<Option<Timestamp>, KvError> {
+        let Some(unstamped) = self.unstamped() else {
+            return self.stamp_and_commit(&*stamper, reads, stamper.failures()).await;
+        };
+        let wait_limits = self.commit_wait_limits(&self.live.state.lock());
+        let mut result = self.stamp_and_commit(&*stamper, reads.clone(), stamper.failures()).await;
+        for misses in 1..=SUCCESSORS_MAX {
+            if result != Err(MISSED) || self.core.latest() >= unstamped.bounds.max {
+                break;
+            }
+            let options = ReadWriteOptions { retry_of: self.id(), priority: self.live.priority, ..Default::default() };
+            // This transaction has passed the site's gate, and its bounds keep the successor within the site's lease.
+            let successor = Txn::begin(Arc::clone(&self.core), options, None);
+            wait_limits.unless_stopped(Box::pin(successor.take_over(&unstamped))).await??;
+            result = Box::pin(successor.stamp_and_commit(&*stamper, reads.clone(), stamper.failures() + misses)).await;
+        }
+        result
+    }
+
+    /// `None` if the transaction has no record of all its locks.
+    fn unstamped(&self) -> Option<Unstamped> {
+        let mut state = self.live.state.lock();
+        let locked = state.locked_reads.take().filter(|_| !self.has_guessed_far.load(Relaxed))?;
+        let writes = state.buffer.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
+        Some(Unstamped { writes: writes.collect(), bounds: state.bounds, locked })
+    }
+
+    /// Puts a new transaction in the place of one that has missed its timestamp.
+    async fn take_over(&self, earlier: &Unstamped) -> Result<(), KvError> {
+        self.relock(&earlier.locked).await?;
+        self.find_moved_locks().await;
+        let mut state = self.open()?;
+        state.bounds = Bounds { since: earlier.bounds.since.max(self.core.latest()), ..earlier.bounds };
+        state.buffer.write(earlier.writes.clone())
+    }
+
+    /// Chooses the timestamp, stamps the pending rows, and commits exactly there. See [`Stamper::failures`].
+    async fn stamp_and_commit(
+        &self,
+        stamper: &dyn Stamper,
         mut reads: ReadSet,
+        failures: u32,
     ) -> Result<Option<Timestamp>, KvError> {
         let (core, wait_limits) = (&self.core, self.commit_wait_limits(&self.live.state.lock()));
-        let allowed = match wait_limits.unless_stopped(self.stamp(&*stamper, &mut reads)).await {
+        let allowed = match wait_limits.unless_stopped(self.stamp(stamper, &mut reads, failures)).await {
             Ok(Ok(allowed)) => allowed,
             Ok(Err(error)) | Err(error) => {
                 self.abandon();
@@ -77,7 +131,7 @@ impl Txn {
             allowed.margin.lock().note_commit();
         } else if result == Err(MISSED) {
             core.margins.missed.fetch_add(1, Relaxed);
-            if let (0, Ok(now)) = (stamper.failures(), core.now()) {
+            if let (0, Ok(now)) = (failures, core.now()) {
                 allowed.margin.lock().note_miss(allowed.length, now.latest().since(bounds.max), now.latest());
             }
         }
@@ -85,8 +139,8 @@ impl Txn {
     }
 
     /// Leaves the stamped rows in the buffer, and their timestamp in the bounds.
-    async fn stamp(&self, stamper: &dyn Stamper, reads: &mut ReadSet) -> Result<Allowed<'_>, KvError> {
-        let (core, failures) = (&self.core, stamper.failures());
+    async fn stamp(&self, stamper: &dyn Stamper, reads: &mut ReadSet, failures: u32) -> Result<Allowed<'_>, KvError> {
+        let core = &self.core;
         let (way, is_local) = self.way_to_leaders(reads, failures > 0).await?;
         let (bounds, bytes) = self.open().map(|state| (state.bounds, state.buffered_bytes()))?;
         let now = core.now()?.latest();

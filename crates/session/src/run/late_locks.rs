@@ -86,6 +86,7 @@ impl Txn {
             checks,
             far,
             is_last_attempt,
+            stamps_again: is_last_attempt || self.effects.has(Effect::Commit) || self.effects.has(Effect::Output),
         }
     }
 

@@ -164,6 +164,9 @@ impl Session {
             Decision::Statement | Decision::Carry if self.portals.any(Portal::has_met_conflict) => {
                 Decision::Keep
             }
+            Decision::Statement if resume.statement.as_ref().is_some_and(|mark| mark.has_lost_guard(&self.client, &self.txn)) => {
+                Decision::Keep
+            }
             Decision::Statement if !self.txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again()) => {
                 Decision::Keep
             }

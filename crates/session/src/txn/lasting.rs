@@ -6,6 +6,7 @@ use meridian_services::sequences::CurrentValues;
 use meridian_services::settings::SettingsMark;
 
 use crate::client::Client;
+use crate::txn::Txn;
 
 /// A moment of that state. Taking one copies only pointers.
 pub(crate) struct Lasting {
@@ -21,6 +22,14 @@ pub(crate) struct StatementMark {
     /// The number of sequence values that earlier statements have drawn, and that must not be handed out again.
     drawn: usize,
     pub(crate) outside_calls: u32,
+}
+
+impl StatementMark {
+    /// `true` if the statement has released an advisory lock, and its writes would have to be made again without it.
+    pub(crate) fn has_lost_guard(&self, client: &Client, txn: &Txn) -> bool {
+        client.locks.has_released(&self.lasting.locks)
+            && txn.attempt.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0 || kv.is_large())
+    }
 }
 
 impl Client {
