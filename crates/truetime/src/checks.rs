@@ -131,7 +131,11 @@ impl Checks {
         if self.objection.is_some() {
             return self.withdraw(mono);
         }
-        self.served = source;
+        let latest = self.peers.cover(now, mono);
+        self.served = source.map(|source| match latest > now.latest() {
+            true => ClockSnapshot { latest_mono: mono, latest, ..source },
+            false => source,
+        });
         self.jumps = Jumps::Following(Line { mono, time: now });
         // A time that only silence has admitted may be far ahead, and would keep the node out after its correction.
         if tally.is_some_and(Tally::confirms) || config.has(Planted::PastUnconfirmed) {

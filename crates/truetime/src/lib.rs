@@ -67,7 +67,7 @@ pub use planted::Planted;
 pub use sample::Sample;
 pub use snapshot::{ClockSnapshot, SharedClock};
 pub use status::{ClockStatus, MasterStatus, Unsure};
-pub use system::{ChronyReport, SystemClock, Unbounded, spread_leap};
+pub use system::{ChronyReport, ChronySample, SystemClock, Unbounded, spread_leap};
 
 /// Names a time master within a clock's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -9,6 +9,9 @@
 //!
 //! The peers whose word counts are the node's *referees*. A sure clock is dismissed when a majority of them
 //! contradicts it. An unsure one is admitted only while no more of them contradict it than agree.
+//!
+//! Two sure clocks may differ while no majority decides. The one that is behind would miss the other's commits, so it
+//! raises its `latest` to *cover* the other. If the gap is too wide for that, it stops.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +29,12 @@ const AGREEMENT_WIDTH_MAX: Duration = Duration::from_secs(2);
 
 /// Earlier reports widen this fast beside new ones, so that a slightly wrong one does not stay.
 const FADE_PPM: u64 = 10_000;
+
+/// An interval grows to at most this width to cover a peer, which keeps epsilon below its limit.
+const COVER_WIDTH_MAX: Duration = Duration::from_millis(400);
+
+/// A peer stays covered for this long, because only the fastest beats show a small gap.
+const COVER_FOR: Duration = Duration::from_secs(60);
 
 /// A node's word on the time, for one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,6 +67,8 @@ struct Peer {
     /// Its beats have no reports: it runs an older release.
     is_mute: bool,
     evidence: Option<Evidence>,
+    /// When its sure clock was last seen ahead of this node's.
+    ahead_at: Option<Mono>,
 }
 
 /// The referees' opinions of one interval.
@@ -70,6 +81,9 @@ pub(crate) struct Tally {
     fresh: usize,
     fresh_contradicting: usize,
     sure_contradicting: usize,
+    fresh_agreeing: usize,
+    /// Sure referees that are too far ahead to be covered.
+    far_ahead: usize,
     pub(crate) sure_agreeing: usize,
 }
 
@@ -84,7 +98,9 @@ impl Tally {
         // Of two nodes, the one that is unsure already must not stop the other.
         let contradicting =
             if self.referees == 1 { self.sure_contradicting } else { self.fresh_contradicting };
-        contradicting >= majority(of)
+        // A referee that most nodes contradict is about to be dismissed itself.
+        let is_left_behind = self.far_ahead > 0 && self.fresh_agreeing < self.referees.div_ceil(2);
+        contradicting >= majority(of) || is_left_behind
     }
 }
 
@@ -142,6 +158,7 @@ impl Peers {
             is_owed: peer.is_owed || report.asks,
             is_mute: false,
             evidence: Some(Evidence { line: Line { mono, time }, is_sure: report.is_sure, renewed }),
+            ahead_at: peer.ahead_at,
         };
     }
 
@@ -177,6 +194,7 @@ impl Peers {
         let mut tally = Tally { referees: self.referees.as_ref()?.len(), ..Tally::default() };
         for (_, peer) in self.each_referee() {
             tally.agreeing += usize::from(peer.is_mute);
+            tally.fresh_agreeing += usize::from(peer.is_mute);
             let Some(evidence) = peer.evidence else { continue };
             let theirs = evidence.line.at(mono);
             let is_fresh = mono.since(evidence.renewed) <= FRESH;
@@ -185,12 +203,37 @@ impl Peers {
                 tally.contradicting += 1;
                 tally.fresh_contradicting += usize::from(is_fresh);
                 tally.sure_contradicting += usize::from(is_fresh && evidence.is_sure);
+                let is_far_ahead = theirs.earliest() > now.earliest() + COVER_WIDTH_MAX;
+                tally.far_ahead += usize::from(is_fresh && evidence.is_sure && is_far_ahead);
             } else if theirs.latest() - theirs.earliest() <= AGREEMENT_WIDTH_MAX {
                 tally.agreeing += 1;
+                tally.fresh_agreeing += usize::from(is_fresh);
                 tally.sure_agreeing += usize::from(is_fresh && evidence.is_sure);
             }
         }
         Some(tally)
+    }
+
+    /// The `latest` that covers `now`, and the sure referees that were lately ahead of it.
+    pub(crate) fn cover(&mut self, now: TtInterval, mono: Mono) -> Timestamp {
+        let (mut latest, limit) = (now.latest(), now.earliest() + COVER_WIDTH_MAX);
+        for node in self.referees.iter().flatten() {
+            let Some(peer) = self.all.get_mut(node) else { continue };
+            let is_serving = |evidence: &Evidence| evidence.is_sure && mono.since(evidence.renewed) <= FRESH;
+            let Some(theirs) = peer.evidence.filter(is_serving).map(|evidence| evidence.line.at(mono)) else {
+                continue;
+            };
+            if theirs.earliest() > limit {
+                continue;
+            }
+            if theirs.earliest() > now.latest() {
+                peer.ahead_at = Some(mono);
+            }
+            if peer.ahead_at.is_some_and(|at| mono.since(at) <= COVER_FOR) {
+                latest = latest.max(theirs.latest().min(limit));
+            }
+        }
+        latest
     }
 
     /// The offset of `now` against each referee that contradicts it. With `only_sure`, against those that are sure now.

@@ -13,10 +13,14 @@
 //! | ntpd | the same, and steers by the kernel's loop, which knows what is left to correct | the kernel |
 //! | systemd-timesyncd | no error, no estimate | nothing |
 //! | linuxptp | no error, and leaves the estimate alone | the operator's word |
+//!
+//! Chronyd's own bound is too narrow in two cases. It takes a reference clock for exact, although a hypervisor's is
+//! only as good as its host. And it keeps its last good bound while it rejects sources that have all moved.
 
-use meridian_types::{Duration, KernelReading, Leap, Timestamp, TtInterval};
+use meridian_types::{Duration, KernelReading, Leap, Timestamp, TtInterval, limits};
 
 use crate::planted::Planted;
+use crate::{drift_allowance, majority};
 
 /// Up to this bound the kernel may only have widened what was zero: it does so by 500 us, once a second.
 const NOT_MEASURED: Duration = Duration::from_micros(500);
@@ -29,6 +33,24 @@ const LOCAL_REFERENCE: u32 = 0x7f7f_0101;
 
 /// Chronyd moves the time of its last update along with the clock that it corrects, by less than this.
 const CORRECTED_MEANWHILE: Duration = Duration::from_secs(1);
+
+/// The error of a reference clock for which the operator declares none.
+const REFERENCE_CLOCK_ERROR: Duration = Duration::from_millis(5);
+
+/// A source that has missed so many polls before another one answered has no vote.
+const POLLS_MISSED_MAX: u64 = 4;
+
+/// Chronyd's last measurement of one source (`chronyc sources`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChronySample {
+    /// The distance between the source and the time that chronyd holds.
+    pub offset: Duration,
+    /// The error of the measurement, with the source's own.
+    pub error: Duration,
+    pub age: Duration,
+    /// The interval between two polls of the source.
+    pub interval: Duration,
+}
 
 /// What chronyd says of the clock that it keeps (`chronyc tracking`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +69,48 @@ pub struct ChronyReport {
     pub root_delay: Duration,
     /// What has been added up of errors on that way, and since.
     pub root_dispersion: Duration,
+    /// Its source is a device, such as the hypervisor's clock, which tells no error of its own.
+    pub follows_reference_clock: bool,
+    /// The error by the measurements of its sources, if most of them contradict this report.
+    pub disputed: Option<Duration>,
+}
+
+impl ChronyReport {
+    /// The error that chronyd claims for the time that it holds.
+    fn root_distance(&self) -> Duration {
+        self.root_delay.half_up() + self.root_dispersion
+    }
+
+    /// Compares the report with the last measurements of chronyd's sources.
+    pub fn checked_against(self, samples: &[ChronySample]) -> ChronyReport {
+        let youngest = samples.iter().map(|sample| sample.age).min().unwrap_or_default();
+        let votes = |sample: &&ChronySample| {
+            sample.age.saturating_sub(youngest).as_nanos() / POLLS_MISSED_MAX <= sample.interval.as_nanos()
+        };
+        let contradicts = |sample: &&ChronySample| {
+            let drift = drift_allowance(sample.age, limits::DRIFT_BOUND_PPM);
+            sample.offset > sample.error + self.root_distance() + drift
+        };
+        let voters = samples.iter().filter(votes);
+        let against = voters.clone().filter(contradicts);
+        let is_outvoted = against.clone().count() >= majority(voters.count());
+        let disputed = against.map(|sample| sample.offset + sample.error).max().filter(|_| is_outvoted);
+        ChronyReport { disputed, ..self }
+    }
+
+    /// Advice for the operator, if the clock is so far off that chronyd needs minutes to correct it.
+    pub fn advice(&self) -> Option<String> {
+        let trouble = match self.disputed {
+            Some(error) => {
+                format!("chronyd's sources put the clock up to {error:?} off, and it rejects them")
+            }
+            None if self.correction > limits::EPSILON_MAX => {
+                format!("chronyd has yet to correct {:?}", self.correction)
+            }
+            None => return None,
+        };
+        Some(format!("{trouble}; `systemctl restart chrony` sets the clock at once"))
+    }
 }
 
 /// Why a machine's clock has no bound.
@@ -166,7 +230,9 @@ fn by_chrony(
     if is_spreading(kernel.time) && report.leap != kernel.leap {
         return Err(Unbounded::LeapDisputed);
     }
-    Ok(report.correction + report.root_delay.half_up() + report.root_dispersion)
+    let is_undeclared = report.follows_reference_clock && assumed.is_none();
+    let reference = if is_undeclared { REFERENCE_CLOCK_ERROR } else { Duration::ZERO };
+    Ok(report.correction + report.disputed.unwrap_or(report.root_distance()) + reference)
 }
 
 fn by_kernel(kernel: &KernelReading, assumed: Option<Duration>) -> Result<Duration, Unbounded> {
@@ -258,6 +324,8 @@ mod tests {
             correction: US(20),
             root_delay: US(401),
             root_dispersion: US(100),
+            follows_reference_clock: false,
+            disputed: None,
         };
         (kernel, report)
     }
@@ -306,6 +374,35 @@ mod tests {
         assert_eq!(bound(&kernel, Some(&local), None), Err(Unbounded::NoSource));
         let lost = ChronyReport { is_synchronised: false, ..report };
         assert_eq!(bound(&kernel, Some(&lost), Some(US(2_000))), Err(Unbounded::NoSource));
+    }
+
+    #[test]
+    fn a_reference_clock_has_an_error_of_its_own() {
+        let (kernel, report) = chronyd();
+        let guest = ChronyReport { follows_reference_clock: true, root_delay: US(0), ..report };
+        assert_eq!(epsilon(bound(&kernel, Some(&guest), None)), Ok(US(5_120)));
+        assert_eq!(epsilon(bound(&kernel, Some(&guest), Some(US(200)))), Ok(US(200)));
+    }
+
+    #[test]
+    fn a_bound_covers_the_sources_that_outvote_it() {
+        let (kernel, report) = chronyd();
+        let sample = |offset, age| ChronySample {
+            offset: US(offset),
+            error: US(500),
+            age: Duration::from_secs(age),
+            interval: Duration::from_secs(64),
+        };
+        let error = |samples: &[ChronySample]| {
+            epsilon(bound(&kernel, Some(&report.checked_against(samples)), None)).unwrap().as_micros()
+        };
+        let (right, moved) = (sample(100, 60), sample(30_000_000, 1));
+        assert_eq!(error(&[]), 320);
+        assert_eq!(error(&[right, right, moved]), 320, "one source is a falseticker");
+        assert_eq!(error(&[right, moved, moved]), 30_000_520);
+        assert_eq!(error(&[sample(100, 900), sample(100, 900), moved]), 30_000_520, "two are long gone");
+        assert_eq!(error(&[sample(9_000, 60)]), 320, "the clock may have drifted that far");
+        assert!(report.checked_against(&[moved]).advice().is_some() && report.advice().is_none());
     }
 
     #[test]

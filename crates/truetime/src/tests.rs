@@ -276,6 +276,33 @@ fn peers_of_an_older_release_hold_up_no_start() {
     assert_eq!(world.unsure(), None);
 }
 
+/// A sure clock whose first referee is sure of a time that is `ahead`, while its second one is silent.
+fn beside_a_peer(ahead: Duration) -> World {
+    let mut w = World::new(1);
+    w.seconds(2);
+    let (from, mono) = (NodeId::new(2), w.mono());
+    w.clock.step(ClockInput::Referees(vec![from, NodeId::new(3)]), mono);
+    let asked = w.clock.report(from, mono);
+    let time = TtInterval::exact(w.absolute() + ahead);
+    let report = ClockReport { time, echo: Some((asked.token, Duration::ZERO)), ..asked };
+    w.clock.step(ClockInput::Heard { from, report: Some(report) }, mono);
+    w
+}
+
+#[test]
+fn a_clock_covers_a_sure_peer_that_is_ahead() {
+    let ahead = Duration::from_millis(2);
+    let w = beside_a_peer(ahead);
+    let now = w.now().unwrap();
+    assert_eq!(now.latest(), w.absolute() + ahead);
+    assert!(now.earliest() <= w.absolute());
+}
+
+#[test]
+fn a_clock_stops_far_behind_a_sure_peer_that_no_majority_contradicts() {
+    assert_eq!(beside_a_peer(Duration::from_secs(1)).unsure(), Some(Unsure::Contradicted));
+}
+
 #[test]
 fn epsilon_above_its_limit_is_no_answer() {
     let mut world = World::new(3);

@@ -18,7 +18,7 @@ fn alert(node: NodeId, status: &NodeStatus) -> Option<Alert> {
     let (gap, side) =
         (Duration::from_nanos(offset_ns.unsigned_abs()), if *offset_ns < 0 { "behind" } else { "ahead of" });
     let text = format!(
-        "its clock is {gap:?} {side} that of node {other}, and no majority decides: reads may be stale"
+        "its clock is {gap:?} {side} that of node {other}, and no majority decides: commits wait for the gap"
     );
     Some(Alert::of_node(node, Cause::ClocksDiffer, text))
 }

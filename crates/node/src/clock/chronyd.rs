@@ -2,7 +2,7 @@
 //!
 //! The kernel knows the bound that chronyd told it, and not what chronyd has yet to correct, which after an outage of the
 //! network can be many times as much. `chronyc tracking` shows both; this is the same question, in the protocol of version 6,
-//! which chronyd has answered on the loopback address since 2.2.
+//! which chronyd has answered on the loopback address since 2.2. The questions of `chronyc sources` have the same form.
 //!
 //! ```text
 //!   request  version 6, type 1 (request), 0 0, command 33 (tracking), attempt, sequence, padded to the answer's length
@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration as StdDuration;
 
 use bytes::Buf;
-use meridian_truetime::ChronyReport;
+use meridian_truetime::{ChronyReport, ChronySample};
 use meridian_types::{Duration, Leap, Timestamp};
 use tokio::net::UdpSocket;
 
@@ -27,8 +27,22 @@ const TIMEOUT: StdDuration = StdDuration::from_millis(50);
 const VERSION: u8 = 6;
 const REQUEST: u8 = 1;
 const ANSWER: u8 = 2;
-const TRACKING: u16 = 33;
-const TRACKING_REPORT: u16 = 5;
+
+/// A command, the format of its answer, and the length of that answer.
+#[derive(Clone, Copy)]
+struct Question {
+    command: u16,
+    format: u16,
+    length: usize,
+}
+
+const TRACKING: Question = Question { command: 33, format: 5, length: LENGTH };
+const SOURCE_COUNT: Question = Question { command: 14, format: 2, length: 32 };
+const SOURCE: Question = Question { command: 15, format: 3, length: 76 };
+
+/// Further sources are not asked for.
+const SOURCES_MAX: u32 = 32;
+
 /// Chronyd answers nothing that is longer than its question.
 const LENGTH: usize = 104;
 
@@ -39,25 +53,49 @@ pub(crate) struct Chronyd {
     timeout: StdDuration,
     socket: Option<UdpSocket>,
     sequence: u32,
+    /// It has answered before, and the last question has timed out.
+    is_late: bool,
 }
 
 impl Chronyd {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Chronyd { address, timeout: TIMEOUT, socket: None, sequence: 0 }
+        Chronyd { address, timeout: TIMEOUT, socket: None, sequence: 0, is_late: false }
     }
 
     /// Its report; `None` where no chronyd answers.
     pub(crate) async fn ask(&mut self) -> Option<ChronyReport> {
-        let asked = tokio::time::timeout(self.timeout, self.exchange()).await;
-        let report = asked.ok().and_then(Result::ok);
-        if report.is_none() {
+        decode_report(&self.put(TRACKING, 0).await?)
+    }
+
+    /// The last measurement of each source that has one; `None` unless chronyd answers for all.
+    pub(crate) async fn samples(&mut self) -> Option<Vec<ChronySample>> {
+        let count = self.put(SOURCE_COUNT, 0).await?.as_slice().get_u32();
+        let mut samples = Vec::new();
+        for index in 0..count.min(SOURCES_MAX) {
+            samples.extend(decode_sample(&self.put(SOURCE, index).await?));
+        }
+        Some(samples)
+    }
+
+    /// True if a chronyd that has answered before was too slow for the last question.
+    pub(crate) fn is_late(&self) -> bool {
+        self.is_late
+    }
+
+    /// The body of the answer.
+    async fn put(&mut self, question: Question, index: u32) -> Option<Vec<u8>> {
+        let has_answered = self.socket.is_some() || self.is_late;
+        let asked = tokio::time::timeout(self.timeout, self.exchange(question, index)).await;
+        self.is_late = has_answered && asked.is_err();
+        let body = asked.ok().and_then(Result::ok);
+        if body.is_none() {
             // A late answer must not be taken for the next one.
             self.socket = None;
         }
-        report
+        body
     }
 
-    async fn exchange(&mut self) -> io::Result<ChronyReport> {
+    async fn exchange(&mut self, question: Question, index: u32) -> io::Result<Vec<u8>> {
         self.sequence = self.sequence.wrapping_add(1);
         if self.socket.is_none() {
             let any = match self.address {
@@ -69,25 +107,27 @@ impl Chronyd {
             self.socket = Some(socket);
         }
         let socket = self.socket.as_ref().expect("it was just made");
-        socket.send(&request(self.sequence)).await?;
+        socket.send(&request(question, index, self.sequence)).await?;
         let mut answer = [0; 2 * LENGTH];
         let length = socket.recv(&mut answer).await?;
-        decode(&answer[..length], self.sequence).ok_or_else(|| io::ErrorKind::InvalidData.into())
+        let body = body_of(&answer[..length], question, self.sequence);
+        body.map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 }
 
-fn request(sequence: u32) -> [u8; LENGTH] {
+fn request(question: Question, index: u32, sequence: u32) -> [u8; LENGTH] {
     let mut request = [0; LENGTH];
     request[0] = VERSION;
     request[1] = REQUEST;
-    request[4..6].copy_from_slice(&TRACKING.to_be_bytes());
+    request[4..6].copy_from_slice(&question.command.to_be_bytes());
     request[8..12].copy_from_slice(&sequence.to_be_bytes());
+    request[20..24].copy_from_slice(&index.to_be_bytes());
     request
 }
 
-/// Reads an answer; `None` where it is another one than was asked for.
-fn decode(mut answer: &[u8], sequence: u32) -> Option<ChronyReport> {
-    if answer.len() < LENGTH {
+/// An answer without its head; `None` where it is another one than was asked for.
+fn body_of(mut answer: &[u8], question: Question, sequence: u32) -> Option<&[u8]> {
+    if answer.len() < question.length {
         return None;
     }
     let head = (answer.get_u8(), answer.get_u8(), answer.get_u16(), answer.get_u16(), answer.get_u16());
@@ -95,12 +135,32 @@ fn decode(mut answer: &[u8], sequence: u32) -> Option<ChronyReport> {
     answer.advance(6);
     let is_asked_for = answer.get_u32() == sequence;
     answer.advance(8);
-    if head != (VERSION, ANSWER, 0, TRACKING, TRACKING_REPORT) || status != 0 || !is_asked_for {
-        return None;
-    }
+    let is_expected = head == (VERSION, ANSWER, 0, question.command, question.format);
+    (is_expected && status == 0 && is_asked_for).then_some(answer)
+}
+
+/// `None` for a source that has not been measured.
+fn decode_sample(mut answer: &[u8]) -> Option<ChronySample> {
+    // The address.
+    answer.advance(20);
+    let interval = Duration::from_secs(1 << answer.get_i16().clamp(0, 24));
+    // The stratum, state, mode, flags and reachability.
+    answer.advance(5 * 2);
+    let age = Some(answer.get_u32()).filter(|age| *age != u32::MAX)?;
+    // The offset before chronyd's later corrections.
+    answer.advance(4);
+    let (offset, error) = (seconds(answer.get_u32())?, seconds(answer.get_u32())?);
+    // The age is rounded down.
+    Some(ChronySample { offset, error, age: Duration::from_secs(u64::from(age) + 1), interval })
+}
+
+fn decode_report(mut answer: &[u8]) -> Option<ChronyReport> {
     let reference = answer.get_u32();
-    // The source's address, and its stratum.
-    answer.advance(20 + 2);
+    // The source's address. A reference clock has none, and so no family.
+    answer.advance(16);
+    let follows_reference_clock = answer.get_u16() == 0;
+    // Padding, and the stratum.
+    answer.advance(2 + 2);
     let leap = answer.get_u16();
     let (high, low, nanos) = (answer.get_u32(), answer.get_u32(), answer.get_u32());
     // Chronyd puts this where its own time has 32 bits only.
@@ -119,6 +179,8 @@ fn decode(mut answer: &[u8], sequence: u32) -> Option<ChronyReport> {
         correction,
         root_delay,
         root_dispersion,
+        follows_reference_clock,
+        disputed: None,
     })
 }
 
@@ -146,7 +208,7 @@ mod tests {
     /// An answer in which the clock is 1/512 s off, at a root delay of 1/1024 s and a dispersion of 1/4096 s.
     fn answer(sequence: u32, leap: u16) -> Vec<u8> {
         let mut answer = vec![VERSION, ANSWER, 0, 0];
-        answer.extend([TRACKING, TRACKING_REPORT, 0, 0, 0, 0].iter().flat_map(|n| n.to_be_bytes()));
+        answer.extend([TRACKING.command, TRACKING.format, 0, 0, 0, 0].iter().flat_map(|n| n.to_be_bytes()));
         answer.extend(sequence.to_be_bytes());
         answer.extend([0; 8]);
         answer.extend([10, 0, 0, 1]);
@@ -160,6 +222,29 @@ mod tests {
         answer.extend(float(1 << 20, -7));
         answer.extend([0; 4]);
         answer
+    }
+
+    fn decode(answer: &[u8], sequence: u32) -> Option<ChronyReport> {
+        decode_report(body_of(answer, TRACKING, sequence)?)
+    }
+
+    #[test]
+    fn a_source_without_an_address_is_a_reference_clock() {
+        let mut answer = answer(7, 0);
+        assert!(decode(&answer, 7).unwrap().follows_reference_clock);
+        answer[49] = 1;
+        assert!(!decode(&answer, 7).unwrap().follows_reference_clock);
+    }
+
+    #[test]
+    fn a_sample_is_read_if_the_source_has_one() {
+        let body = |age: u32| {
+            let measured = [[0; 4], float(-30, 25), float(1, 24)].concat();
+            [&[0; 20][..], &[0, 6], &[0; 10], &age.to_be_bytes(), &measured].concat()
+        };
+        let ChronySample { offset, error, age, interval } = decode_sample(&body(9)).unwrap();
+        assert_eq!([offset, error, age, interval].map(Duration::as_millis), [30_000, 500, 10_000, 64_000]);
+        assert_eq!(decode_sample(&body(u32::MAX)), None);
     }
 
     #[test]

@@ -45,6 +45,11 @@ pub trait TimeMaster: Send {
 
     /// Asks it: absolute time lies in the answer.
     async fn poll(&mut self) -> Result<TtInterval, PollError>;
+
+    /// What the operator can do if its last answer was too wide.
+    fn advice(&self) -> Option<String> {
+        None
+    }
 }
 
 #[async_trait]
@@ -262,7 +267,8 @@ impl NodeClock {
             ticks.tick().await;
             for polls in 1..=POLLS_MAX {
                 let polled = poll_once(&self.oscillator, &mut *master).await;
-                self.note_failure(id, polled.as_ref().err());
+                let advice = master.advice().map(|detail| PollError { master: master.name(), detail });
+                self.note_failure(id, polled.as_ref().err().or(advice.as_ref()));
                 let Ok(sample) = polled else {
                     self.feed(ClockInput::PollFailed { master: id });
                     break;

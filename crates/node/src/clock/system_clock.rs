@@ -5,7 +5,7 @@ use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
 use meridian_rpc::{PollError, TimeReading, TimeService};
-use meridian_truetime::{ChronyReport, SystemClock};
+use meridian_truetime::{ChronyReport, ChronySample, SystemClock, Unbounded};
 use meridian_types::{Duration, TtInterval};
 
 use crate::TimeMaster;
@@ -15,12 +15,17 @@ use crate::clock::oscillator::Breaks;
 /// A report of chronyd is used for this long: its bound still holds then, since the clock only gets closer meanwhile.
 const REPORT_REUSE: StdDuration = StdDuration::from_millis(150);
 
+/// Chronyd measures its sources at most about this often.
+const SAMPLES_REUSE: StdDuration = StdDuration::from_secs(1);
+
 /// The kernel's clock, which a daemon on this machine disciplines, with the bound of its error.
 #[derive(Debug)]
 pub struct KernelClock {
     judge: SystemClock,
     chronyd: Chronyd,
     report: Option<(Instant, ChronyReport)>,
+    samples: Vec<ChronySample>,
+    samples_asked: Option<Instant>,
     breaks: Breaks,
 }
 
@@ -32,6 +37,8 @@ impl KernelClock {
             judge: SystemClock::new(assumed),
             chronyd: Chronyd::new(chronyd),
             report: None,
+            samples: Vec::new(),
+            samples_asked: None,
             breaks: Breaks::new(),
         }
     }
@@ -45,10 +52,22 @@ impl TimeMaster for KernelClock {
 
     async fn connect(&mut self) -> Result<(), PollError> {
         if self.report.is_none_or(|(asked, _)| asked.elapsed() > REPORT_REUSE) {
+            if self.samples_asked.is_none_or(|asked| asked.elapsed() > SAMPLES_REUSE) {
+                self.samples_asked = Some(Instant::now());
+                // A lost answer must not end a dispute.
+                if let Some(samples) = self.chronyd.samples().await {
+                    self.samples = samples;
+                }
+            }
             let asked = Instant::now();
-            self.report = self.chronyd.ask().await.map(|report| (asked, report));
+            self.report =
+                self.chronyd.ask().await.map(|report| (asked, report.checked_against(&self.samples)));
         }
         Ok(())
+    }
+
+    fn advice(&self) -> Option<String> {
+        self.report?.1.advice()
     }
 
     async fn poll(&mut self) -> Result<TtInterval, PollError> {
@@ -59,7 +78,12 @@ impl TimeMaster for KernelClock {
             self.judge.disrupt(&reading);
         }
         let report = self.report.as_ref().map(|(_, report)| report);
-        self.judge.bound(&reading, report).map_err(|why| failed(why.to_string()))
+        self.judge.bound(&reading, report).map_err(|why| match why {
+            Unbounded::CorrectionUnknown if self.chronyd.is_late() => {
+                failed("chronyd answers too late: the machine may be overloaded".to_owned())
+            }
+            why => failed(why.to_string()),
+        })
     }
 }
 
@@ -84,9 +108,14 @@ impl TimeService for CheckedMaster {
         let mut state = self.clock.lock().await;
         let (clock, silent) = &mut *state;
         clock.connect().await.map_err(|error| error.detail)?;
-        match clock.poll().await {
+        let polled = clock.poll().await;
+        match polled {
             Ok(answer) => {
-                if silent.take().is_some() {
+                if let Some(advice) = clock.advice() {
+                    if silent.replace(advice.clone()).is_none_or(|told| told.is_empty()) {
+                        tracing::error!(advice, "the machine's clock is far off");
+                    }
+                } else if silent.take().is_some() {
                     tracing::info!(error_max = ?answer.epsilon(), "the machine's clock is known well enough to be served");
                 }
                 let time = answer.midpoint();

@@ -201,6 +201,8 @@ impl MachineClock {
             correction: Duration::from_nanos(self.left(at).unsigned_abs()),
             root_delay: self.measured,
             root_dispersion: self.measured.half_up() + Duration::from_nanos(since * 60 / 1_000_000 + 1),
+            follows_reference_clock: false,
+            disputed: None,
         }
     }
 
