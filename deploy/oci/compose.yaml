@@ -1,4 +1,4 @@
-# Three nodes and a time master on one machine, for trying things out: nothing is encrypted.
+# Three nodes on one machine, for trying things out: nothing is encrypted.
 #
 #   deploy/oci/build && docker compose -f deploy/oci/compose.yaml up -d
 #   psql postgresql://root@127.0.0.1:15432/defaultdb        (also 15433 and 15434; the console is at http://127.0.0.1:18080)
@@ -16,32 +16,27 @@ x-start: &start
   - --pg=0.0.0.0:5432
   - --http=0.0.0.0:8080
   - --join=node1:17000,node2:17000,node3:17000
-  - --time-masters=time:17100
+  # The clock of a laptop's virtual machine jumps after every sleep.
+  - --follow-clock-jumps
 services:
-  time:
-    <<: *node
-    # All containers have the machine's clock, which is right by definition here. The nodes need it until they have stopped.
-    command: [time-master, --listen=0.0.0.0:17100, --clock=unchecked]
   node1:
     <<: *node
     command: *start
-    depends_on: [time]
     ports: ["127.0.0.1:15432:5432", "127.0.0.1:18080:8080"]
     volumes: [node1:/var/lib/meridian]
   node2:
     <<: *node
     command: *start
-    depends_on: [time]
     ports: ["127.0.0.1:15433:5432"]
     volumes: [node2:/var/lib/meridian]
   node3:
     <<: *node
     command: *start
-    depends_on: [time]
     ports: ["127.0.0.1:15434:5432"]
     volumes: [node3:/var/lib/meridian]
   # Ends once the nodes are a cluster. Asked again at the next start, it says the same.
   init:
     <<: *node
+    depends_on: [node1, node2, node3]
     command: [init, --host=node1:17000]
 volumes: {node1: {}, node2: {}, node3: {}}

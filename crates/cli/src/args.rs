@@ -264,8 +264,9 @@ pub(crate) struct StartArgs {
     /// Addresses of the time masters; those that begin with https:// are asked over TLS.
     #[arg(long, env = "MERIDIAN_TIME_MASTERS", value_delimiter = ',', conflicts_with = "clock")]
     time_masters: Vec<String>,
-    /// `system` takes this machine's own clock instead of time masters, as far as its error is known.
-    #[arg(long, env = "MERIDIAN_CLOCK", value_parser = ["system"])]
+    /// `system` takes this machine's own clock, as far as its error is known; `inherited` only in a cluster that is on UTC.
+    /// Without this flag and time masters, the cluster keeps its own time.
+    #[arg(long, env = "MERIDIAN_CLOCK", value_parser = ["system", "inherited"])]
     clock: Option<String>,
     /// With `--clock system`: what the clock's error never exceeds. Needed where the daemon that keeps it tells none.
     #[arg(long, env = "MERIDIAN_CLOCK_ERROR", value_parser = parse_span)]
@@ -324,15 +325,11 @@ impl TryFrom<StartArgs> for StartOptions {
             let detail = "--clock-error is about this machine's clock: it needs --clock system";
             return Err(ServerError::Usage { detail: detail.into() });
         }
-        let clock = match (args.clock, args.time_masters) {
-            (Some(_), _) => {
-                ClockSource::System(MachineClock { chronyd: args.chronyd, error: args.clock_error })
-            }
-            (None, masters) if masters.is_empty() => {
-                return Err(ServerError::Usage {
-                    detail: "a node needs --time-masters ADDR,... or --clock system".into(),
-                });
-            }
+        let machine = MachineClock { chronyd: args.chronyd, error: args.clock_error };
+        let clock = match (args.clock.as_deref(), args.time_masters) {
+            (Some("inherited"), _) => ClockSource::Inherited(machine),
+            (Some(_), _) => ClockSource::System(machine),
+            (None, masters) if masters.is_empty() => ClockSource::Cluster,
             (None, masters) => ClockSource::Masters(masters),
         };
         let advertise = match args.advertise {
@@ -406,6 +403,17 @@ pub(crate) enum ClockCommand {
     Accept(ClockArgs),
     /// Bring back a cluster that has committed in the future, once its time sources are right. Gives up the past, and asks.
     ShiftBack(ClockArgs),
+    /// Show the cluster's source of time, or change it while the cluster serves.
+    Source(ClockSourceArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ClockSourceArgs {
+    /// `cluster` for a time that the nodes keep themselves, or `utc` for each node's --time-masters or --clock.
+    #[arg(value_parser = ["cluster", "utc"])]
+    pub(crate) source: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: HostArgs,
 }
 
 #[derive(Args, Debug)]

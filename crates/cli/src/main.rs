@@ -187,6 +187,10 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
         }
+        Command::Clock(ClockCommand::Source(args)) => {
+            meridian_server::clock_source(&args.target.into(), args.source.map(|source| source == "utc"))
+                .await
+        }
         Command::Debug(command) => command.run().await,
         Command::Key(command) => command.run().await,
         Command::Salvage(args) if args.tentative_writes => {

@@ -42,6 +42,7 @@
 //! | Node | `0b` | [`NODE_COPIES`]: the copies of databases, and the bases here | synced, with the data |
 //! | Node | `0c database key` | [`tentative`]: a record of a log of tentative writes | synced, with the log |
 //! | Node | `0d` | [`NODE_CLOCK`]: a time that has passed, and a refused jump | once a second, with the log |
+//! | Node | `0e` | [`NODE_TIME_SET`]: the keepers of the cluster's time, or UTC | synced, with the log |
 //! | Node | `10 group` | [`node_replica`]: a replica lives here | when it is created |
 //! | Node | `11 group chunk` | [`snapshot_chunk`]: a part of a snapshot that is being received | as it comes |
 //! | Node | `12 group` | [`snapshot_complete`]: all chunks are here, to be put in place | until they are |
@@ -108,6 +109,8 @@ pub const NODE_COPIES: &[u8] = &[0x0b];
 const NODE_TENTATIVE: u8 = 0x0c;
 /// Node: a time that has passed, and the jump of its time source that the clock refuses.
 pub const NODE_CLOCK: &[u8] = &[0x0d];
+/// The cluster's sources of time. Absent until the cluster has had keepers.
+pub const NODE_TIME_SET: &[u8] = &[0x0e];
 const NODE_REPLICA: u8 = 0x10;
 const NODE_SNAPSHOT_CHUNK: u8 = 0x11;
 const NODE_SNAPSHOT_COMPLETE: u8 = 0x12;

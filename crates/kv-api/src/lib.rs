@@ -78,6 +78,17 @@ pub trait Kv: Send + Sync {
     /// TrueTime on this node.
     fn now(&self) -> Result<TtInterval, KvError>;
 
+    /// [`Kv::now`], or a guess while the node is cut off from the keepers of the cluster's time. It may date a stale read
+    /// or be shown, but orders nothing.
+    fn estimate(&self) -> Result<TtInterval, KvError> {
+        self.now()
+    }
+
+    /// True if the cluster keeps its own time, or is changing its source. That time need not be UTC.
+    fn keeps_own_time(&self) -> bool {
+        false
+    }
+
     /// The time from which code that deletes by age counts back. It trails a clock that has leapt (docs/decisions/0123).
     fn trusted_time(&self) -> Result<Timestamp, KvError> {
         Ok(self.now()?.earliest())

@@ -35,6 +35,16 @@ use crate::txn::Txn;
 pub trait Clock: Send + Sync {
     /// The interval that holds absolute time, or `None` while the node can't bound its clock.
     fn now(&self) -> Option<TtInterval>;
+
+    /// The last time of the cluster's keepers, carried forward by the oscillator.
+    fn guess(&self) -> Option<meridian_types::Timestamp> {
+        None
+    }
+
+    /// See [`Kv::keeps_own_time`].
+    fn has_keepers(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -190,6 +200,11 @@ impl Core {
         self.clock.now().ok_or_else(unsure)
     }
 
+    /// See [`Kv::estimate`].
+    pub(crate) fn estimate(&self) -> Result<TtInterval, KvError> {
+        self.now().or_else(|unsure| self.clock.guess().map(TtInterval::exact).ok_or(unsure))
+    }
+
     /// `TT.now().latest`, or [`Timestamp::MAX`] if the clock is unbounded.
     pub(crate) fn latest(&self) -> Timestamp {
         self.clock.now().map_or(Timestamp::MAX, |tt| tt.latest())
@@ -255,7 +270,7 @@ impl Core {
     /// `latest`: other nodes have other intervals, and this node's shrinks at each poll of the time masters. Reading
     /// without the wait would be correct too, but would let a reader delay the shard's commits.
     pub(crate) async fn catch_up(&self, at: Timestamp) -> Result<(), KvError> {
-        let lead: Duration = at.since(self.now()?.latest()).into();
+        let lead: Duration = at.since(self.estimate()?.latest()).into();
         if lead > crate::limits::CLOCK_LEAD_MAX {
             return Err(KvError::InFuture { at });
         }
@@ -357,6 +372,14 @@ impl Kv for Gateway {
 
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError> {
         self.announce_and_abandon(span, unread).await
+    }
+
+    fn estimate(&self) -> Result<TtInterval, KvError> {
+        self.core.estimate()
+    }
+
+    fn keeps_own_time(&self) -> bool {
+        self.core.clock.has_keepers()
     }
 
     fn geography(&self) -> &dyn meridian_kv_api::Geography {

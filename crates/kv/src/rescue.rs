@@ -135,7 +135,7 @@ impl Plan {
     fn words(&self, now: Timestamp) -> Vec<String> {
         let rescue = |Rescue { shard, voter, complete, .. }: &Rescue| {
             let loss = match *complete {
-                Timestamp::ZERO => "its last commits may be lost".to_owned(),
+                at if at.min(now) == Timestamp::ZERO => "its last commits may be lost".to_owned(),
                 at => format!(
                     "commits of the last {} s may be lost",
                     now.since(at).as_nanos().div_ceil(1_000_000_000)
@@ -161,12 +161,7 @@ impl ClusterAdmin {
         is_confirmed: bool,
     ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
         Box::pin(async move {
-            let plan = plan(&self.survivors(lost).await?, lost);
-            let known = self.nodes.nodes().await?;
-            if let Some(node) = lost.iter().find(|node| known.iter().all(|info| info.node != **node)) {
-                return refuse(format!("there is no node {node}"));
-            }
-            plan.check_map()?;
+            let plan = self.checked_plan(lost).await?;
             let is_unfinished = async || {
                 Ok::<_, KvError>(
                     annotations::get(&self.gateway, Annotation::Recovered, ROOT_GROUP).await?.is_some(),
@@ -185,12 +180,31 @@ impl ClusterAdmin {
                 }
                 return refuse(lines.join("\n"));
             }
-            let words = plan.words(self.gateway.core.now()?.latest());
+            // The keepers of the cluster's time may be among the lost nodes.
+            let words = plan.words(self.gateway.core.now().map_or(Timestamp::ZERO, |now| now.latest()));
             if is_confirmed {
                 self.carry_out(&plan, lost).await?;
             }
             Ok(words)
         })
+    }
+
+    /// True if some shard has no majority without `lost`. It needs no clock.
+    ///
+    /// # Errors
+    /// As for [`ClusterAdmin::recover_from`].
+    pub fn needs_recovery<'a>(&'a self, lost: &'a [NodeId]) -> BoxFuture<'a, Result<bool, KvError>> {
+        Box::pin(async move { Ok(!self.checked_plan(lost).await?.rescues.is_empty()) })
+    }
+
+    async fn checked_plan(&self, lost: &[NodeId]) -> Result<Plan, KvError> {
+        let plan = plan(&self.survivors(lost).await?, lost);
+        let known = self.nodes.nodes().await?;
+        if let Some(node) = lost.iter().find(|node| known.iter().all(|info| info.node != **node)) {
+            return refuse(format!("there is no node {node}"));
+        }
+        plan.check_map()?;
+        Ok(plan)
     }
 
     /// The replicas on all other nodes. A node that is left out could have more than those that go on.

@@ -215,7 +215,8 @@ impl Snapshot {
         if chosen.is_some() {
             return Ok(());
         }
-        let now = self.core.now()?;
+        let now =
+            if self.options.bound == ReadBound::Strong { self.core.now() } else { self.core.estimate() }?;
         let closed = now.earliest().saturating_sub(CLOSED_LAG);
         let negotiated = self.negotiated.get().copied();
         let at = match self.options.bound {

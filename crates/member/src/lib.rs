@@ -20,6 +20,7 @@ mod give_up;
 mod global;
 mod goals;
 pub mod health;
+mod keepers;
 mod leaders;
 mod member;
 mod merges;

@@ -144,6 +144,14 @@ impl Clock for GatewayClock {
     fn now(&self) -> Option<TtInterval> {
         self.0.now().tt
     }
+
+    fn guess(&self) -> Option<meridian_types::Timestamp> {
+        self.0.guess()
+    }
+
+    fn has_keepers(&self) -> bool {
+        self.0.sources().has_keepers()
+    }
 }
 
 /// Cross-shard recovery: from the replicas' threads onto the runtime, and by the gateway.
@@ -290,6 +298,9 @@ impl Member {
     /// # Errors
     /// An engine fails.
     pub fn create_replicas(&self, request: &BootstrapRequest) -> Result<(), StorageError> {
+        if let Some(keepers) = crate::keepers::first(request) {
+            self.node.found_time(keepers)?;
+        }
         for shard in &request.shards {
             self.node.bootstrap_group(shard, request.campaign.contains(&shard.group))?;
         }
@@ -351,6 +362,15 @@ impl Member {
         })
     }
 
+    /// True once [`Member::joined`] has succeeded.
+    pub(crate) fn has_joined(&self) -> bool {
+        *self.joined.borrow() == Some(Ok(()))
+    }
+
+    pub(crate) fn has_gate(&self, gate: meridian_types::Gate) -> bool {
+        self.version.has(gate)
+    }
+
     /// Takes the settings and the site's view from the newest base. `false` if there is none that can be read.
     async fn recall(&self) -> bool {
         let Some(base) = self.copies.newest_base() else { return false };
@@ -375,6 +395,8 @@ impl Member {
         }
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
         records::retry("read the trusted time", || self.gateway.load_trusted_time()).await;
+        let keepers = crate::keepers::lead(self.gateway.clone(), self.node.clone());
+        spawn_permanent(shutdown.clone().run_until_cancelled_owned(keepers));
         let trusting = self.gateway.clone().keep_trusted_time();
         spawn_permanent(shutdown.clone().run_until_cancelled_owned(trusting));
         let settings = self.settings.clone();
@@ -538,6 +560,11 @@ impl Member {
             }
             if !is_vacated {
                 return self.cluster.move_some_away(node).await.map(Some);
+            }
+            // The keepers of time follow the system shard's voters within seconds.
+            if self.node.clock().sources().keepers().any(|keeper| keeper == node) {
+                tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
+                return Ok(Some(0));
             }
             nodes::mark(&self.gateway, node).await?;
             Ok(None)

@@ -192,6 +192,7 @@ impl<'a> Dispatch<'a> {
                 self.inner.replicas.on_not_member(self.inner, group, generation)
             }
             PeerMessage::Copy(message) => self.inner.copies.receive(from, message),
+            PeerMessage::Time(message) => self.inner.on_time(from, message),
             PeerMessage::Links(report) => self.inner.peers.link_health().hear(from, report),
             PeerMessage::Repair(message) => self.inner.repairs.receive(self.inner, from, message),
             PeerMessage::Marks(marks) => {

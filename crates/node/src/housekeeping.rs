@@ -120,6 +120,7 @@ impl Inner {
     /// One round, due every [`CLOSE_INTERVAL`].
     fn run_round(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
+        self.keep_time(rounds.done);
         giving_way::watch(self, &self.disk, self.peers.link_health(), self.clock.mono());
         self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
         self.repairs.look(self);
@@ -181,13 +182,16 @@ impl Inner {
         }
     }
 
-    /// Renews the clock's referees. Stores its past and the marks once a second, and a refusal at once.
+    /// Renews the clock's referees. Stores its past and the marks once a second, and a refusal or a new source at once.
     fn keep_clock(self: &Arc<Self>, round: u64) {
         // The address book is also empty before the first `set_peers`, when the node may not be alone.
         if !self.peers.others().is_empty() {
             self.choose_referees();
         }
-        if round.is_multiple_of(SWEEP_EVERY) || self.clock.is_refusal_unstored() {
+        if round.is_multiple_of(SWEEP_EVERY)
+            || self.clock.is_refusal_unstored()
+            || self.clock.is_set_unstored()
+        {
             let inner = self.clone();
             self.upkeep.start(self, Job::Marks, move |_, _| {
                 inner.keep_marks();

@@ -58,7 +58,9 @@ mod upkeep;
 
 pub use actions::Work;
 pub use background::Hurry;
+pub use clock::ceiling::CeilingFile;
 pub use clock::chronyd::DEFAULT_CHRONYD;
+pub use clock::keeping::needs_utc;
 pub use clock::oscillator::{Oscillator, detects_migrations};
 pub use clock::system_clock::{CheckedMaster, KernelClock};
 pub use clock::{ClockPolicy, NodeClock, SimulatedMaster, TimeMaster, machine_time};
@@ -74,6 +76,7 @@ pub use housekeeping::CLOSE_AHEAD_INTERVAL;
 pub use load::LoadLimit;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::{give_way, give_way_as};
+pub use meridian_truetime::{Source, SourceSet, Stage};
 pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;

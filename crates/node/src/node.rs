@@ -118,7 +118,7 @@ impl Node {
     /// # Panics
     /// If the driver has had another node, or [`NodeOptions::turns`] is impossible.
     pub fn open(config: NodeConfig, driver: Arc<dyn Driver>) -> Result<Arc<Node>, StorageError> {
-        config.clock.open(&*config.log, config.seed)?;
+        config.clock.open(config.node, &*config.log, config.seed)?;
         let inner = Arc::new(Inner::new(config, driver.clone())?);
         let handler = Arc::new(Handler(inner.clone()));
         // If the recovery fails, dropping the node stops the driver.
@@ -503,6 +503,7 @@ impl Node {
             return;
         }
         self.inner.peers.transport().shutdown();
+        self.inner.clock.stop_keeping();
         self.inner.snapshots.stop();
         self.inner.replicas.stop();
         self.inner.peers.drop_calls();

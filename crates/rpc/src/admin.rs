@@ -84,6 +84,30 @@ pub struct NodeAddress {
     pub home: String,
     /// How often a process has started on the folder. Of two addresses of a node the one of the later start is right.
     pub starts: u64,
+    /// What its flags say of its source of time.
+    pub utc: UtcUse,
+}
+
+/// When a node uses a bound on UTC. The numbers are sent and stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum UtcUse {
+    /// As all nodes of older releases.
+    #[default]
+    Always = 0,
+    /// Only while its cluster is on UTC.
+    Inherited = 1,
+    /// It has no source of UTC.
+    Never = 2,
+}
+
+impl From<u32> for UtcUse {
+    fn from(number: u32) -> UtcUse {
+        match number {
+            0 => UtcUse::Always,
+            1 => UtcUse::Inherited,
+            _ => UtcUse::Never,
+        }
+    }
 }
 
 /// Answer to `Init`.
@@ -182,13 +206,27 @@ pub struct ClockStatus {
     pub sources: Vec<ClockSourceStatus>,
     /// The latest time that the node has stored or used. It serves no earlier one.
     pub past: Timestamp,
-    /// The masters' steady time, also while the node is unsure of it.
+    /// The masters' steady time, also while the node is unsure of it. Among keepers, else the machine's time of day.
     pub source: Option<Timestamp>,
     /// The size of a jump of the source that the node refuses; negative for one back.
     pub jump_ns: Option<i64>,
     /// The nodes that contradict the source, each with the nanoseconds by which the source is ahead of it. A sure clock
     /// lists only nodes that are sure too.
     pub contradictions: Vec<(NodeId, i64)>,
+    /// `None` in a cluster that uses only UTC.
+    pub keeping: Option<KeepingStatus>,
+}
+
+/// A node's view of the keepers of the cluster's own time. A list without keepers stands for UTC.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeepingStatus {
+    pub keepers: Vec<NodeId>,
+    /// The keepers to which the cluster is changing.
+    pub next: Option<Vec<NodeId>>,
+    /// Why this node promises nothing although it is a keeper, or empty.
+    pub silence: String,
+    /// How far the time is ahead of most keepers' system clocks.
+    pub lead_ns: u64,
 }
 
 /// The time shifts of a node's folder (docs/decisions/0124).
@@ -331,6 +369,9 @@ pub enum AdminError {
     /// It has left for good.
     #[error("node was decommissioned: it can join again only with a new data directory")]
     Decommissioned,
+    /// The asker has no source of UTC, and the cluster needs one.
+    #[error("this cluster takes its time from UTC: the node needs --time-masters ADDR,... or --clock system")]
+    NeedsUtc,
     /// What is asked is meant for another data folder: the one that the node had has been lost or exchanged.
     #[error("the node has another data directory than the one that is meant")]
     OtherFolder,
@@ -457,6 +498,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// An operator says that this node's time source is right. The node follows a jump that it has refused.
     async fn accept_clock(&self) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
+    /// Changes the cluster's source of time to UTC, or to its own keepers.
+    async fn set_time_source(&self, _is_utc: bool) -> Result<(), AdminError> {
         Err(AdminError::NotInitialised)
     }
 

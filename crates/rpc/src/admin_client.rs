@@ -61,11 +61,12 @@ impl Routed {
 pub(crate) const ERROR_FIELD: &str = "meridian-error";
 
 /// The errors that callers tell apart, with their names in that field.
-static NAMED: [(AdminError, &str); 5] = [
+static NAMED: [(AdminError, &str); 6] = [
     (AdminError::NotInitialised, "not-initialised"),
     (AdminError::AlreadyInitialised, "already-initialised"),
     (AdminError::WrongCluster, "wrong-cluster"),
     (AdminError::Decommissioned, "decommissioned"),
+    (AdminError::NeedsUtc, "needs-utc"),
     (AdminError::OtherFolder, "other-folder"),
 ];
 
@@ -276,6 +277,12 @@ impl AdminClient {
     #[boxed]
     pub async fn accept_clock(&self) -> Result<(), AdminError> {
         self.ask(self.client.get().accept_clock(proto::AcceptClockRequest {})).await.map(drop)
+    }
+
+    /// See [`crate::admin::AdminHandler::set_time_source`].
+    #[boxed]
+    pub async fn set_time_source(&self, is_utc: bool) -> Result<(), AdminError> {
+        self.ask(self.client.get().set_time_source(proto::SetTimeSourceRequest { is_utc })).await.map(drop)
     }
 
     /// See [`crate::admin::AdminHandler::shift_back`].

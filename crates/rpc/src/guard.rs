@@ -27,6 +27,7 @@ const SELF_REPORTING: &[&str] = &[
     "RotateKey",
     "SetIsolation",
     "SetPostgresVersion",
+    "SetTimeSource",
     "ShiftBack",
 ];
 

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 pub use meridian_kernel::Poller;
 use meridian_paxos::{Command, Envelope, LogEntry, Message};
-use meridian_shard::beats::{Beat, BeatAnswer};
+use meridian_shard::beats::{Beat, BeatAnswer, TimeMessage};
 use meridian_shard::{
     ClosedTimestamp, ReadResult, Request, Response, Rewrite, ShardDescriptor, ShardError, Write,
 };
@@ -201,6 +201,8 @@ pub enum PeerMessage {
     Marks(PeerMarks),
     /// The sender's links, for a peer whose probes may not get through. Needs `Gate::Machines4`.
     Links(LinkReport),
+    /// A poll of a keeper of time, or its answer. Needs `Gate::Replication6`.
+    Time(TimeMessage),
     /// Between the copies of available tables.
     Copy(crate::CopyMessage),
     /// Between replicas, for the keys of a bad block.
@@ -276,6 +278,7 @@ impl PeerMessage {
                 | PeerMessage::Started { .. }
                 | PeerMessage::NotMember { .. }
                 | PeerMessage::Marks(_)
+                | PeerMessage::Time(_)
                 | PeerMessage::SnapshotOffer { .. }
                 | PeerMessage::SnapshotReply { .. } => 0,
             }

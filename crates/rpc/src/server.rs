@@ -270,6 +270,15 @@ impl Admin for AdminService {
         Ok(Response::new(proto::AcceptClockReply {}))
     }
 
+    async fn set_time_source(
+        &self,
+        request: Request<proto::SetTimeSourceRequest>,
+    ) -> Answer<proto::SetTimeSourceReply> {
+        report(&*self.0, &request, Command::changing("SetTimeSource", request.get_ref())).await?;
+        self.0.set_time_source(request.get_ref().is_utc).await.map_err(status_of)?;
+        Ok(Response::new(proto::SetTimeSourceReply {}))
+    }
+
     async fn shift_back(&self, request: Request<proto::ShiftBackRequest>) -> Answer<proto::ShiftBackReply> {
         let command = Command {
             changes: request.get_ref().total_ns > 0,

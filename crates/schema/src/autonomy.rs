@@ -47,6 +47,14 @@ impl DdlServices {
             return Err(refusal(message, "End the pair with `meridian standby detach`.")
                 .with_detail("A region that is cut off would go on committing after a failover."));
         }
+        if self.kv.keeps_own_time() {
+            let message = "a cluster that keeps its own time cannot have regional autonomy".to_owned();
+            return Err(refusal(
+                message,
+                "Give each node a source of UTC, and run `meridian clock source utc`.",
+            )
+            .with_detail("A region that is cut off from the keepers would have no time."));
+        }
         let checked = before.filter(|before| before.autonomy.is_some());
         let new: Vec<&String> =
             after.all.iter().filter(|r| checked.is_none_or(|c| !c.all.contains(*r))).collect();

@@ -17,7 +17,7 @@ use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
     AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, DataKeyInfo, Departure, DrainOptions,
     Drained, InitReply, JoinReply, JoinRequest, NodeAddress, NodeStatus, RecoverOptions, Rotation,
-    SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage,
+    SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage, UtcUse,
 };
 use meridian_session::{AuditLog, ClusterSettings, OperatorCommand};
 use meridian_shard::LockStatus;
@@ -44,6 +44,13 @@ pub(crate) trait Running: Send + Sync {
     async fn drain(&self, options: DrainOptions) -> Result<Drained, AdminError>;
     async fn accept_clock(&self) -> Result<(), AdminError> {
         Ok(())
+    }
+    /// True if the cluster refuses a node without a source of UTC.
+    fn needs_utc(&self) -> bool {
+        false
+    }
+    async fn set_time_source(&self, _is_utc: bool) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
     }
     fn cancel(&self, pid: i32, secret: &[u8]);
     fn sessions(&self) -> Vec<SessionStatus>;
@@ -297,6 +304,14 @@ impl AdminHandler for Admin {
         if request.cluster.is_some_and(|theirs| theirs != mine) {
             return Err(AdminError::WrongCluster);
         }
+        // A member learns of a change of the source from its peers, and may be ahead of this node.
+        let is_new = request.cluster.is_none();
+        if is_new
+            && request.node.utc == UtcUse::Never
+            && self.running().is_ok_and(|running| running.needs_utc())
+        {
+            return Err(AdminError::NeedsUtc);
+        }
         let addresses = self.peers.addresses();
         let known = addresses.iter().find(|n| n.folder == request.node.folder);
         let node = match (request.node.node, known) {
@@ -377,6 +392,10 @@ impl AdminHandler for Admin {
 
     async fn accept_clock(&self) -> Result<(), AdminError> {
         self.running()?.accept_clock().await
+    }
+
+    async fn set_time_source(&self, is_utc: bool) -> Result<(), AdminError> {
+        self.running()?.set_time_source(is_utc).await
     }
 
     async fn shift_back(&self, total: Duration) -> Result<ShiftStatus, AdminError> {

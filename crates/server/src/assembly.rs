@@ -213,6 +213,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
     // The nodes of a demo share the cores.
     let cores = std::thread::available_parallelism().map_or(1, usize::from) / crate::open_files::nodes();
+    clock.keep_ceiling_in(meridian_node::CeilingFile::new(folder.path(), folder.id));
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -442,11 +443,17 @@ impl Running for RunningMember {
         Ok(())
     }
 
+    fn needs_utc(&self) -> bool {
+        self.store.needs_utc()
+    }
+
+    async fn set_time_source(&self, is_utc: bool) -> Result<(), AdminError> {
+        self.store.set_time_source(is_utc).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
+    }
+
     async fn recover(&self, lost: &[NodeId], options: RecoverOptions) -> Result<Vec<String>, AdminError> {
         let losses = match (options.gives_up, self.sessions.get()) {
-            (false, _) => {
-                self.store.cluster.recover_from(lost, options.is_confirmed).await.map_err(Into::into)
-            }
+            (false, _) => self.store.recover(lost, options.is_confirmed).await.map_err(Into::into),
             (true, Some(sessions)) => self.store.give_up(sessions, lost, options.is_confirmed).await,
             (true, None) => {
                 Err("this node does not know the schema yet: recover without --give-up first".into())

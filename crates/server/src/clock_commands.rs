@@ -1,16 +1,20 @@
-//! `meridian clock accept`: an operator says that the nodes' time sources are right.
+//! `meridian clock accept` says that the nodes' time sources are right, and `meridian clock source` chooses them.
 
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat};
 use futures::future::BoxFuture;
-use meridian_rpc::admin::{AdminError, ClockStatus};
-use meridian_truetime::Offset;
+use meridian_rpc::admin::{AdminError, ClockStatus, NO_REPLICAS};
+use meridian_truetime::{Offset, Source};
+use meridian_types::NodeId;
 
 use crate::commands::ask_all;
 use crate::{ServerError, Target};
 
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Longer than a node waits for a change of the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(90);
 
 const WARNING: &str =
     "Compare these times with a clock that you trust: commits in the future are hard to undo.";
@@ -43,6 +47,33 @@ pub fn clock_accept(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result
         let missed: Vec<String> = futures::future::join_all(accepting).await.into_iter().flatten().collect();
         println!("accepted at {} of {} nodes", nodes.len() - missed.len(), nodes.len());
         if missed.is_empty() { Ok(()) } else { Err(AdminError::Failed { detail: missed.join("; ") }.into()) }
+    })
+}
+
+/// Changes the cluster's source of time if `is_utc` names one, and shows it.
+///
+/// # Errors
+/// The cluster refuses the change, or the node was not reached.
+pub fn clock_source(target: &Target, is_utc: Option<bool>) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        let client = target.client(SOURCE_TIMEOUT)?;
+        if let Some(is_utc) = is_utc {
+            client.set_time_source(is_utc).await?;
+        }
+        let status = client.node_status(NO_REPLICAS).await?;
+        if status.cluster.is_none() {
+            return Err(AdminError::NotInitialised.into());
+        }
+        let name = |keepers: Vec<NodeId>| match keepers.is_empty() {
+            true => "utc".to_owned(),
+            false => format!("cluster, by {}", Source::Keepers(keepers)),
+        };
+        let keeping = status.clock.keeping.unwrap_or_default();
+        println!("source: {}", name(keeping.keepers));
+        if let Some(next) = keeping.next {
+            println!("changing to: {}", name(next));
+        }
+        Ok(())
     })
 }
 

@@ -8,10 +8,12 @@ use meridian_loops::listener::Listener;
 use meridian_node::{
     CheckedMaster, ClockPolicy, KernelClock, NodeClock, Oscillator, SimulatedMaster, TimeMaster, machine_time,
 };
+use meridian_rpc::admin::{AdminError, UtcUse};
 use meridian_rpc::{Security, TimeClient, TimeService, serve_time_master};
 use meridian_truetime::{MasterFault, MasterModel};
 use tokio_util::sync::CancellationToken;
 
+use crate::identity::Folder;
 use crate::{ClockSource, MasterOptions, MasterReference, ServerError};
 
 /// The least error bound of a master that was not told another: that of a GPS receiver on the same site.
@@ -61,6 +63,19 @@ const CLOCK_POLL: Duration = Duration::from_millis(200);
 /// shows only over a minute of them.
 const CLOCK_PATIENCE: Duration = Duration::from_secs(1);
 
+/// What the node tells its cluster of its flags. It fails if the folder is known to need a source that they lack.
+pub(crate) fn utc_use(source: &ClockSource, folder: &Folder) -> Result<UtcUse, ServerError> {
+    let failed = |error| ServerError::Storage { path: folder.path().to_path_buf(), error };
+    match source {
+        ClockSource::Masters(_) | ClockSource::System(_) => Ok(UtcUse::Always),
+        ClockSource::Inherited(_) => Ok(UtcUse::Inherited),
+        ClockSource::Cluster if meridian_node::needs_utc(&*folder.log).map_err(failed)? => {
+            Err(ServerError::Usage { detail: AdminError::NeedsUtc.to_string() })
+        }
+        ClockSource::Cluster => Ok(UtcUse::Never),
+    }
+}
+
 /// A clock that its sources discipline until the guard is dropped.
 pub(crate) fn start(
     source: &ClockSource,
@@ -74,7 +89,8 @@ pub(crate) fn start(
         };
         Box::new(client) as Box<dyn TimeMaster>
     };
-    let policy = ClockPolicy { follows_jumps, ..ClockPolicy::default() };
+    let is_inherited = matches!(source, ClockSource::Inherited(_));
+    let policy = ClockPolicy { follows_jumps, is_inherited, ..ClockPolicy::default() };
     match source {
         // Masters on this machine serve its time of day, which is slewed, and so must be what it is compared with.
         ClockSource::Masters(masters) if masters.iter().all(|address| is_this_machine(address)) => {
@@ -84,7 +100,8 @@ pub(crate) fn start(
         ClockSource::Masters(masters) => {
             discipline(masters.iter().map(master).collect(), Oscillator::os(), policy)
         }
-        ClockSource::System(clock) => {
+        ClockSource::Cluster => discipline(Vec::new(), Oscillator::os(), policy),
+        ClockSource::System(clock) | ClockSource::Inherited(clock) => {
             let kernel = KernelClock::new(clock.chronyd, clock.error.map(Into::into));
             discipline(vec![Box::new(kernel)], Oscillator::os(), policy)
         }

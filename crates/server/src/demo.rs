@@ -43,7 +43,7 @@ const DRIFTS_PPM: [i64; 4] = [12, -35, 60, -8];
 
 /// A demo has no operator, and its time is that of its one machine.
 const CLOCK_POLICY: meridian_node::ClockPolicy =
-    meridian_node::ClockPolicy { follows_jumps: true, shares_source: true };
+    meridian_node::ClockPolicy { follows_jumps: true, shares_source: true, is_inherited: false };
 
 /// Runs a cluster until a signal. Time is told and asked for on the threads of replication: a statement that computes for
 /// long must not make the clocks unsure.
@@ -268,6 +268,7 @@ async fn prepare(
         folder: folder.id,
         home: folder.home(None),
         starts: folder.incarnation,
+        utc: meridian_rpc::admin::UtcUse::Always,
     };
     if rpc.is_some()
         && folder.peers()?.iter().any(|known| known.folder == me.folder && known.address != me.address)

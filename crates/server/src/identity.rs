@@ -122,6 +122,8 @@ struct Peer {
     home: String,
     #[serde(default)]
     starts: u64,
+    #[serde(default)]
+    utc: u32,
 }
 
 impl From<&NodeAddress> for Peer {
@@ -137,6 +139,7 @@ impl From<&NodeAddress> for Peer {
             folder: format!("{:x}", p.folder.get()),
             home: p.home.clone(),
             starts: p.starts,
+            utc: p.utc as u32,
         }
     }
 }
@@ -155,6 +158,7 @@ impl From<Peer> for NodeAddress {
             folder: FolderId::new(u128::from_str_radix(&p.folder, 16).unwrap_or(0)),
             home: p.home,
             starts: p.starts,
+            utc: p.utc.into(),
         }
     }
 }

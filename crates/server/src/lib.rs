@@ -56,7 +56,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-pub use clock_commands::clock_accept;
+pub use clock_commands::{clock_accept, clock_source};
 pub use commands::{Target, init, node_decommission, node_list, status, time_master};
 pub use cuts::{demo_cut, demo_heal};
 pub use debug::{debug_zip, remember_event};
@@ -185,6 +185,10 @@ pub enum ClockSource {
     Masters(Vec<String>),
     /// The machine's own clock, as far as its error is known.
     System(MachineClock),
+    /// The same while the cluster is on UTC. A new cluster keeps its own time.
+    Inherited(MachineClock),
+    /// The cluster's keepers alone.
+    Cluster,
 }
 
 /// The machine's own clock, which a daemon keeps.

@@ -178,6 +178,7 @@ async fn run(
         folder: folder.id,
         home: folder.home(options.machine.as_deref()),
         starts: folder.incarnation,
+        utc: clocks::utc_use(&options.clock, &folder)?,
     };
     let admin = Admin::new(me, options.join.clone(), folder.clone(), peers.clone());
     let endpoint = peers.endpoint();
@@ -368,6 +369,9 @@ async fn join(
                 Err(AdminError::WrongCluster) => {
                     let mine = identity.map_or(0, |i| i.cluster.get());
                     return Err(ServerError::ForeignFolder { mine, peer: address });
+                }
+                Err(error @ AdminError::NeedsUtc) => {
+                    return Err(ServerError::Usage { detail: error.to_string() });
                 }
                 Err(AdminError::Decommissioned) => return Err(Refused::from(Decommissioned).into()),
                 Err(error) => tracing::debug!(%address, %error, "peer does not answer yet"),

@@ -34,9 +34,9 @@ impl WallClock {
         WallClock { kv, last: AtomicI64::new(i64::MIN) }
     }
 
-    /// The time now, by the machine's clock where TrueTime is unsure.
+    /// The time now, by the machine's clock where the node has not even an estimate.
     pub fn now(&self) -> i64 {
-        match self.kv.now() {
+        match self.kv.estimate() {
             Ok(interval) => {
                 let middle = (interval.midpoint().as_nanos() / 1_000) as i64 - POSTGRES_EPOCH_MICROS;
                 self.last.fetch_max(middle, Ordering::Relaxed).max(middle)

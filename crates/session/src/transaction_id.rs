@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use meridian_datum::SqlError;
 use meridian_services::transaction_ids::TransactionId;
+use meridian_services::wall_clock::wait_past;
+use meridian_types::Duration;
 
 use crate::client::Client;
 use crate::txn::Txn;
@@ -18,8 +20,11 @@ impl Client {
     /// Ends the id, and waits until the snapshots of all nodes agree. The audit log can still read its number.
     pub(crate) async fn end_id(&self) {
         let wait = self.info.lock().transaction_id.as_ref().map(|id| id.end());
-        if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
-            Box::pin(tokio::time::sleep(wait)).await;
+        if let Some(wait) = wait.filter(|wait| !wait.is_zero())
+            && let Ok(now) = self.shared.kv.now()
+        {
+            // A node that loses its clock meanwhile has nothing to wait for.
+            Box::pin(wait_past(&*self.shared.kv, now.earliest() + Duration::from(wait))).await.ok();
         }
     }
 

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use meridian_kv::{ClusterAdmin, Gateway};
 use meridian_kv_api::Kv;
 use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::site::proto::{site_reply, site_request};
+use meridian_rpc::site::proto::{RoleRequest, role_request, site_reply, site_request};
 use meridian_rpc::site::{SiteNetwork, SiteReply, SiteRequest};
 use meridian_types::{ClusterId, ClusterVersion, NodeId, Timestamp};
 use parking_lot::Mutex;
@@ -19,6 +19,10 @@ use crate::calls::Preferences;
 use crate::follow::{self, Waiting};
 use crate::roles::{self, Roles};
 use crate::{LostFiles, SiteError, SiteMetrics, SqlLayer};
+
+/// Two sites compare their timestamps, and the arbiter times their leases.
+const NEEDS_UTC: &str = "this cluster keeps its own time, but a primary, its standby and their arbiter need UTC: give each \
+                         node a source of UTC, and run `meridian clock source utc`";
 
 /// The surroundings of a site's node, which the server or the simulation provides.
 #[derive(Clone)]
@@ -109,6 +113,13 @@ impl Site {
     async fn dispatch(self: &Arc<Self>, request: SiteRequest) -> Result<site_reply::Kind, SiteError> {
         let unknown = || SiteError::Refused("this node's build does not know the request".into());
         let kind = request.kind.ok_or_else(unknown)?;
+        let is_local = |role: &RoleRequest| {
+            matches!(role.kind, Some(role_request::Kind::Status(_) | role_request::Kind::Refresh(_)))
+        };
+        if self.gateway.keeps_own_time() && !matches!(&kind, site_request::Kind::Role(role) if is_local(role))
+        {
+            return Err(SiteError::Refused(NEEDS_UTC.into()));
+        }
         self.compare_clocks(&kind, None, request.clock)?;
         match kind {
             site_request::Kind::Follow(request) => {

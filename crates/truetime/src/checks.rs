@@ -71,7 +71,7 @@ impl Checks {
     }
 
     /// No time below this is served.
-    fn floor(&self) -> Timestamp {
+    pub(crate) fn floor(&self) -> Timestamp {
         self.lasting_floor().max(self.used)
     }
 
@@ -126,15 +126,20 @@ impl Checks {
             (self.objection, self.waits_since) = (None, None);
             return self.withdraw(mono);
         };
+        let passed = self.served.map(|served| served.earliest_at(mono.min(served.valid_until)));
+        if passed.is_some_and(|passed| passed > now.latest()) {
+            self.withdraw(mono);
+        }
         let tally = self.peers.tally(now, mono);
         self.objection = self.object(now, tally, mono, config);
         if self.objection.is_some() {
             return self.withdraw(mono);
         }
         let latest = self.peers.cover(now, mono);
+        let floor = passed.filter(|passed| *passed > now.earliest()).unwrap_or_default();
         self.served = source.map(|source| match latest > now.latest() {
-            true => ClockSnapshot { latest_mono: mono, latest, ..source },
-            false => source,
+            true => ClockSnapshot { latest_mono: mono, latest, floor, ..source },
+            false => ClockSnapshot { floor, ..source },
         });
         self.jumps = Jumps::Following(Line { mono, time: now });
         // A time that only silence has admitted may be far ahead, and would keep the node out after its correction.
@@ -177,6 +182,11 @@ impl Checks {
         if tally.dismisses(config) {
             self.is_admitted = false;
             return Some(Unsure::Contradicted);
+        }
+        // A new node with a source of UTC may have joined a cluster that keeps its own time, or is changing to it.
+        let missed = self.peers.latest_set.saturating_sub(self.peers.set);
+        if self.peers.set == 0 && missed > u64::from(self.is_admitted) {
+            return Some(Unsure::Comparing);
         }
         if !self.is_admitted && !tally.confirms() {
             let waited = mono.since(*self.waits_since.get_or_insert(mono));

@@ -1,4 +1,4 @@
-//! The clock that time masters keep right.
+//! The clock that time masters keep right, or the cluster's keepers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
@@ -6,11 +6,14 @@ use std::mem::discriminant;
 use meridian_types::{Duration, NodeId, Timestamp, TtInterval, limits};
 
 use crate::checks::{Checks, ClockMemory};
+use crate::jumps::Jumps;
+use crate::keepers::RATE_BOUND_PPM;
 use crate::peers::{ClockReport, Peers};
 use crate::planted::Planted;
 use crate::status::{ClockStatus, MasterStatus, Unsure};
 use crate::{
-    Agreement, ClockSnapshot, Disagreement, MasterId, Mono, Sample, Skip, agree, drift_allowance, majority,
+    Agreement, ClockSnapshot, ClusterTime, Disagreement, KeeperMemory, KeepersConfig, MasterId, Moment, Mono,
+    Sample, Skip, Source, SourceSet, agree, drift_allowance, majority,
 };
 
 /// Agreements that are remembered to find out about drift.
@@ -22,7 +25,7 @@ const PEER_PATIENCE: Duration = Duration::from_secs(5);
 /// How a clock is set up. [`ClockConfig::new`] derives everything from the poll interval.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClockConfig {
-    /// The time masters.
+    /// The time masters. A node without any needs a cluster that keeps its own time.
     pub masters: Vec<MasterId>,
     /// The drift that the oscillator is assumed not to exceed.
     pub drift_ppm: u64,
@@ -40,6 +43,8 @@ pub struct ClockConfig {
     pub recovery_time: Duration,
     /// A jump of any size is followed without an operator.
     pub follows_jumps: bool,
+    /// The masters count only while the cluster's source is UTC.
+    pub is_inherited: bool,
     /// A clock that its peers have not confirmed waits this long for the silent ones.
     pub peer_patience: Duration,
     /// The bug that the simulation must find.
@@ -61,6 +66,7 @@ impl ClockConfig {
             drift_window: polls(60),
             recovery_time: polls(10),
             follows_jumps: false,
+            is_inherited: false,
             peer_patience: PEER_PATIENCE,
             #[cfg(feature = "planted-bugs")]
             planted: None,
@@ -105,6 +111,8 @@ pub enum ClockInput {
     },
     /// An operator says that the source is right.
     Accepted,
+    /// Follows [`DisciplinedClock::with_cluster`].
+    Kept,
 }
 
 /// What operators should hear of.
@@ -146,7 +154,10 @@ pub struct DisciplinedClock {
     masters: BTreeMap<MasterId, Master>,
     /// The masters' time. Readers get it once it has passed the checks.
     snapshot: Option<ClockSnapshot>,
+    cluster: ClusterTime,
     checks: Checks,
+    /// The last `earliest` of a step, and its moment.
+    last_served: Option<(Timestamp, Mono)>,
     /// Half the width and the moment of the agreement that the snapshot is from.
     sampled: (Duration, Mono),
     history: VecDeque<(Mono, TtInterval)>,
@@ -165,17 +176,18 @@ impl DisciplinedClock {
     /// A clock that has heard nothing yet.
     ///
     /// # Panics
-    /// When there are no masters, or one is named twice.
+    /// When a master is named twice.
     pub fn new(config: ClockConfig) -> Self {
         let masters: BTreeMap<_, _> = config.masters.iter().map(|id| (*id, Master::default())).collect();
-        assert!(!masters.is_empty(), "a clock needs a time master");
         assert!(masters.len() == config.masters.len(), "a time master is named twice");
         let disagreement = Disagreement { reporting: 0, agreeing: 0, needed: majority(masters.len()) };
         DisciplinedClock {
             checks: Checks::new(ClockMemory::default(), Peers::new(Some(Vec::new()), 0), &config),
+            cluster: ClusterTime::new(KeepersConfig::default(), SourceSet::default(), None, Mono::default()),
             config,
             masters,
             snapshot: None,
+            last_served: None,
             sampled: (Duration::ZERO, Mono::default()),
             history: VecDeque::new(),
             drifting: None,
@@ -185,6 +197,39 @@ impl DisciplinedClock {
             told: Some(Unsure::Starting(disagreement)),
             last_step: Mono::default(),
         }
+    }
+
+    /// Tells the clock whose it is, and what that node has stored of the cluster's own time.
+    pub fn join(
+        &mut self,
+        node: NodeId,
+        salt: u64,
+        set: SourceSet,
+        memory: Option<KeeperMemory>,
+        mono: Mono,
+    ) {
+        let reads_utc = !self.masters.is_empty() && !self.config.is_inherited;
+        let follows_jumps = self.config.follows_jumps;
+        let config = KeepersConfig { node, salt, reads_utc, follows_jumps };
+        self.cluster = ClusterTime::new(config, set, memory, mono);
+    }
+
+    /// Lends out the node's part in the cluster's own time. `system` is the machine's time of day. A step with
+    /// [`ClockInput::Kept`] publishes what has changed.
+    pub fn with_cluster<T>(
+        &mut self,
+        system: Timestamp,
+        mono: Mono,
+        work: impl FnOnce(&mut ClusterTime, &Moment) -> T,
+    ) -> T {
+        let used = self.now(mono).map_or(Timestamp::ZERO, TtInterval::earliest);
+        let utc = self.snapshot.filter(|_| self.checks.jumps.refusal(mono).is_none());
+        work(&mut self.cluster, &Moment { mono, system, utc, past: self.checks.floor().max(used) })
+    }
+
+    /// The node's part in the cluster's own time.
+    pub fn cluster(&self) -> &ClusterTime {
+        &self.cluster
     }
 
     /// Takes in what happened; `mono` is the oscillator's reading now.
@@ -215,10 +260,23 @@ impl DisciplinedClock {
             }
             ClockInput::Committed(at) => self.checks.note_commit(at, &self.config),
             ClockInput::Referees(referees) => self.checks.peers.referees = Some(referees),
-            ClockInput::Heard { from, report } => self.checks.peers.hear(from, report, mono, &self.config),
+            ClockInput::Heard { from, report } => {
+                self.cluster.hear_of(from, report.map_or(0, |report| report.set));
+                self.checks.peers.hear(from, report, mono, &self.config);
+            }
             ClockInput::Accepted => self.checks.accept(mono),
+            ClockInput::Kept => {}
         }
-        self.checks.judge(self.snapshot, mono, &self.config);
+        let set = self.cluster.set();
+        self.checks.peers.set = set.number;
+        self.checks.peers.drift_ppm =
+            if set.has_keepers() { RATE_BOUND_PPM } else { limits::DRIFT_BOUND_PPM };
+        self.checks.judge(self.combined(mono), mono, &self.config);
+        self.last_served = self.now(mono).map(|now| (now.earliest(), mono)).or(self.last_served);
+        // Keepers judge the steps of their system clocks themselves.
+        if !self.cluster.uses_utc() {
+            self.checks.jumps = Jumps::Unknown;
+        }
         let unsure = self.unsure(mono);
         let is_news = match (self.told, unsure) {
             (Some(told), Some(why)) => why.is_conflict() && discriminant(&told) != discriminant(&why),
@@ -236,9 +294,22 @@ impl DisciplinedClock {
         self.checks.served?.now(mono)
     }
 
-    /// The masters' steady time, whether or not it passes the checks.
+    /// The last time that was served, carried forward by the oscillator. `None` in a cluster on UTC, where a cut
+    /// takes no time away, and after a start or a break.
+    pub fn guess(&self, mono: Mono) -> Option<Timestamp> {
+        let (time, at) = self.last_served.filter(|_| !self.cluster.set().needs_utc())?;
+        Some(time + mono.since(at))
+    }
+
+    /// The time by the masters and the keepers, as far as each is in use.
+    fn combined(&self, mono: Mono) -> Option<ClockSnapshot> {
+        let snapshot = self.cluster.snapshot(self.snapshot, mono)?;
+        snapshot.now(mono).filter(|now| now.epsilon() <= self.config.epsilon_max).map(|_| snapshot)
+    }
+
+    /// The steady time of the sources, whether or not it passes the checks.
     fn source(&self, mono: Mono) -> Option<TtInterval> {
-        self.snapshot?.now(mono)
+        self.combined(mono)?.now(mono)
     }
 
     /// The report for a beat that leaves at or after `mono`.
@@ -269,7 +340,9 @@ impl DisciplinedClock {
     pub fn status(&self, mono: Mono) -> ClockStatus {
         let (now, source) = (self.now(mono), self.source(mono));
         let epsilon = now.map(TtInterval::epsilon);
-        let sampled = epsilon.map(|e| e.min(self.sampled.0));
+        // A reading of the keepers is drawn anew at each answer.
+        let has_keepers = self.cluster.set().read().any(|source| *source != Source::Utc);
+        let sampled = epsilon.map(|e| if has_keepers { e } else { e.min(self.sampled.0) });
         ClockStatus {
             now,
             unsure: self.unsure(mono),
@@ -278,7 +351,8 @@ impl DisciplinedClock {
             epsilon_drift: epsilon.zip(sampled).map(|(whole, part)| whole.saturating_sub(part)),
             masters: self.masters.iter().map(|(id, m)| self.master_status(*id, m, mono)).collect(),
             drift_faults: self.drift_faults,
-            source,
+            source: self.snapshot.and_then(|utc| utc.now(mono)),
+            keepers: self.cluster.status(mono),
             past: self.checks.lasting_floor(),
             jump: self.checks.jumps.refused(mono),
             contradictions: source
@@ -301,6 +375,22 @@ impl DisciplinedClock {
     }
 
     fn unsure(&self, mono: Mono) -> Option<Unsure> {
+        let uses_masters = self.cluster.uses_utc() && !self.masters.is_empty();
+        if let Some(why) = self.why_no_utc(mono).filter(|_| uses_masters) {
+            return Some(why);
+        }
+        if self.combined(mono).is_some() {
+            return self.checks.objection;
+        }
+        Some(match self.cluster.snapshot(self.snapshot, mono).and_then(|snapshot| snapshot.now(mono)) {
+            Some(now) => Unsure::EpsilonTooLarge { epsilon: now.epsilon() },
+            None if self.masters.is_empty() && self.cluster.set().needs_utc() => Unsure::NoSource,
+            None if self.cluster.status(mono).has_stepped => Unsure::KeepersStepped,
+            None => Unsure::NoKeepers,
+        })
+    }
+
+    fn why_no_utc(&self, mono: Mono) -> Option<Unsure> {
         if let Some(by) = self.checks.jumps.refused(mono) {
             return Some(Unsure::Jumped { by });
         }
@@ -314,7 +404,7 @@ impl DisciplinedClock {
             return Some(Unsure::Starting(self.disagreement));
         };
         if mono <= snapshot.valid_until {
-            return self.checks.objection;
+            return None;
         }
         let epsilon = TtInterval::new(snapshot.earliest_at(mono), snapshot.latest_at(mono)).epsilon();
         if epsilon > self.config.epsilon_max {
@@ -330,17 +420,12 @@ impl DisciplinedClock {
         self.history.clear();
         self.skipped = true;
         self.drifting = self.drifting.map(|_| mono);
+        self.cluster.note_break(mono);
+        self.last_served = None;
         self.checks.note_break(skip.from, mono, &self.config);
         self.snapshot = self.snapshot.map(|s| {
             let floor = s.earliest_at(skip.from.min(s.valid_until));
-            ClockSnapshot {
-                earliest_mono: mono,
-                earliest: floor,
-                latest_mono: mono,
-                latest: floor,
-                drift_ppm: s.drift_ppm,
-                valid_until: Mono::default(),
-            }
+            ClockSnapshot::of(TtInterval::exact(floor), mono, s.drift_ppm, Mono::default())
         });
     }
 
@@ -376,6 +461,9 @@ impl DisciplinedClock {
     }
 
     fn reconsider(&mut self, mono: Mono, events: &mut Vec<ClockEvent>) {
+        if self.masters.is_empty() {
+            return;
+        }
         let ppm = self.config.drift_ppm;
         let fresh = |m: &Master| m.sample.filter(|s| self.counts(s, mono)).map(|s| s.at(mono, ppm));
         let intervals: Vec<_> = self.masters.iter().filter_map(|(id, m)| Some((*id, fresh(m)?))).collect();
@@ -460,6 +548,7 @@ impl DisciplinedClock {
             latest: agreed.latest(),
             drift_ppm: if self.config.has(Planted::NoDrift) { 0 } else { self.config.drift_ppm },
             valid_until: mono,
+            floor: Timestamp::ZERO,
         };
         let epsilon = TtInterval::new(next.earliest_at(mono), next.latest_at(mono)).epsilon();
         next.valid_until = match self.epsilon_runway(epsilon) {

@@ -22,6 +22,9 @@
 //! oscillator then skips ahead ([`Continuity`]), so that everything that was known expires, and the masters are asked anew.
 //! A machine's own clock can be a master, too, where its error has been measured ([`SystemClock`]).
 //!
+//! A cluster in one region needs no masters. Some of its nodes keep a time for all ([`ClusterTime`]), which orders events
+//! as well, but need not be UTC.
+//!
 //! The masters may be wrong together, so readers get their time only after it was checked against the oscillator, the
 //! node's stored past ([`ClockMemory`]) and its peers ([`ClockReport`]); see docs/decisions/0122.
 //!
@@ -43,6 +46,7 @@ mod checks;
 mod clock;
 mod continuity;
 mod jumps;
+mod keepers;
 mod line;
 mod master;
 mod mono;
@@ -58,6 +62,10 @@ pub use checks::ClockMemory;
 pub use clock::{ClockConfig, ClockEvent, ClockInput, ClockOutput, DisciplinedClock};
 pub use continuity::{Continuity, Counters, SKIP, Skip};
 pub use jumps::{JUMP_MIN, Refusal};
+pub use keepers::{
+    CEILING_LEAD, ClusterTime, KeeperMemory, KeeperStatus, KeepersConfig, KeepersStatus, Moment, PROMISE,
+    RefusedStep, Silence, Source, SourceSet, Stage, Telling, TimeAnswer, TimeMessage,
+};
 pub use line::Offset;
 pub use master::{MasterFault, MasterKind, MasterModel};
 pub use mono::{Mono, drift_allowance};

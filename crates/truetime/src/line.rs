@@ -14,8 +14,13 @@ pub(crate) struct Line {
 impl Line {
     /// The time at a later moment, if the oscillator keeps its bound.
     pub(crate) fn at(self, mono: Mono) -> TtInterval {
+        self.within(mono, limits::DRIFT_BOUND_PPM)
+    }
+
+    /// The time at a later moment, if its rate stays this close to the oscillator's.
+    pub(crate) fn within(self, mono: Mono, drift_ppm: u64) -> TtInterval {
         let elapsed = mono.since(self.mono);
-        let allowance = drift_allowance(elapsed, limits::DRIFT_BOUND_PPM);
+        let allowance = drift_allowance(elapsed, drift_ppm);
         let earliest = self.time.earliest() + elapsed.saturating_sub(allowance);
         TtInterval::new(earliest, self.time.latest() + elapsed + allowance)
     }

@@ -49,6 +49,8 @@ pub struct ClockReport {
     pub echo: Option<(u64, Duration)>,
     /// The sender wants a report in return.
     pub asks: bool,
+    /// The number of the sender's [`SourceSet`](crate::SourceSet).
+    pub set: u64,
 }
 
 /// The sum of a peer's reports.
@@ -113,11 +115,17 @@ pub(crate) struct Peers {
     salt: u64,
     /// The oscillator has counted without a break since then.
     unbroken_since: Mono,
+    /// How far the rate of the cluster's time may differ from the oscillator's.
+    pub(crate) drift_ppm: u64,
+    /// The number of this node's set of sources.
+    pub(crate) set: u64,
+    /// The greatest number that a peer has named.
+    pub(crate) latest_set: u64,
 }
 
 impl Peers {
     pub(crate) fn new(referees: Option<Vec<NodeId>>, salt: u64) -> Peers {
-        Peers { referees, salt, ..Peers::default() }
+        Peers { referees, salt, drift_ppm: limits::DRIFT_BOUND_PPM, ..Peers::default() }
     }
 
     pub(crate) fn hear(
@@ -132,10 +140,11 @@ impl Peers {
             *peer = Peer { is_mute: true, ..Peer::default() };
             return;
         };
+        self.latest_set = self.latest_set.max(report.set);
         let trip = report.echo.and_then(|(token, held)| {
             let sent = Mono::from_nanos(token.wrapping_sub(self.salt));
             let trip = (self.unbroken_since..=mono).contains(&sent).then(|| mono.since(sent))?;
-            let allowance = drift_allowance(trip + held, limits::DRIFT_BOUND_PPM);
+            let allowance = drift_allowance(trip + held, self.drift_ppm);
             // A hold that is longer than the round trip shows that one of the oscillators is wrong.
             (held <= trip + allowance).then(|| (trip + allowance).saturating_sub(held))
         });
@@ -145,9 +154,11 @@ impl Peers {
             trip.map_or(Timestamp::MAX, |trip| report.time.latest() + trip),
         );
         // A late beat tells less than the ones before it, and must not replace them.
-        let known = peer.evidence.filter(|known| Offset::of(told, known.line.at(mono)).is_zero());
+        let known =
+            peer.evidence.filter(|known| Offset::of(told, known.line.within(mono, self.drift_ppm)).is_zero());
         let time = known.map_or(told, |known| {
-            let (before, faded) = (known.line.at(mono), mono.since(known.line.mono).ppm(FADE_PPM));
+            let (before, faded) =
+                (known.line.within(mono, self.drift_ppm), mono.since(known.line.mono).ppm(FADE_PPM));
             let earliest = before.earliest().saturating_sub(faded).max(told.earliest());
             TtInterval::new(earliest, (before.latest() + faded).min(told.latest()))
         });
@@ -171,6 +182,7 @@ impl Peers {
             token: mono.as_nanos().wrapping_add(self.salt),
             echo: peer.heard.map(|(token, heard)| (token, mono.since(heard))),
             asks: !is_answer && self.referees.as_ref().is_some_and(|referees| referees.contains(&to)),
+            set: self.set,
         }
     }
 
@@ -196,7 +208,7 @@ impl Peers {
             tally.agreeing += usize::from(peer.is_mute);
             tally.fresh_agreeing += usize::from(peer.is_mute);
             let Some(evidence) = peer.evidence else { continue };
-            let theirs = evidence.line.at(mono);
+            let theirs = evidence.line.within(mono, self.drift_ppm);
             let is_fresh = mono.since(evidence.renewed) <= FRESH;
             tally.fresh += usize::from(is_fresh);
             if !Offset::of(now, theirs).is_zero() {
@@ -220,7 +232,9 @@ impl Peers {
         for node in self.referees.iter().flatten() {
             let Some(peer) = self.all.get_mut(node) else { continue };
             let is_serving = |evidence: &Evidence| evidence.is_sure && mono.since(evidence.renewed) <= FRESH;
-            let Some(theirs) = peer.evidence.filter(is_serving).map(|evidence| evidence.line.at(mono)) else {
+            let Some(theirs) =
+                peer.evidence.filter(is_serving).map(|evidence| evidence.line.within(mono, self.drift_ppm))
+            else {
                 continue;
             };
             if theirs.earliest() > limit {
@@ -247,7 +261,7 @@ impl Peers {
             |evidence: &Evidence| !only_sure || evidence.is_sure && mono.since(evidence.renewed) <= FRESH;
         self.each_referee()
             .filter_map(|(node, peer)| {
-                Some((node, Offset::of(now, peer.evidence.filter(counts)?.line.at(mono))))
+                Some((node, Offset::of(now, peer.evidence.filter(counts)?.line.within(mono, self.drift_ppm))))
             })
             .filter(|(_, offset)| !offset.is_zero())
             .collect()

@@ -26,9 +26,32 @@ pub struct ClockSnapshot {
     pub drift_ppm: u64,
     /// From here on the clock is unsure, unless another snapshot comes.
     pub valid_until: Mono,
+    /// An `earliest` that an earlier snapshot has reached. It does not grow, since the promises behind it may have ended.
+    pub floor: Timestamp,
 }
 
 impl ClockSnapshot {
+    /// A snapshot that shows `time` at `mono`.
+    pub fn of(time: TtInterval, mono: Mono, drift_ppm: u64, valid_until: Mono) -> ClockSnapshot {
+        ClockSnapshot {
+            earliest_mono: mono,
+            earliest: time.earliest(),
+            latest_mono: mono,
+            latest: time.latest(),
+            drift_ppm,
+            valid_until,
+            floor: Timestamp::ZERO,
+        }
+    }
+
+    /// A snapshot that covers both from `mono` on; `None` unless both are valid then.
+    pub(crate) fn hull(&self, other: &ClockSnapshot, mono: Mono) -> Option<ClockSnapshot> {
+        let (a, b) = (self.now(mono)?, other.now(mono)?);
+        let time = TtInterval::new(a.earliest().min(b.earliest()), a.latest().max(b.latest()));
+        let drift_ppm = self.drift_ppm.max(other.drift_ppm);
+        Some(ClockSnapshot::of(time, mono, drift_ppm, self.valid_until.min(other.valid_until)))
+    }
+
     /// Absolute time at `mono`, `None` when that is beyond the snapshot's validity.
     #[inline]
     pub fn now(&self, mono: Mono) -> Option<TtInterval> {
@@ -37,14 +60,15 @@ impl ClockSnapshot {
 
     /// The lower bound at `mono`, whether still valid or not.
     pub fn earliest_at(&self, mono: Mono) -> Timestamp {
-        if mono >= self.earliest_mono {
+        let extrapolated = if mono >= self.earliest_mono {
             let elapsed = mono.since(self.earliest_mono);
             self.earliest + elapsed.saturating_sub(drift_allowance(elapsed, self.drift_ppm))
         } else {
             // A thread read the oscillator and then was overtaken by the snapshot.
             let before = self.earliest_mono.since(mono);
             self.earliest.saturating_sub(before + drift_allowance(before, self.drift_ppm))
-        }
+        };
+        extrapolated.max(self.floor)
     }
 
     /// The upper bound at `mono`, whether still valid or not.
@@ -72,8 +96,8 @@ impl ClockSnapshot {
 #[derive(Debug, Default)]
 pub struct SharedClock {
     sequence: AtomicU64,
-    /// `earliest_mono, earliest, latest_mono, latest, drift_ppm, valid_until`; all zero while unsure.
-    fields: [AtomicU64; 6],
+    /// `earliest_mono, earliest, latest_mono, latest, drift_ppm, valid_until, floor`; all zero while unsure.
+    fields: [AtomicU64; 7],
 }
 
 impl SharedClock {
@@ -84,9 +108,10 @@ impl SharedClock {
 
     /// Replaces the snapshot; `None` makes the clock unsure.
     pub fn publish(&self, snapshot: Option<ClockSnapshot>) {
-        let values = snapshot.map_or([0; 6], |s| {
+        let values = snapshot.map_or([0; 7], |s| {
             let monos = [s.earliest_mono, s.latest_mono, s.valid_until].map(Mono::as_nanos);
-            [monos[0], s.earliest.as_nanos(), monos[1], s.latest.as_nanos(), s.drift_ppm, monos[2]]
+            let times = [s.earliest, s.latest, s.floor].map(Timestamp::as_nanos);
+            [monos[0], times[0], monos[1], times[1], s.drift_ppm, monos[2], times[2]]
         });
         let mut sequence = self.sequence.load(Ordering::Relaxed);
         loop {
@@ -108,16 +133,17 @@ impl SharedClock {
         loop {
             let before = self.sequence.load(Ordering::Acquire);
             if before & 1 == 0 {
-                let v: [u64; 6] = std::array::from_fn(|i| self.fields[i].load(Ordering::Relaxed));
+                let v: [u64; 7] = std::array::from_fn(|i| self.fields[i].load(Ordering::Relaxed));
                 fence(Ordering::Acquire);
                 if self.sequence.load(Ordering::Relaxed) == before {
-                    return (v != [0; 6]).then(|| ClockSnapshot {
+                    return (v != [0; 7]).then(|| ClockSnapshot {
                         earliest_mono: Mono::from_nanos(v[0]),
                         earliest: Timestamp::from_nanos(v[1]),
                         latest_mono: Mono::from_nanos(v[2]),
                         latest: Timestamp::from_nanos(v[3]),
                         drift_ppm: v[4],
                         valid_until: Mono::from_nanos(v[5]),
+                        floor: Timestamp::from_nanos(v[6]),
                     });
                 }
             }

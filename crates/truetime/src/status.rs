@@ -2,7 +2,7 @@
 
 use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 
-use crate::{Disagreement, MasterId, Offset};
+use crate::{Disagreement, KeepersStatus, MasterId, Offset};
 
 /// Why the clock answers nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +41,12 @@ pub enum Unsure {
     Contradicted,
     /// The clock waits a moment for its peers, or for a commit that lies in the future by design.
     Comparing,
+    /// No majority of the keepers makes promises.
+    NoKeepers,
+    /// Most keepers refuse a step of their system clocks.
+    KeepersStepped,
+    /// The node has no source of UTC, and knows no keepers that could replace one.
+    NoSource,
 }
 
 impl Unsure {
@@ -52,6 +58,7 @@ impl Unsure {
                 | Unsure::BehindPast { .. }
                 | Unsure::NeedsRestart { .. }
                 | Unsure::Contradicted
+                | Unsure::KeepersStepped
         )
     }
 }
@@ -87,6 +94,14 @@ impl std::fmt::Display for Unsure {
             Unsure::Comparing => {
                 f.write_str("starting: the time is being compared with other nodes and the past")
             }
+            Unsure::NoKeepers => f.write_str("no majority of the keepers of time answers"),
+            Unsure::KeepersStepped => f.write_str(
+                "the time source has jumped: correct the keepers' system clocks, or run `meridian clock accept` if they \
+                 are right",
+            ),
+            Unsure::NoSource => f.write_str(
+                "starting: no keepers of time are known; a cluster on UTC needs --time-masters or --clock system",
+            ),
             Unsure::Skipped => {
                 f.write_str("the machine was suspended or moved, and no time master has answered since")
             }
@@ -138,4 +153,6 @@ pub struct ClockStatus {
     pub jump: Option<Offset>,
     /// The source against each referee that contradicts it. A sure clock lists only referees that are sure too.
     pub contradictions: Vec<(NodeId, Offset)>,
+    /// The cluster's set of sources, and its keepers if it has any.
+    pub keepers: KeepersStatus,
 }

@@ -365,6 +365,7 @@ fn readers_see_whole_snapshots() {
         latest: Timestamp::from_nanos(n),
         drift_ppm: n,
         valid_until: Mono::from_nanos(n),
+        floor: Timestamp::from_nanos(n),
     };
     std::thread::scope(|scope| {
         for writer in 0..2u64 {
@@ -445,6 +446,7 @@ proptest! {
             latest: Timestamp::from_nanos(EPOCH + 1),
             drift_ppm: ppm,
             valid_until: Mono::from_nanos(u64::MAX),
+            floor: Timestamp::ZERO,
         };
         let t = Timestamp::from_nanos(EPOCH - SECOND + delta);
         let when = snapshot.when_after(t);
@@ -461,4 +463,29 @@ proptest! {
         let allowance = i128::from(drift_allowance(Duration::from_nanos(counted), ppm).as_nanos());
         prop_assert!((absolute - counted as i128).abs() <= allowance);
     }
+}
+
+#[test]
+fn a_lone_node_without_masters_keeps_its_own_time() {
+    let (node, system) = (NodeId::new(1), |mono: Mono| Timestamp::from_nanos(EPOCH + mono.as_nanos()));
+    let (mut clock, mut mono) = (DisciplinedClock::new(ClockConfig::new(Vec::new(), POLL)), Mono::default());
+    clock.join(node, 7, SourceSet::default(), None, mono);
+    assert_eq!(clock.status(mono).unsure, Some(Unsure::NoSource));
+    clock.with_cluster(system(mono), mono, |cluster, moment| cluster.adopt(SourceSet::first([node]), moment));
+    let mut round = |clock: &mut DisciplinedClock, stores: bool| {
+        mono = mono.plus(Duration::from_millis(200));
+        clock.with_cluster(system(mono), mono, |cluster, moment| {
+            assert!(cluster.poll(moment).is_empty());
+            if stores && let Some(memory) = cluster.begin_store(mono) {
+                cluster.end_store(memory);
+            }
+        });
+        clock.step(ClockInput::Kept, mono);
+        clock.now(mono).map(|now| now.midpoint().since(system(mono)))
+    };
+    assert_eq!(round(&mut clock, true), None, "no ceiling is stored yet");
+    assert_eq!(round(&mut clock, false), Some(Duration::ZERO));
+    let last = (0..50).map(|_| round(&mut clock, false)).last();
+    assert_eq!(last, Some(None), "the time has passed the stored ceiling");
+    assert!(clock.guess(mono).is_some_and(|guess| system(mono).since(guess) < Duration::from_millis(10)));
 }

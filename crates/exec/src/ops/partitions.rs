@@ -104,10 +104,11 @@ async fn snapshot(stmt: &Statement, table: &TableDesc) -> Result<Timestamp> {
     let prefix = Prefix::of(&stmt.catalog, table, &table.primary)?;
     let no_row = [Span::point(&prefix.start().finish()).of_member(prefix.member())];
     let shared = stmt.cancel.guard(stmt.txn.share_snapshot(&no_row)).await?;
-    let now = stmt.kv.now().map_err(crate::sql_error)?;
+    let mut now = stmt.kv.now().map_err(crate::sql_error)?;
     let at = shared.or_else(|| stmt.txn.read_timestamp()).unwrap_or(now.latest());
-    if at > now.earliest() {
+    while at > now.earliest() {
         stmt.cancel.guard(tokio::time::sleep(at.since(now.earliest()).into())).await?;
+        now = stmt.kv.now().map_err(crate::sql_error)?;
     }
     Ok(at)
 }

@@ -271,7 +271,7 @@ impl CopyHost for Copies {
     async fn wait_out(&self, stamp: Timestamp) {
         // A stamp that follows one from before a time shift cannot be waited out.
         let is_near = |now: &TtInterval| now.earliest() < stamp && stamp <= now.latest() + COMMIT_WAIT_MAX;
-        if let Some(now) = self.node.clock().now().tt.filter(is_near) {
+        while let Some(now) = self.node.clock().now().tt.filter(is_near) {
             meridian_loops::sleep(COMMIT_WAIT_MAX.min(stamp.next().since(now.earliest())).into()).await;
         }
     }

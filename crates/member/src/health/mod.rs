@@ -94,6 +94,12 @@ pub enum Cause {
     ClockUnsure,
     /// Two clocks contradict each other, and both are sure.
     ClocksDiffer,
+    /// A keeper of the cluster's time promises nothing.
+    KeeperSilent,
+    /// The cluster's own time is ahead of the system clocks.
+    TimeAhead,
+    /// Most keepers are in another region than some node, whose commits wait for them.
+    KeepersFar,
     /// A follower has met another history.
     Forked,
     /// Expiry and garbage collection have not caught up with a leap of the clock.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_shard::Input;
 use meridian_shard::beats::ClockReport;
-use meridian_truetime::{ClockInput, Unsure};
+use meridian_truetime::{ClockInput, ClusterTime, Unsure};
 use meridian_types::{GroupId, NodeId};
 
 use super::NodeClock;
@@ -43,9 +43,10 @@ impl NodeClock {
         self.with_clock(|clock, _| clock.addressees(are_referees_due)).unwrap_or_default()
     }
 
-    /// True while the masters agree, and only the word of the peers is missing.
+    /// True while only the word of the peers or of the keepers is missing.
     pub(crate) fn is_comparing(&self) -> bool {
-        self.core_status().is_some_and(|status| status.unsure == Some(Unsure::Comparing))
+        self.core_status()
+            .is_some_and(|status| matches!(status.unsure, Some(Unsure::Comparing | Unsure::NoKeepers)))
     }
 
     /// True if only a new process can use the corrected source; see [`Unsure::NeedsRestart`].
@@ -95,6 +96,7 @@ impl Node {
             tracing::warn!("an operator accepts the time source, which is {by} the node's own count");
         }
         self.inner.clock.feed(ClockInput::Accepted);
+        self.inner.clock.with_cluster(ClusterTime::accept);
     }
 }
 

@@ -2,12 +2,15 @@
 //!
 //! ```text
 //!   time masters --poll, one task each--> DisciplinedClock --publish--> SharedClock --> now(), on every thread
+//!   the cluster's keepers --`keeping`-----------^
 //! ```
 //! A poll reads the oscillator before it asks and after it is answered; everything that follows from that is
 //! `meridian-truetime`'s business. Reading the clock takes no lock.
 
+pub(crate) mod ceiling;
 mod checks;
 pub(crate) mod chronyd;
+pub(crate) mod keeping;
 pub(crate) mod oscillator;
 pub(crate) mod past;
 pub(crate) mod system_clock;
@@ -26,6 +29,7 @@ use meridian_truetime::{
 use meridian_types::{Duration, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
+use self::ceiling::CeilingFile;
 use crate::Oscillator;
 
 /// The time of day of this machine: the reference of simulated masters, and absolute time in tests.
@@ -141,6 +145,8 @@ pub struct ClockPolicy {
     pub follows_jumps: bool,
     /// All nodes have its masters and its machine, so it does not wait for their word at a start.
     pub shares_source: bool,
+    /// Its masters count only while the cluster's source is UTC.
+    pub is_inherited: bool,
 }
 
 /// The clock of a node, shared by everything on it.
@@ -153,14 +159,15 @@ pub struct NodeClock {
     failures: Mutex<Vec<String>>,
     /// The record in the node's folder.
     stored: Mutex<ClockMemory>,
+    /// Locked during a write.
+    ceiling: Mutex<Option<CeilingFile>>,
+    storing_set: Mutex<()>,
 }
 
 impl NodeClock {
     /// A clock that is unsure until a majority of `masters` has answered [`NodeClock::discipline`]. `patience` is the
-    /// longest interval between polls: how old a sample may be, and what is taken for drift, is counted in it.
-    ///
-    /// # Panics
-    /// Without masters.
+    /// longest interval between polls: how old a sample may be, and what is taken for drift, is counted in it. Without
+    /// masters the clock needs a cluster that keeps its own time.
     pub fn new(oscillator: Oscillator, masters: &[Box<dyn TimeMaster>], patience: Duration) -> Arc<Self> {
         Self::with_policy(oscillator, masters, patience, ClockPolicy::default())
     }
@@ -174,6 +181,7 @@ impl NodeClock {
     ) -> Arc<Self> {
         let mut config = ClockConfig::new((0..masters.len() as u32).map(MasterId).collect(), patience);
         config.follows_jumps = policy.follows_jumps;
+        config.is_inherited = policy.is_inherited;
         if policy.shares_source {
             config.peer_patience = Duration::ZERO;
         }
@@ -185,6 +193,8 @@ impl NodeClock {
             masters: masters.iter().map(|m| m.name()).collect(),
             failures: Mutex::new(vec![String::new(); masters.len()]),
             stored: Mutex::default(),
+            ceiling: Mutex::default(),
+            storing_set: Mutex::default(),
         })
     }
 
@@ -201,14 +211,8 @@ impl NodeClock {
     fn undisciplined(oscillator: Oscillator, time: fn() -> Timestamp, epsilon: Duration) -> Arc<Self> {
         let shared = SharedClock::new();
         let (mono, now) = (oscillator.now(), time());
-        shared.publish(Some(ClockSnapshot {
-            earliest_mono: mono,
-            earliest: now.saturating_sub(epsilon),
-            latest_mono: mono,
-            latest: now + epsilon,
-            drift_ppm: 0,
-            valid_until: Mono::from_nanos(u64::MAX),
-        }));
+        let time = TtInterval::new(now.saturating_sub(epsilon), now + epsilon);
+        shared.publish(Some(ClockSnapshot::of(time, mono, 0, Mono::from_nanos(u64::MAX))));
         Arc::new(NodeClock {
             oscillator,
             shared,
@@ -216,6 +220,8 @@ impl NodeClock {
             masters: Vec::new(),
             failures: Mutex::default(),
             stored: Mutex::default(),
+            ceiling: Mutex::default(),
+            storing_set: Mutex::default(),
         })
     }
 
@@ -355,16 +361,25 @@ impl NodeClock {
         let unsure = status.unsure.map(|why| self.why_unsure(why, &status));
         let failures = self.failures.lock();
         let source = |m| source_status(&self.masters, &failures, m, status.now);
+        let keepers =
+            status.keepers.keepers.iter().map(|keeper| keeping::keeper_as_source(keeper, status.now));
+        let keeping = keeping::keeping_status(&status.keepers);
+        let refused_step = status.keepers.refused_step.and_then(|by| i64::try_from(by.as_nanos()).ok());
+        let masters = status.masters.iter().filter(|_| status.keepers.uses_utc);
         ClockStatus {
             interval: status.now.map(|tt| (tt.earliest(), tt.latest())),
             unsure: unsure.unwrap_or_default(),
             parts: parts(&status),
             drift_faults: status.drift_faults,
             detects_migrations: Some(oscillator::detects_migrations()),
-            sources: status.masters.iter().map(source).collect(),
+            sources: masters.map(source).chain(keepers).collect(),
             past: status.past,
-            source: status.source.map(TtInterval::midpoint),
-            jump_ns: status.jump.map(|jump| jump.0),
+            source: status
+                .source
+                .map(TtInterval::midpoint)
+                .or_else(|| (!status.keepers.uses_utc).then(machine_time)),
+            jump_ns: status.jump.map(|jump| jump.0).or(refused_step),
+            keeping,
             contradictions: status.contradictions.iter().map(|(node, offset)| (*node, offset.0)).collect(),
         }
     }
@@ -380,8 +395,13 @@ impl NodeClock {
             let names: Vec<&str> = agreeing.map(|(_, name)| name.as_str()).collect();
             parts.extend((!names.is_empty()).then(|| format!("the time comes from {}", names.join(", "))));
         }
+        let silent =
+            status.keepers.keepers.iter().filter(|keeper| why == Unsure::NoKeepers && !keeper.is_answering);
+        let silent = silent.map(|keeper| keeping::keeper_as_source(keeper, None));
+        parts.extend(silent.map(|keeper| format!("{}: {}", keeper.master, keeper.reason)));
         let failures = self.failures.lock();
-        let failed = self.masters.iter().zip(&*failures).filter(|(_, failure)| !failure.is_empty());
+        let failed = self.masters.iter().zip(&*failures);
+        let failed = failed.filter(|(_, failure)| status.keepers.uses_utc && !failure.is_empty());
         parts.extend(failed.map(|(master, failure)| format!("{master}: {failure}")));
         parts.join("; ")
     }
@@ -391,24 +411,30 @@ impl NodeClock {
 /// those that agree did not know; the rest is the way to them.
 fn parts(status: &meridian_truetime::ClockStatus) -> Option<EpsilonParts> {
     let sampled = status.epsilon_sampled?.as_nanos();
-    let agreeing = status.masters.iter().filter(|m| !m.rejected);
+    let agreeing = status.masters.iter().filter(|m| status.keepers.uses_utc && !m.rejected);
     let best = agreeing.filter_map(|m| m.uncertainty).min().map_or(0, Duration::as_nanos);
     let masters_ns = best.min(sampled);
     let drift_ns = status.epsilon_drift?.as_nanos();
     Some(EpsilonParts { masters_ns, network_ns: sampled - masters_ns, drift_ns })
 }
 
-/// The master's interval relative to the middle of the node's own.
+/// The bounds of a source's interval relative to the middle of the node's own, in nanoseconds.
+fn offsets(interval: Option<TtInterval>, now: Option<TtInterval>) -> (i64, i64) {
+    let Some(interval) = interval else { return (0, 0) };
+    let reference = now.unwrap_or(interval);
+    let middle = (reference.earliest() + reference.epsilon()).as_nanos();
+    let offset =
+        |t: Timestamp| i64::try_from(i128::from(t.as_nanos()) - i128::from(middle)).unwrap_or(i64::MAX);
+    (offset(interval.earliest()), offset(interval.latest()))
+}
+
 fn source_status(
     names: &[String],
     failures: &[String],
     master: &meridian_truetime::MasterStatus,
     now: Option<TtInterval>,
 ) -> ClockSourceStatus {
-    let reference = now.or(master.interval);
-    let middle = reference.map_or(0, |tt| (tt.earliest() + tt.epsilon()).as_nanos());
-    let offset =
-        |t: Timestamp| i64::try_from(i128::from(t.as_nanos()) - i128::from(middle)).unwrap_or(i64::MAX);
+    let (low_ns, high_ns) = offsets(master.interval, now);
     let failure = failures.get(master.id.0 as usize).map_or("", String::as_str);
     let reason = match (master.interval, master.rejected) {
         (None, _) if !failure.is_empty() => failure,
@@ -418,8 +444,8 @@ fn source_status(
     };
     ClockSourceStatus {
         master: names.get(master.id.0 as usize).cloned().unwrap_or_default(),
-        low_ns: master.interval.map_or(0, |tt| offset(tt.earliest())),
-        high_ns: master.interval.map_or(0, |tt| offset(tt.latest())),
+        low_ns,
+        high_ns,
         accepted: master.interval.is_some() && !master.rejected,
         reason: reason.to_owned(),
         round_trip_ns: master.round_trip.map_or(0, Duration::as_nanos),

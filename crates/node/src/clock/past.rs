@@ -6,7 +6,7 @@
 use meridian_keys::local;
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_truetime::{ClockInput, ClockMemory, Refusal};
-use meridian_types::{Duration, Timestamp, TtInterval};
+use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 
 use super::NodeClock;
 use crate::disk::Disk;
@@ -42,9 +42,10 @@ pub(crate) fn shift_back(log: &dyn Reader, by: Duration, batch: &mut WriteBatch)
 
 impl NodeClock {
     /// Reads the record back. The clock is unsure from here until it has been compared with the node's peers.
-    pub(crate) fn open(&self, log: &dyn Reader, salt: u64) -> Result<(), StorageError> {
+    pub(crate) fn open(&self, node: NodeId, log: &dyn Reader, salt: u64) -> Result<(), StorageError> {
         let memory = load(log)?;
         *self.stored.lock() = memory;
+        self.resume_keeping(node, log, salt, memory.past)?;
         self.feed(ClockInput::Opened { memory, salt });
         Ok(())
     }
@@ -58,21 +59,26 @@ impl NodeClock {
         self.memory().is_some_and(|memory| memory.refusal.is_some() != self.stored.lock().refusal.is_some())
     }
 
-    /// Writes the record if it has changed. On a full disk that is left to a later call.
+    /// Writes the set of sources and the record if they have changed. On a full disk that is left to a later call.
     pub(crate) fn store(&self, disk: &Disk) -> Result<(), StorageError> {
-        let Some(memory) = self.memory().filter(|memory| *memory != *self.stored.lock()) else {
-            return Ok(());
-        };
         if disk.has_failed() || disk.rooms().is_waited_for() {
             return Ok(());
         }
+        // A past without a set marks a folder of a cluster on UTC, so the set comes first.
+        match self.store_set(disk).and_then(|()| self.store_past(disk)) {
+            Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => Ok(()),
+            stored => stored,
+        }
+    }
+
+    fn store_past(&self, disk: &Disk) -> Result<(), StorageError> {
+        let Some(memory) = self.memory().filter(|memory| *memory != *self.stored.lock()) else {
+            return Ok(());
+        };
         let mut batch = WriteBatch::new();
         put(&mut batch, memory);
-        match disk.write_log(&batch) {
-            Ok(()) => *self.stored.lock() = memory,
-            Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        disk.write_log(&batch)?;
+        *self.stored.lock() = memory;
         Ok(())
     }
 }

@@ -18,6 +18,8 @@ pub(crate) enum Job {
     /// A look for room between two rounds.
     EarlyRoom,
     Marks,
+    /// Writes the file of a keeper of time.
+    Ceiling,
     Truncation,
     /// Discards the chunks of snapshots whose senders are silent.
     SilentStreams,
@@ -29,7 +31,7 @@ pub(super) type Running = [AtomicBool; Job::SilentStreams as usize + 1];
 impl Job {
     fn side(self) -> Side {
         match self {
-            Job::LogProbe | Job::Marks => Side::Log,
+            Job::LogProbe | Job::Marks | Job::Ceiling => Side::Log,
             Job::DataProbe | Job::Room | Job::EarlyRoom | Job::Truncation | Job::SilentStreams => Side::Data,
         }
     }

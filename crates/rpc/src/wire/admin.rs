@@ -25,6 +25,7 @@ impl From<NodeAddress> for proto::NodeAddress {
             folder_low: a.folder.get() as u64,
             home: a.home,
             starts: a.starts,
+            utc: a.utc as u32,
         }
     }
 }
@@ -42,6 +43,7 @@ impl From<proto::NodeAddress> for NodeAddress {
             folder: FolderId::new((u128::from(a.folder_high) << 64) | u128::from(a.folder_low)),
             home: a.home,
             starts: a.starts,
+            utc: a.utc.into(),
         }
     }
 }
@@ -168,6 +170,7 @@ impl From<ClockStatus> for proto::Clock {
             past: c.past.as_nanos(),
             source: c.source.map(Timestamp::as_nanos),
             jump_ns: c.jump_ns,
+            keeping: c.keeping.map(Into::into),
             contradictions: c
                 .contradictions
                 .into_iter()
@@ -201,6 +204,7 @@ impl TryFrom<proto::Clock> for ClockStatus {
             past: Timestamp::from_nanos(c.past),
             source: c.source.map(Timestamp::from_nanos),
             jump_ns: c.jump_ns,
+            keeping: c.keeping.map(Into::into),
             contradictions: c.contradictions.iter().map(|c| (NodeId::new(c.node), c.offset_ns)).collect(),
         })
     }

@@ -13,6 +13,7 @@ mod shard;
 #[cfg(test)]
 mod tests;
 mod tie;
+mod time;
 mod types;
 
 /// The generated code.

@@ -70,6 +70,7 @@ impl From<ClockReport> for p::ClockReport {
             echo: r.echo.map(|(token, _)| token),
             held_ns: r.echo.map_or(0, |(_, held)| held.as_nanos()),
             asks: r.asks,
+            set: r.set,
         }
     }
 }
@@ -86,6 +87,7 @@ impl TryFrom<p::ClockReport> for ClockReport {
             token: r.token,
             echo: r.echo.map(|token| (token, Duration::from_nanos(r.held_ns))),
             asks: r.asks,
+            set: r.set,
         })
     }
 }
@@ -305,6 +307,7 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::Copy(message) => K::Copy(message.into()),
             PeerMessage::Repair(message) => K::Repair(message.into()),
             PeerMessage::Marks(marks) => K::Marks(marks.into()),
+            PeerMessage::Time(message) => K::Time(message.into()),
             PeerMessage::Links(report) => K::Links(report.into()),
             PeerMessage::NotMember { group, generation } => {
                 K::NotMember(p::NotMember { group: group.get(), generation })
@@ -366,6 +369,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::Copy(message) => PeerMessage::Copy(message.try_into()?),
             K::Repair(message) => PeerMessage::Repair(message.try_into()?),
             K::Marks(marks) => PeerMessage::Marks(marks.into()),
+            K::Time(message) => PeerMessage::Time(message.try_into()?),
             K::Links(report) => PeerMessage::Links(report.into()),
             K::NotMember(m) => {
                 PeerMessage::NotMember { group: GroupId::new(m.group), generation: m.generation }

@@ -379,6 +379,21 @@ fn peer_messages() -> Vec<PeerMessage> {
                 token: u64::MAX,
                 echo: Some((9, Duration::from_millis(3))),
                 asks: true,
+                set: 4,
+            }),
+        }),
+        PeerMessage::Time(meridian_shard::beats::TimeMessage {
+            set: meridian_shard::beats::SourceSet::first([meridian_types::NodeId::new(2)]),
+            token: 7,
+            answer: Some(meridian_shard::beats::TimeAnswer {
+                stored: 1,
+                has_utc: true,
+                past: ts(3),
+                telling: Some(meridian_shard::beats::Telling {
+                    clock: ts(4),
+                    is_promise: true,
+                    system: Some(ts(5)),
+                }),
             }),
         }),
         PeerMessage::BeatAnswer(BeatAnswer {

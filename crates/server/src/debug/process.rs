@@ -16,6 +16,10 @@ fn key_service(keys: &KeyOptions) -> Option<&'static str> {
 pub(crate) fn note_start(options: &StartOptions) {
     let clock = match &options.clock {
         ClockSource::Masters(masters) => json!({ "time_masters": masters.len() }),
+        ClockSource::Cluster => json!({ "cluster": true }),
+        ClockSource::Inherited(clock) => {
+            json!({ "inherited": true, "error_seconds": clock.error.map(|e| e.as_secs_f64()) })
+        }
         ClockSource::System(clock) => {
             json!({ "system": true, "error_seconds": clock.error.map(|e| e.as_secs_f64()) })
         }

@@ -214,6 +214,22 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize) -> String {
     gauge("clock_masters_rejected", "Time masters that are silent or disagree.", rejected as f64);
     let jump = status.clock.jump_ns.unwrap_or(0) as f64 / 1e9;
     gauge("clock_refused_jump_seconds", "The jump of the time source that this node does not follow.", jump);
+    let keeping = status.clock.keeping.clone().unwrap_or_default();
+    gauge(
+        "clock_keepers",
+        "The nodes that keep the cluster's own time; 0 on UTC.",
+        keeping.keepers.len() as f64,
+    );
+    gauge(
+        "clock_source_changing",
+        "1 while the cluster changes its source of time, or its keepers.",
+        f64::from(u8::from(keeping.next.is_some())),
+    );
+    gauge(
+        "clock_lead_seconds",
+        "How far the cluster's own time is ahead of most keepers' system clocks.",
+        keeping.lead_ns as f64 / 1e9,
+    );
     let contradictions = status.clock.contradictions.len() as f64;
     gauge("clock_contradictions", "Nodes whose clocks contradict this node's time source.", contradictions);
     gauge(

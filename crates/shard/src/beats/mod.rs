@@ -34,7 +34,7 @@ pub use leading::{Leading, Settled};
 
 use meridian_paxos::{FollowerBeats, LeaderBeats, LeaseGrant, LeaseRequest};
 pub use meridian_storage::Room;
-pub use meridian_truetime::ClockReport;
+pub use meridian_truetime::{ClockReport, SourceSet, Telling, TimeAnswer, TimeMessage};
 use meridian_types::{Ballot, Duration, GroupId, Slot, Timestamp};
 
 /// A group that begins to rest in a stream.
