@@ -92,9 +92,9 @@ spec:
             - --pg=0.0.0.0:5432
             - --http=0.0.0.0:8080
             - --join=meridian-0.meridian-nodes:17000,meridian-1.meridian-nodes:17000,meridian-2.meridian-nodes:17000
-            # chrony has to keep the clocks of the machines. It can't be asked from within a pod, so that this is your word
-            # that none is ever farther off: see docs/operate/clocks.md.
-            - --clock=system
+            # A new cluster keeps its own time. One that is on UTC takes the machine's clock, with your word that this is
+            # never farther off: see docs/operate/clocks.md.
+            - --clock=inherited
             - --clock-error=1ms
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

@@ -14,6 +14,14 @@ tests:
         exp_samples: [{labels: '{instance="ill"}', value: 2}]
   - interval: 10s
     input_series:
+      - {series: 'meridian_clock_lead_seconds{cluster="leap second"}', values: 1x3}
+      - {series: 'meridian_clock_lead_seconds{cluster="ahead"}', values: 30x3}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20s
+        exp_samples: [{labels: '{cluster="ahead"}', value: 1}]
+  - interval: 10s
+    input_series:
       - {series: 'meridian_trusted_time_lag_seconds{cluster="restarted"}', values: 300-90x3}
       - {series: 'meridian_trusted_time_lag_seconds{cluster="ahead"}', values: 3600-90x3}
     promql_expr_test:

@@ -158,7 +158,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not know its clock's error, and serves nothing"
-          action: Look at chrony, or at the time masters. `meridian.clock` has the reason.
+          action: Look at the keepers of time, chrony or the time masters. `meridian.clock` has the reason.
       - alert: MeridianClockJumped
         expr: meridian_clock_refused_jump_seconds != 0
         labels: {severity: critical}
@@ -172,19 +172,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: other nodes contradict its time source"
           action: "`meridian status` says by how much, and which nodes. Correct the wrong source."
+      - alert: MeridianClockAhead
+        expr: max by (cluster) (meridian_clock_lead_seconds) > 2
+        for: 10s
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster's own time is {{ $value | humanizeDuration }} ahead of most keepers' system clocks"
+          action: Correct those clocks. If they are right, wait an hour for each second, or run `meridian clock shift-back`.
       - alert: MeridianClockImprecise
         expr: meridian_clock_epsilon_seconds > 0.01
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: every commit waits for a clock that may be {{ $value | humanizeDuration }} off"
-          action: Look at chrony, or at the way to the time masters.
+          action: Look at chrony, or at the way to the time masters or keepers.
       - alert: MeridianTimeMasterRejected
         expr: meridian_clock_master_accepted == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the time master {{ $labels.master }} is silent or disagrees with the others"
+          summary: "{{ $labels.instance }}: the source of time {{ $labels.master }} is silent or disagrees with the others"
           action: Mend it before a second one fails.
       - alert: MeridianCopyCutOff
         expr: meridian_available_base_age_seconds > 60

@@ -108,6 +108,18 @@ def differing_clocks(drill: Run) -> None:
         cluster.masters[1].restart(offset="2s")
 
 
+@provokes("ClockAhead")
+def time_ahead(drill: Run) -> None:
+    """A cluster takes its own time over from a master that is ahead of the system clock."""
+    cluster = drill.new_cluster()
+    cluster.add_master().restart(offset="30s")
+    node = cluster.add_node()
+    cluster.initialise()
+    run(node.process.binary, "clock", "source", "cluster", "--host", node.host)
+    with drill.provoking(cluster, "ClockAhead"):
+        node.restart(time_masters="")
+
+
 @provokes("TimeMasterRejected ClockImprecise ClockUnsure ClockJumped RetentionLags")
 def clocks(drill: Run) -> None:
     cluster = drill.new_cluster()

@@ -170,6 +170,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     examples = check("the manual's examples and limits", "PORT=$port sql-tests/manual/run", 1, EVERYTHING)
     yield replace(examples, programs=[server, server.with_name("withdraw")])
     yield drill("the cart's tutorial", "cart", 0.4, ["docs/start/tutorial-cart.md"])
+    yield drill("the sources of time", "clocks", 0.4)
     yield drill("chrony's configuration", "chrony", 0.2)
 
     ports = "POSTGRES_PORT=$port MERIDIAN_PG_PORT=$((port + 1))"

@@ -52,7 +52,7 @@ fn the_pods_of_kubernetes() {
 fn the_services_of_compose() {
     let documents = YamlLoader::load_from_str(&read("deploy/oci/compose.yaml")).unwrap();
     let services = documents[0]["services"].as_hash().unwrap();
-    assert_eq!(services.len(), 5);
+    assert_eq!(services.len(), 4);
     services.values().for_each(|service| parse(&texts(&service["command"])));
 }
 

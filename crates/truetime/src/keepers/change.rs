@@ -8,13 +8,16 @@
 
 use meridian_types::{NodeId, Timestamp, TtInterval};
 
+use super::bounds::FRESH;
 use super::planted::Bug;
 use super::{ClusterTime, Source, SourceSet, Stage, TimeAnswer, are_close, promise_end};
 use crate::Mono;
 
-/// The waits in one joint set. A new leader begins them anew.
+/// The waits in one set. A new leader begins them anew.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Waits {
+    /// The next source has answered without a gap since then.
+    ready_since: Option<Mono>,
     /// No reading uses the old source alone after this.
     joint_from: Option<Mono>,
     /// A `latest` from after that.
@@ -64,7 +67,10 @@ impl ClusterTime {
                 let fits = |(theirs, _)| now.is_some_and(|now| are_close(now, theirs));
                 let is_ready =
                     is_ready && (self.set.current != Source::Utc || self.read(next, mono).is_some_and(fits));
-                is_ready.then(|| self.set.followed_by(self.set.current.clone(), Stage::Joint(next.clone())))
+                self.waits.ready_since = is_ready.then(|| self.waits.ready_since.unwrap_or(mono));
+                // The other nodes need a few rounds to hear of the newcomers, and to have their promises.
+                (mono.since(self.waits.ready_since?) >= FRESH)
+                    .then(|| self.set.followed_by(self.set.current.clone(), Stage::Joint(next.clone())))
             }
             Stage::Joint(next) => {
                 if is_ready {
