@@ -42,6 +42,10 @@ pub(crate) struct Cli {
     #[arg(long, env = "MERIDIAN_MEMORY_MB", global = true, value_parser = clap::value_parser!(u32).range(256..))]
     pub(crate) memory_mb: Option<u32>,
 
+    /// The cores by which the process sizes its threads. The default is those of its machine or control group.
+    #[arg(long, env = "MERIDIAN_CORES", global = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) cores: Option<u16>,
+
     /// For tests: the variants under which the process runs, such as `small,checked`. A release refuses them.
     #[arg(long, env = "MERIDIAN_VARIANTS", global = true, hide = true)]
     pub(crate) variants: Option<meridian_tuning::Choice>,
@@ -283,6 +287,9 @@ pub(crate) struct StartArgs {
     /// No TLS, any password.
     #[arg(long, env = "MERIDIAN_INSECURE")]
     insecure: bool,
+    /// With `--certs`: SQL clients without TLS may log in by a role's password. Their statements travel in clear text.
+    #[arg(long, env = "MERIDIAN_ALLOW_UNENCRYPTED", conflicts_with = "insecure")]
+    allow_unencrypted: bool,
     /// A file of rules, as in PostgreSQL's pg_hba.conf, for which users may connect from where, and how they show who they
     /// are. It is read again when it changes, and at SIGHUP.
     #[arg(long, env = "MERIDIAN_HBA")]
@@ -353,6 +360,7 @@ impl TryFrom<StartArgs> for StartOptions {
             hba: args.hba,
             ident: args.ident,
             http_login: args.http_login,
+            allows_unencrypted: args.allow_unencrypted,
             shards_per_table: u32::from(args.shards_per_table),
             turns: args.turns,
             drain_on_stop: args.drain_on_stop,
