@@ -34,6 +34,7 @@ mod dropped;
 mod error;
 mod gated;
 mod history;
+mod holds;
 mod journal;
 mod prefetch;
 mod scope;
@@ -59,6 +60,8 @@ pub use draft::Draft;
 pub use dropped::DroppedTable;
 pub use error::{CatalogError, ObjectKind};
 pub use history::SchemaChange;
+pub(crate) use holds::HoldRecord;
+pub use holds::{Hold, Holds, Intent};
 pub use prefetch::{Footprint, Prefetched};
 pub use scope::AutonomyScope;
 
@@ -442,6 +445,9 @@ impl CatalogStore {
         }
         if stored.cluster < meridian_types::Gate::Migrations4.version() {
             gated::refuse_schedules(&changes)?;
+        }
+        if stored.cluster < meridian_types::Gate::Sql6.version() {
+            gated::refuse_connector_hints(&changes)?;
         }
         if !stored.logs_changes {
             gated::refuse_later_features(&changes)?;
