@@ -1,5 +1,6 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod cert;
 mod debug;
 mod import;
 mod key;
@@ -21,6 +22,7 @@ use meridian_workload::tpcc;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use cert::CertArgs;
 use debug::DebugCommand;
 use import::ImportArgs;
 use key::{KeyArgs, KeyCommand};
@@ -72,6 +74,8 @@ pub(crate) enum Command {
     /// Decide about a time that the nodes doubt.
     #[command(subcommand)]
     Clock(ClockCommand),
+    /// Make, renew and revoke the certificates of a cluster.
+    Cert(CertArgs),
     /// Make master keys, and rotate the keys of data at rest.
     #[command(subcommand)]
     Key(KeyCommand),

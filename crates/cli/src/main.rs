@@ -73,6 +73,11 @@ fn main() -> ExitCode {
         Command::Sim(args) => return sim::sim(&args.into()),
         Command::Completion(args) => return pages::completion(args.shell),
         Command::Man(args) => return pages::manual(args.folder.as_deref()),
+        Command::Cert(args) => {
+            let written =
+                args.run().map(|paths| paths.iter().for_each(|path| println!("{}", path.display())));
+            return written.map_or_else(|error| fail(&error.to_string()), |()| ExitCode::SUCCESS);
+        }
         command => command,
     };
     let started = (
@@ -203,7 +208,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
             meridian_server::clock_shift_back(&args.target.into(), args.yes).await
         }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
-        Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
+        Command::Sim(_) | Command::Completion(_) | Command::Man(_) | Command::Cert(_) => {
             unreachable!("they need no runtime, and were run without")
         }
         Command::Check(_) | Command::Workload(_) | Command::Import(_) => {
