@@ -12,6 +12,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
+use crate::wire::proto;
+
 /// The field of a request that names its addressee.
 const FIELD: &str = "meridian-to";
 
@@ -19,7 +21,7 @@ const FIELD: &str = "meridian-to";
 const REFUSAL: &str = "meridian-other-node";
 
 /// A member of a cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Addressee {
     /// The cluster.
     pub cluster: ClusterId,
@@ -28,8 +30,33 @@ pub struct Addressee {
 }
 
 impl Addressee {
+    /// The addressee of a stream or a link.
+    pub(crate) fn of(hello: &proto::Hello) -> Addressee {
+        let cluster = proto::ClusterId { high: hello.cluster_high, low: hello.cluster_low };
+        Addressee { cluster: cluster.into(), node: NodeId::new(hello.to) }
+    }
+
+    /// Decides whether `me` takes a call for this addressee. `me` is `None` until the node is a member.
+    ///
+    /// # Errors
+    /// The reason for the caller.
+    pub fn admit(self, me: Option<Addressee>) -> Result<(), &'static str> {
+        match me {
+            Some(me) if me == self => Ok(()),
+            Some(me) if me.cluster == self.cluster => Err("another node answers at this address"),
+            Some(_) => Err("another node, of another cluster, answers at this address"),
+            None => Err("the node at this address is not a member yet"),
+        }
+    }
+
     fn text(self) -> String {
         format!("{:x}/{}", self.cluster.get(), self.node)
+    }
+
+    fn parse(text: &str) -> Option<Addressee> {
+        let (cluster, node) = text.split_once('/')?;
+        let cluster = ClusterId::new(u128::from_str_radix(cluster, 16).ok()?);
+        Some(Addressee { cluster, node: NodeId::new(node.parse().ok()?) })
     }
 }
 
@@ -40,6 +67,12 @@ pub(crate) enum Addressing {
     Anyone,
     /// The function returns `None` while the caller does not know its own cluster.
     To(Arc<dyn Fn() -> Option<Addressee> + Send + Sync>),
+}
+
+impl Addressing {
+    pub(crate) fn to(addressee: Addressee) -> Addressing {
+        Addressing::To(Arc::new(move || Some(addressee)))
+    }
 }
 
 impl Interceptor for Addressing {
@@ -54,12 +87,10 @@ impl Interceptor for Addressing {
 
 /// The refusal of a request that names another addressee than `me`, which is `None` until the node is a member.
 pub(crate) fn refusal(headers: &HeaderMap, me: Option<Addressee>) -> Option<Status> {
-    let named = headers.get(FIELD)?;
-    if me.is_some_and(|me| *named == me.text()) {
-        return None;
-    }
+    let named = headers.get(FIELD)?.to_str().ok().and_then(Addressee::parse);
+    let reason = named.map_or(Err("the call names no node"), |named| named.admit(me)).err()?;
     // To the caller, its addressee is out of reach.
-    let mut status = Status::unavailable("another node answers at this address");
+    let mut status = Status::unavailable(reason);
     status.metadata_mut().insert(REFUSAL, MetadataValue::from_static("1"));
     Some(status)
 }

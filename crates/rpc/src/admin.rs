@@ -5,12 +5,16 @@
 //!   operator ------Init---> one node --Bootstrap--> each gathered node
 //! ```
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 pub use meridian_kv_api::{DataKeyInfo, SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
+
+use crate::peer::Mark;
 
 /// How long a drain waits for a node's clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,11 +23,13 @@ pub struct DrainOptions {
     pub wait: std::time::Duration,
     /// For sessions to leave, before the rest are closed. With `None` they stay.
     pub sessions: Option<std::time::Duration>,
+    /// Drain even if the stop of the node would take a quorum away.
+    pub is_forced: bool,
 }
 
 impl Default for DrainOptions {
     fn default() -> Self {
-        DrainOptions { wait: std::time::Duration::from_secs(45), sessions: None }
+        DrainOptions { wait: std::time::Duration::from_secs(45), sessions: None, is_forced: false }
     }
 }
 
@@ -96,16 +102,18 @@ pub struct InitReply {
 }
 
 /// A started node makes itself known.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JoinRequest {
     /// Itself.
     pub node: NodeAddress,
     /// What it remembers from earlier.
     pub cluster: Option<ClusterId>,
+    /// The last marks that it has heard of other nodes.
+    pub heard: BTreeMap<NodeId, Mark>,
 }
 
 /// Who the asker is, as far as is known.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JoinReply {
     /// `None` while the cluster is not initialised.
     pub cluster: Option<ClusterId>,
@@ -113,6 +121,8 @@ pub struct JoinReply {
     pub node: Option<NodeId>,
     /// The nodes known, the asker included.
     pub nodes: Vec<NodeAddress>,
+    /// The last mark of the asker that the answering node has heard.
+    pub yours: Mark,
 }
 
 /// The initialising node tells another who it is.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::boxed;
 use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
-use meridian_types::{ClusterId, Key, NodeId, Span, TxnId};
+use meridian_types::{Key, NodeId, Span, TxnId};
 use parking_lot::Mutex;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -17,8 +17,9 @@ use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, DrainOptions, Drained, InitReply, JoinReply,
     JoinRequest, NodeAddress, NodeStatus, RecoverOptions, SessionStatus, Signal, TransactionStatus,
 };
+use crate::dial;
 use crate::grpc::tunnels::{Connector, Detour};
-use crate::grpc::{MESSAGE_BYTES_MAX, PeerEndpoint, endpoint};
+use crate::grpc::{DialError, MESSAGE_BYTES_MAX, PeerEndpoint, endpoint};
 use crate::on_demand::OnDemand;
 use crate::security::Security;
 use crate::wire::proto::admin_client::AdminClient as WireClient;
@@ -30,6 +31,8 @@ pub struct AdminClient {
     address: String,
     client: Arc<Routed>,
     timeout: Duration,
+    /// A command has no second try, so its timeout begins when the name is resolved.
+    awaits_name: bool,
 }
 
 type Client = WireClient<InterceptedService<Channel, Addressing>>;
@@ -94,14 +97,12 @@ impl AdminClient {
 
     /// The same for a member of a cluster. Any other node at its address refuses the requests.
     pub fn of_member(
-        cluster: ClusterId,
-        member: &NodeAddress,
+        member: Addressee,
+        address: &str,
         security: &Security,
         timeout: Duration,
     ) -> Result<Self, AdminError> {
-        let addressee = Addressee { cluster, node: member.node };
-        let addressing = Addressing::To(Arc::new(move || Some(addressee)));
-        Self::routed(&member.address, security, timeout, addressing, Arc::new(|| None))
+        Self::routed(address, security, timeout, Addressing::to(member), Arc::new(|| None))
     }
 
     /// The same for a node's client of another member, which follows the detours of that node's transport.
@@ -129,6 +130,7 @@ impl AdminClient {
         })?;
         // Every node may have a client of every other, so an idle one sends no pings.
         let endpoint = endpoint.keep_alive_while_idle(false);
+        let awaits_name = security.is_command();
         let (find, security) = (detour.clone(), security.clone());
         let client = OnDemand::new(move || {
             let channel = endpoint.connect_with_connector_lazy(Connector::new(&security, find()));
@@ -137,7 +139,7 @@ impl AdminClient {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
         });
         let client = Arc::new(Routed { client, detour, via: Mutex::default() });
-        Ok(AdminClient { address: address.to_owned(), client, timeout })
+        Ok(AdminClient { address: address.to_owned(), client, timeout, awaits_name })
     }
 
     /// Where the node is.
@@ -153,6 +155,9 @@ impl AdminClient {
             address: self.address.clone(),
             detail: detail.to_owned(),
         };
+        if self.awaits_name {
+            Box::pin(dial::resolve(&self.address)).await;
+        }
         match tokio::time::timeout(self.timeout, answer).await {
             Err(_) => Err(unreachable("timed out")),
             Ok(Ok(response)) => Ok(response.into_inner()),
@@ -164,7 +169,7 @@ impl AdminClient {
             Ok(Err(status)) if error_of(&status).is_some() => Err(error_of(&status).expect("it has one")),
             Ok(Err(status)) => Err(match status.code() {
                 Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Unknown => {
-                    unreachable(status.message())
+                    unreachable(&DialError::Status(status).reason())
                 }
                 _ => AdminError::Failed { detail: status.message().to_owned() },
             }),
@@ -266,6 +271,7 @@ impl AdminClient {
         let request = proto::DrainRequest {
             wait_ms: Some(millis(options.wait)),
             sessions_ms: options.sessions.map(millis),
+            is_forced: options.is_forced,
         };
         let proto::DrainReply { leaders_left, sessions, transactions } =
             self.ask(self.client.get().drain(request)).await?;

@@ -1,51 +1,46 @@
 //! The transport between processes: one gRPC stream per ordered pair of nodes, and [`links`] beside it.
 //!
-//! ```text
-//!   dialling --connected, Hello--> streaming --broken or closed--> backing off --> dialling
-//! ```
-//! The stream pulls from the peer's queue when HTTP/2 can take more, so frames grow with load and the queue, not the
-//! network buffer, is where the bound is. What was queued when a stream breaks is dropped. Where the node has chosen
-//! a detour, the stream is dialled through [`tunnels`].
+//! [`outgoing`] dials the streams, and this file admits and reads them.
+//!
+//! Invariant: a stream is read only while its sender's process is the one that has last answered at the sender's
+//! address. A copy of a data directory has the id and the certificate of its original, but not its process.
 //!
 //! Invariant: `disconnected(peer)` is called after every end of a stream from or to the peer, so that nobody waits for
 //! an answer that a broken stream took with it.
 
 pub(crate) mod links;
+mod outgoing;
 mod probing;
 pub(crate) mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use futures::Stream;
-use hyper_util::client::legacy::connect::HttpConnector;
 use meridian_kernel::Poller;
-use meridian_types::{ClusterId, ClusterVersion, NodeId, Spoken, Version};
+use meridian_types::{ClusterId, ClusterVersion, Gate, NodeId, Spoken, Version};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tokio::time::Sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use self::links::{PeerTurns, Socket, TcpLinks};
-use self::probing::{Probing, StreamSocket};
-use self::tunnels::{Connector, Detour, TUNNELS_MAX};
+use self::outgoing::Route;
+use self::probing::Probing;
+use self::tunnels::{Detour, TUNNELS_MAX};
 use crate::addressee::Addressee;
 use crate::admin::NodeAddress;
+use crate::dial::root_cause;
 use crate::latency::LatencyTable;
 use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
 use crate::probes::Prober;
-use crate::queue::{Epoch, SendQueue, Taken};
 use crate::security::{COMMAND_AGENT, Security};
-use crate::wire::proto::peer_client::PeerClient;
+use crate::wire::proto;
 use crate::wire::proto::peer_server::Peer;
-use crate::wire::{frame_of, proto};
 
 /// Bytes of the largest frame that is accepted: a frame holds at least one message whatever its size, and a message
 /// holds at most one value of 16 MiB, or a promise's log.
@@ -53,12 +48,6 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 /// HTTP/2 flow-control window: enough to keep a link of 100 ms busy at 80 MB/s.
 pub(crate) const WINDOW_BYTES: u32 = 8 << 20;
-
-/// The first pause after a failed dial; doubles up to [`BACKOFF_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-
-/// The longest pause between dials: a node that comes back is found within it.
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// How often a caller pings a silent connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
@@ -76,7 +65,10 @@ pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// carries, however long the whole takes.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 
-/// How long a dial may take.
+/// The field of a stream's response that names the answering process.
+const PROCESS_FIELD: &str = "meridian-process";
+
+/// How long a dial may take, and its handshake again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who this node is, for a transport.
@@ -100,19 +92,19 @@ pub struct GrpcConfig {
 
 /// The stream to one peer.
 struct Way {
-    address: String,
-    queue: Arc<SendQueue>,
+    route: Arc<Route>,
     /// Milliseconds since the transport's start at which the peer was last heard; zero for never.
     heard: AtomicU64,
     /// The node that carries the connections to the peer. Dropping the sender ends the way's task.
     detour: watch::Sender<Option<NodeId>>,
-    socket: Arc<StreamSocket>,
 }
 
 /// Streams to and from all other nodes. Its tasks end with [`Transport::shutdown`], or when the peer leaves the address
 /// book.
 pub struct GrpcTransport {
     config: GrpcConfig,
+    /// Drawn at each start, and never zero.
+    process: u64,
     started: Instant,
     ways: RwLock<BTreeMap<NodeId, Arc<Way>>>,
     /// Ends the stream from each peer.
@@ -136,6 +128,7 @@ impl GrpcTransport {
     pub fn new(config: GrpcConfig, runtime: tokio::runtime::Handle) -> Arc<Self> {
         Arc::new_cyclic(|this| GrpcTransport {
             config,
+            process: RandomState::new().hash_one(()).max(1),
             started: Instant::now(),
             ways: RwLock::default(),
             incoming: Mutex::default(),
@@ -180,7 +173,7 @@ impl GrpcTransport {
     }
 
     fn address_of(&self, peer: NodeId) -> Option<String> {
-        Some(self.ways.read().get(&peer)?.address.clone())
+        Some(self.ways.read().get(&peer)?.route.address.clone())
     }
 
     fn detour_to(&self, to: NodeId) -> Option<Detour> {
@@ -198,6 +191,8 @@ impl GrpcTransport {
             incarnation: self.config.incarnation,
             speaks_from: self.config.version.spoken().oldest.get(),
             speaks_to: self.config.version.spoken().newest.get(),
+            process: self.process,
+            snapshots: false,
             turns: self.links.get().map_or(0, |links| links.turns() as u32),
         }
     }
@@ -217,71 +212,86 @@ impl GrpcTransport {
         replaced
     }
 
-    fn heard(&self, from: NodeId) {
-        if let Some(way) = self.ways.read().get(&from) {
-            let ms = self.started.elapsed().as_millis() as u64;
-            way.heard.store(ms.max(1), Ordering::Relaxed);
-        }
+    /// Notes a frame. Returns `false` if its sender is not the node any more.
+    fn heard(&self, from: NodeId, process: u64) -> bool {
+        let ways = self.ways.read();
+        let Some(way) = ways.get(&from).filter(|way| way.route.leads_to(process)) else { return false };
+        let ms = self.started.elapsed().as_millis() as u64;
+        way.heard.store(ms.max(1), Ordering::Relaxed);
+        true
     }
 
     fn connect(&self, peer: NodeId, address: &NodeAddress) -> Arc<Way> {
         let (detour, detours) = watch::channel(None);
-        let (queue, socket) = (Arc::new(SendQueue::new()), Arc::new(StreamSocket::default()));
-        queue.set_delay(self.config.latency.get(&self.config.region, &address.region));
+        let delay = self.config.latency.get(&self.config.region, &address.region);
+        let route = Route::new(self.this.clone(), peer, address.address.clone(), delay);
         // The task is owned by the way: it ends when the way's sender is dropped.
-        self.runtime.spawn(keep_stream(
-            self.this.clone(),
-            peer,
-            (address.address.clone(), self.config.security.clone()),
-            queue.clone(),
-            socket.clone(),
-            detours,
-        ));
-        Arc::new(Way { address: address.address.clone(), queue, heard: AtomicU64::new(0), detour, socket })
+        self.runtime.spawn(route.clone().keep_stream(detours));
+        Arc::new(Way { route, heard: AtomicU64::new(0), detour })
     }
 
     /// Reads one incoming stream to its end.
     async fn read_stream(self: Arc<Self>, mut frames: Streaming<proto::Frame>) -> Result<(), Status> {
-        let mut stop = self.stop.subscribe();
+        let stop = self.stop.subscribe();
         let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("empty stream"))?;
         if let Some(old) = &first.first_version_hello {
             return Err(self.refuse_version(NodeId::new(old.from), Version::FIRST, Version::FIRST));
         }
-        let from = self.check_hello(first.hello.as_ref())?;
+        let hello = first.hello.ok_or_else(|| Status::invalid_argument("first frame has no hello"))?;
+        let (from, route) = self.check_hello(&hello)?;
+        if !route.confirm(hello.process).await {
+            return Err(impostor(from, &route));
+        }
+        let reading = self.read_frames((from, hello.process), first, frames, stop);
+        if hello.snapshots {
+            return reading.await;
+        }
         tracing::debug!(peer = from.get(), "stream from peer");
-        let mut replaced = self.replace_stream(from);
+        self.peer_turns.hear(from, hello.turns as usize);
+        let replaced = self.replace_stream(from);
         if let Some(handler) = self.handler() {
             handler.connected(from);
         }
-        let mut frame = first;
-        let result = loop {
-            self.heard(from);
+        let result = tokio::select! {
+            biased;
+            _ = replaced => return Err(Status::aborted("the node has opened another stream")),
+            result = reading => result,
+        };
+        self.disconnected(from);
+        result
+    }
+
+    async fn read_frames(
+        &self,
+        (from, process): (NodeId, u64),
+        mut frame: proto::Frame,
+        mut frames: Streaming<proto::Frame>,
+        mut stop: watch::Receiver<()>,
+    ) -> Result<(), Status> {
+        while self.heard(from, process) {
             let messages: Result<Vec<PeerMessage>, _> =
                 frame.messages.into_iter().map(PeerMessage::try_from).collect();
             match messages {
                 Ok(messages) if messages.is_empty() => {}
                 Ok(messages) => match self.handler() {
                     Some(handler) => handler.receive(from, messages),
-                    None => break Err(Status::unavailable("node is not serving")),
+                    None => return Err(Status::unavailable("node is not serving")),
                 },
                 Err(error) => {
                     tracing::error!(peer = from.get(), %error, "malformed frame");
-                    break Err(Status::invalid_argument(error.to_string()));
+                    return Err(Status::invalid_argument(error.to_string()));
                 }
             }
             frame = tokio::select! {
                 biased;
-                _ = &mut replaced => return Err(Status::aborted("the node has opened another stream")),
-                _ = stop.changed() => break Err(Status::unavailable("node is stopping")),
-                next = frames.message() => match next {
-                    Ok(Some(frame)) => frame,
-                    Ok(None) => break Ok(()),
-                    Err(status) => break Err(status),
+                _ = stop.changed() => return Err(Status::unavailable("node is stopping")),
+                next = frames.message() => match next? {
+                    Some(frame) => frame,
+                    None => return Ok(()),
                 },
             };
-        };
-        self.disconnected(from);
-        result
+        }
+        Err(Status::aborted("the node has left its address"))
     }
 
     /// Says that a node's build can't take part in the cluster; once for each node.
@@ -298,24 +308,31 @@ impl GrpcTransport {
         Status::failed_precondition(refusal)
     }
 
-    fn check_hello(&self, hello: Option<&proto::Hello>) -> Result<NodeId, Status> {
-        let hello = hello.ok_or_else(|| Status::invalid_argument("first frame has no hello"))?;
-        let mine = self.hello(self.config.node);
-        if (hello.cluster_high, hello.cluster_low) != (mine.cluster_high, mine.cluster_low) {
-            return Err(Status::failed_precondition("peer belongs to another cluster"));
-        }
-        if hello.to != self.config.node.get() {
-            // It was at this address before, and is elsewhere or gone.
-            return Err(Status::not_found("stream is meant for another node"));
-        }
+    /// Checks the opening of a stream or a link. Returns its sender, and the route back.
+    fn check_hello(&self, hello: &proto::Hello) -> Result<(NodeId, Arc<Route>), Status> {
+        Addressee::of(hello).admit(Some(self.identity())).map_err(Status::failed_precondition)?;
         let (from, to) = (Version::new(hello.speaks_from), Version::new(hello.speaks_to));
-        let spoken = Spoken { oldest: from, newest: to };
+        let (spoken, sender) = (Spoken { oldest: from, newest: to }, NodeId::new(hello.from));
         if !spoken.includes(self.config.version.get()) {
-            return Err(self.refuse_version(NodeId::new(hello.from), from, to));
+            return Err(self.refuse_version(sender, from, to));
         }
-        self.peer_turns.hear(NodeId::new(hello.from), hello.turns as usize);
-        Ok(NodeId::new(hello.from))
+        match self.ways.read().get(&sender) {
+            Some(way) => Ok((sender, way.route.clone())),
+            None => Err(Status::not_found(format!("its address book has no node {sender}"))),
+        }
     }
+
+    fn identity(&self) -> Addressee {
+        Addressee { cluster: self.config.cluster, node: self.config.node }
+    }
+}
+
+/// The refusal of a process that speaks as a node, and does not answer at that node's address.
+fn impostor(node: NodeId, route: &Route) -> Status {
+    Status::not_found(format!(
+        "it dials node {node} at {}, and does not reach this process there",
+        route.address
+    ))
 }
 
 impl Transport for GrpcTransport {
@@ -328,7 +345,10 @@ impl Transport for GrpcTransport {
             None => message,
         };
         match self.ways.read().get(&to) {
-            Some(way) => way.queue.push(message),
+            Some(way) if message.is_snapshot() && self.config.version.has(Gate::Replication6) => {
+                way.route.send_snapshot(message, &way.detour, &self.runtime)
+            }
+            Some(way) => way.route.queue.push(message),
             None => Err(SendError::Disconnected),
         }
     }
@@ -340,10 +360,10 @@ impl Transport for GrpcTransport {
         let mut ways = self.ways.write();
         let mut gone = Vec::new();
         ways.retain(|node, way| {
-            let stays = peers.iter().any(|p| p.node == *node && p.address == way.address);
+            let stays = peers.iter().any(|p| p.node == *node && p.address == way.route.address);
             if !stays {
                 gone.push(*node);
-                way.queue.close();
+                way.route.queue.close();
             }
             stays
         });
@@ -384,82 +404,12 @@ impl Transport for GrpcTransport {
     fn shutdown(&self) {
         self.stopped.store(true, Ordering::Release);
         for way in std::mem::take(&mut *self.ways.write()).into_values() {
-            way.queue.close();
+            way.route.queue.close();
         }
         self.close_links(|_| true);
         self.probing.close(|_| true);
         self.stop.send_replace(());
     }
-}
-
-/// Keeps one outgoing stream up until the way is dropped.
-async fn keep_stream(
-    transport: Weak<GrpcTransport>,
-    peer: NodeId,
-    (address, security): (String, Security),
-    queue: Arc<SendQueue>,
-    socket: Arc<StreamSocket>,
-    mut detours: watch::Receiver<Option<NodeId>>,
-) {
-    let mut backoff = BACKOFF_MIN;
-    let mut refused = false;
-    loop {
-        let Some((hello, ping_every)) = transport.upgrade().map(|t| (t.hello(peer), t.ping_interval()))
-        else {
-            return;
-        };
-        let via = *detours.borrow_and_update();
-        let detour = via.map(|via| Detour { transport: transport.clone(), via, to: peer });
-        let connector = Connector::new(&security, detour).watched_by(&socket);
-        let streamed = tokio::select! {
-            streamed = stream_to(&address, &security, connector, hello, ping_every, &queue) => Some(streamed),
-            changed = detours.changed() => changed.ok().map(Ok),
-        };
-        socket.release();
-        let Some(streamed) = streamed else { return };
-        queue.close();
-        match streamed {
-            Ok(()) => backoff = BACKOFF_MIN,
-            Err(DialError::Status(status)) if status.code() == Code::FailedPrecondition => {
-                // Where it refuses this node, only the operator can help.
-                if !std::mem::replace(&mut refused, true) {
-                    tracing::error!(peer = peer.get(), why = status.message(), "peer refuses this node");
-                }
-            }
-            Err(error) => tracing::debug!(peer = peer.get(), %error, "no stream to peer"),
-        }
-        match transport.upgrade() {
-            Some(transport) => transport.disconnected(peer),
-            None => return,
-        }
-        tokio::select! {
-            () = tokio::time::sleep(backoff) => {}
-            changed = detours.changed() => if changed.is_err() { return },
-        }
-        backoff = (backoff * 2).min(BACKOFF_MAX);
-    }
-}
-
-/// Dials, and streams until the connection breaks. `Ok` when a stream had been established.
-async fn stream_to(
-    address: &str,
-    security: &Security,
-    connector: Connector,
-    hello: proto::Hello,
-    ping_every: Duration,
-    queue: &Arc<SendQueue>,
-) -> Result<(), DialError> {
-    let endpoint = endpoint(address, security)?.http2_keep_alive_interval(ping_every);
-    let channel = endpoint.connect_with_connector(connector).await?;
-    let mut client = PeerClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let epoch = queue.open();
-    let outgoing = Outgoing { hello: Some(hello), queue: queue.clone(), epoch, timer: None };
-    let mut incoming = client.exchange(outgoing).await?.into_inner();
-    // The response side carries nothing; its end is the end of the stream.
-    while let Ok(Some(_)) = incoming.message().await {}
-    Ok(())
 }
 
 /// Why no stream came about.
@@ -471,57 +421,27 @@ pub(crate) enum DialError {
     Status(#[from] Status),
 }
 
+impl DialError {
+    /// The reason, for an operator.
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            DialError::Transport(error) => root_cause(error),
+            DialError::Status(status) => {
+                std::error::Error::source(status).map_or_else(|| status.message().to_owned(), root_cause)
+            }
+        }
+    }
+}
+
 /// How nodes dial each other. The [`Connector`] adds TLS, so the scheme is always `http`.
 pub(crate) fn endpoint(address: &str, security: &Security) -> Result<Endpoint, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
     if security.is_command() { endpoint.user_agent(COMMAND_AGENT) } else { Ok(endpoint) }
-}
-
-/// Connects as tonic does by itself, and gives a path up that carries nothing.
-fn connector() -> HttpConnector {
-    let mut connector = HttpConnector::new();
-    // TLS comes on top.
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    connector.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
-    connector
-}
-
-/// The frames of one stream, pulled from the queue.
-struct Outgoing {
-    hello: Option<proto::Hello>,
-    queue: Arc<SendQueue>,
-    epoch: Epoch,
-    timer: Option<Pin<Box<Sleep>>>,
-}
-
-impl Stream for Outgoing {
-    type Item = proto::Frame;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<proto::Frame>> {
-        if let Some(hello) = self.hello.take() {
-            return Poll::Ready(Some(frame_of(Some(hello), Vec::new())));
-        }
-        loop {
-            if let Some(timer) = &mut self.timer {
-                std::task::ready!(timer.as_mut().poll(cx));
-                self.timer = None;
-            }
-            match std::task::ready!(self.queue.poll_take(self.epoch, cx)) {
-                Taken::Messages(messages) => return Poll::Ready(Some(frame_of(None, messages))),
-                Taken::NotBefore(due) => self.timer = Some(Box::pin(tokio::time::sleep_until(due.into()))),
-                Taken::Empty | Taken::Closed => return Poll::Ready(None),
-            }
-        }
-    }
 }
 
 /// Where a server finds the transport. A server listens before its node knows who it is, so the transport comes later;
@@ -539,8 +459,21 @@ impl PeerEndpoint {
 
     /// This node, once it is a member.
     pub(crate) fn identity(&self) -> Option<Addressee> {
-        let config = &self.transport.get()?.config;
-        Some(Addressee { cluster: config.cluster, node: config.node })
+        Some(self.transport.get()?.identity())
+    }
+
+    /// True if the process at a member's address was heard from lately.
+    pub fn hears(&self, node: NodeId) -> bool {
+        self.transport.get().is_some_and(|transport| transport.is_live(node))
+    }
+
+    /// The addresses of the peers that have refused a stream since the last call, because they don't know where this
+    /// node is.
+    pub fn take_doubters(&self) -> Vec<String> {
+        let Some(transport) = self.transport.get() else { return Vec::new() };
+        let ways = transport.ways.read();
+        let doubting = ways.values().filter(|way| way.route.is_doubted.swap(false, Ordering::AcqRel));
+        doubting.map(|way| way.route.address.clone()).collect()
     }
 
     /// The detour that this node's connections to a peer take at present.
@@ -570,7 +503,7 @@ impl Peer for PeerService {
         let Some(transport) = self.0.transport.get().cloned() else {
             return Err(Status::unavailable("node is not a member yet"));
         };
-        let (answer, answers) = mpsc::channel(1);
+        let ((answer, answers), process) = (mpsc::channel(1), transport.process);
         // The task ends with the stream it reads, or when the transport shuts down.
         tokio::spawn(async move {
             if let Err(status) = transport.read_stream(request.into_inner()).await {
@@ -578,6 +511,8 @@ impl Peer for PeerService {
                 answer.send(Err(status)).await.ok();
             }
         });
-        Ok(Response::new(ReceiverStream::new(answers)))
+        let mut response = Response::new(ReceiverStream::new(answers));
+        response.metadata_mut().insert(PROCESS_FIELD, process.into());
+        Ok(response)
     }
 }

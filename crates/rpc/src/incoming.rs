@@ -3,18 +3,22 @@
 //! The gRPC library could shake hands by itself, but it would use the certificates that it was started with for ever.
 //! Links share the port, and are told apart here.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::Stream;
 use meridian_loops::listener::{Held, Listener};
 use meridian_revocation::Revocable;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio_rustls::rustls;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
@@ -30,6 +34,10 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Connections whose handshake is done and that wait to be served.
 const WAITING: usize = 16;
+
+/// A machine's refused certificate is logged once in this time, and for so many machines.
+const LOG_AGAIN_AFTER: Duration = Duration::from_secs(600);
+const LOGGED_MAX: usize = 64;
 
 type Encrypted = Revocable<TlsStream<TcpStream>>;
 
@@ -146,6 +154,21 @@ async fn look_ahead(stream: TcpStream, peers: Arc<PeerEndpoint>) -> Option<TcpSt
     None
 }
 
+/// True for a failure of certificates that the log does not have yet. Callers try again and again.
+fn is_news(peer: Option<SocketAddr>, error: &io::Error) -> bool {
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    static LOGGED: Mutex<BTreeMap<IpAddr, Instant>> = Mutex::new(BTreeMap::new());
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    let (Some(peer), Some(AlertReceived(_) | InvalidCertificate(_))) = (peer, cause) else { return false };
+    let mut logged = LOGGED.lock();
+    logged.retain(|_, at| at.elapsed() < LOG_AGAIN_AFTER);
+    let is_news = logged.len() < LOGGED_MAX && !logged.contains_key(&peer.ip());
+    if is_news {
+        logged.insert(peer.ip(), Instant::now());
+    }
+    is_news
+}
+
 async fn shake_hands(stream: TcpStream, security: Security, peers: Arc<PeerEndpoint>) -> Option<Encrypted> {
     let peer = stream.peer_addr().ok();
     // Connections between nodes are few and last, so that the certificates are parsed for each of them.
@@ -169,6 +192,9 @@ async fn shake_hands(stream: TcpStream, security: Security, peers: Arc<PeerEndpo
         }
         Ok(Err(error)) if meridian_revocation::is_revoked(&error) => {
             warn!(?peer, "refused a certificate that ca.crl revokes");
+        }
+        Ok(Err(error)) if is_news(peer, &error) => {
+            warn!(%error, ?peer, "a handshake has failed: this node or its caller refuses the other's certificate");
         }
         Ok(Err(error)) => debug!(%error, ?peer, "no encrypted connection came about"),
         Err(_) => debug!(?peer, "a handshake took too long"),

@@ -21,6 +21,7 @@ mod admin_client;
 mod caller;
 mod client;
 mod copy;
+pub mod dial;
 mod grpc;
 mod guard;
 mod incoming;

@@ -315,6 +315,11 @@ impl PeerMessage {
         }
     }
 
+    /// True for the messages of a snapshot's sender. They keep their order among themselves, and no other.
+    pub fn is_snapshot(&self) -> bool {
+        matches!(self, PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotChunk { .. })
+    }
+
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,
     /// and it would wait for it in vain.
     pub fn is_answer(&self) -> bool {

@@ -255,6 +255,7 @@ impl Admin for AdminService {
         let options = DrainOptions {
             wait: request.wait_ms.map_or(DrainOptions::default().wait, time),
             sessions: request.sessions_ms.map(time),
+            is_forced: request.is_forced,
         };
         let Drained { leaders_left, sessions, transactions } =
             self.0.drain(options).await.map_err(status_of)?;

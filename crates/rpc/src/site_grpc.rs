@@ -9,8 +9,10 @@ use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
+use crate::addressee::{Addressee, Addressing};
 use crate::admin::{AdminHandler, Command};
 use crate::caller::Caller;
+use crate::dial::root_cause;
 use crate::grpc::tunnels::Connector;
 use crate::grpc::{MESSAGE_BYTES_MAX, endpoint};
 use crate::guard::report;
@@ -106,8 +108,10 @@ impl Standby for StandbyService {
 /// Whose node is called, which decides the certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Callee {
-    /// A node of the caller's own cluster.
+    /// The node of the caller's own cluster that has the address.
     OwnCluster,
+    /// This node of the caller's own cluster. Any other refuses the call.
+    Member(Addressee),
     /// A node of the other site, or of the view service.
     OtherCluster,
 }
@@ -145,7 +149,12 @@ impl SiteClient {
                 channel
             }
         };
-        let mut client = StandbyClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let addressing = match callee {
+            Callee::Member(member) => Addressing::to(member),
+            Callee::OwnCluster | Callee::OtherCluster => Addressing::Anyone,
+        };
+        let mut client =
+            StandbyClient::with_interceptor(channel, addressing).max_decoding_message_size(MESSAGE_BYTES_MAX);
         client.call(request).await.map(Response::into_inner).map_err(|status| {
             // A channel would dial again with the certificates that it began with.
             self.channels.lock().remove(&key);
@@ -156,7 +165,7 @@ impl SiteClient {
     async fn dial(&self, address: &str, callee: Callee) -> Result<Channel, String> {
         check_address(address)?;
         let security = match callee {
-            Callee::OwnCluster => self.security.clone(),
+            Callee::OwnCluster | Callee::Member(_) => self.security.clone(),
             Callee::OtherCluster => self.security.for_other_sites(),
         };
         let endpoint = endpoint(address, &security).map_err(|error| root_cause(&error))?;
@@ -192,11 +201,6 @@ fn explain(status: &Status) -> String {
         ),
         (_, None) => status.message().to_owned(),
     }
-}
-
-/// The outer errors only say "transport error".
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ impl Prober for GrpcTransport {
     }
 
     fn has_resent(&self, peer: NodeId) -> bool {
-        self.ways.read().get(&peer).is_some_and(|way| way.socket.has_resent())
+        self.ways.read().get(&peer).is_some_and(|way| way.route.socket.has_resent())
     }
 
     fn set_detour(&self, peer: NodeId, via: Option<NodeId>) {
@@ -168,10 +168,8 @@ async fn probe(
 async fn dial(transport: &GrpcTransport, peer: NodeId) -> Result<Socket, Failure> {
     use ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable, TimedOut};
     let address = transport.address_of(peer).ok_or(Failure(None))?;
-    // A slow name service is no fault of the link.
-    let addresses: Vec<_> = tokio::net::lookup_host(&address).await?.collect();
-    let connected = timeout(CONNECT_WITHIN, TcpStream::connect(&addresses[..])).await;
-    let stream = connected.unwrap_or(Err(TimedOut.into())).map_err(|error| {
+    let stream = crate::dial::connect(&address, CONNECT_WITHIN).await.map_err(|error| {
+        // A name without an address is no fault of the link.
         let is_path =
             matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable | TimedOut);
         Failure(is_path.then_some(Probed::Unreachable))

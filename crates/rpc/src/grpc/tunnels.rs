@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use meridian_revocation::Revocable;
 use meridian_types::NodeId;
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -26,10 +27,11 @@ use tonic::transport::Uri;
 
 use super::links::handshake::{self, Purpose, Socket};
 use super::probing::StreamSocket;
-use super::{CONNECT_TIMEOUT, GrpcTransport, connector};
+use super::{CONNECT_TIMEOUT, GrpcTransport, UNACKNOWLEDGED};
+use crate::dial;
 use crate::security::{GRPC_PROTOCOL, Security};
 
-/// A pair of nodes needs four: a stream and a connection for administration in each direction.
+/// A pair of nodes needs four: a stream and a connection for administration in each direction. Snapshots take one more.
 pub(super) const TUNNELS_MAX: usize = 128;
 
 const BUFFER_BYTES: usize = 32 << 10;
@@ -53,7 +55,12 @@ impl Detour {
 
 async fn connect(transport: &GrpcTransport, peer: NodeId) -> io::Result<TcpStream> {
     let address = transport.address_of(peer).ok_or(ErrorKind::NotFound)?;
-    tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?
+    dial::connect(&address, CONNECT_TIMEOUT).await
+}
+
+async fn in_time<T>(step: impl Future<Output = io::Result<T>>, name: &str) -> io::Result<T> {
+    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("{name} timed out")));
+    tokio::time::timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(late)
 }
 
 /// The bare connection, once the hellos have been exchanged. TLS has read nothing beyond them: the dialler is silent
@@ -73,7 +80,6 @@ pub(super) async fn carry(
 ) -> io::Result<()> {
     let place = transport.tunnels.clone().try_acquire_owned().map_err(io::Error::other)?;
     let mut far = connect(transport, to).await?;
-    far.set_nodelay(true)?;
     handshake::notice_silence(&far)?;
     handshake::greet(transport, from, &mut socket, Purpose::tunnel_to(to)).await?;
     let (mut near, mut stop) = (without_tls(socket)?, transport.stop.subscribe());
@@ -102,8 +108,8 @@ impl Connector {
         Connector { security: security.clone(), detour, socket: None }
     }
 
-    pub(super) fn watched_by(self, socket: &Arc<StreamSocket>) -> Connector {
-        Connector { socket: Some(socket.clone()), ..self }
+    pub(super) fn watched_by(self, socket: Option<&Arc<StreamSocket>>) -> Connector {
+        Connector { socket: socket.cloned(), ..self }
     }
 }
 
@@ -120,9 +126,11 @@ impl Service<Uri> for Connector {
         let (security, detour, socket) = (self.security.clone(), self.detour.clone(), self.socket.clone());
         Box::pin(async move {
             let stream = match detour {
-                Some(detour) => detour.dial().await?,
+                Some(detour) => in_time(detour.dial(), "the detour").await?,
                 None => {
-                    let stream = connector().call(uri.clone()).await?.into_inner();
+                    let address = uri.authority().map_or("", |authority| authority.as_str());
+                    let stream = dial::connect(address, CONNECT_TIMEOUT).await?;
+                    SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
                     if let Some(socket) = socket {
                         socket.watch(&stream);
                     }
@@ -132,7 +140,8 @@ impl Service<Uri> for Connector {
             if !security.is_on() {
                 return Ok(TokioIo::new(Either::Left(stream)));
             }
-            let stream = security.connect(stream, uri.host().unwrap_or_default(), GRPC_PROTOCOL, 0).await?;
+            let handshake = security.connect(stream, uri.host().unwrap_or_default(), GRPC_PROTOCOL, 0);
+            let stream = in_time(handshake, "the TLS handshake").await?;
             let watch = security.revocations().watch(stream.get_ref().1.peer_certificates());
             Ok(TokioIo::new(Either::Right(Box::new(Revocable::new(stream, watch)))))
         })

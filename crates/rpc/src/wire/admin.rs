@@ -61,14 +61,16 @@ impl TryFrom<proto::InitReply> for InitReply {
 
 impl From<JoinRequest> for proto::JoinRequest {
     fn from(r: JoinRequest) -> Self {
-        proto::JoinRequest { node: Some(r.node.into()), cluster: r.cluster.map(Into::into) }
+        let heard = r.heard.into_iter().map(|(node, mark)| (node.get(), mark.into())).collect();
+        proto::JoinRequest { node: Some(r.node.into()), cluster: r.cluster.map(Into::into), heard }
     }
 }
 
 impl TryFrom<proto::JoinRequest> for JoinRequest {
     type Error = WireError;
     fn try_from(r: proto::JoinRequest) -> Result<Self, WireError> {
-        Ok(JoinRequest { node: need(r.node, "join.node")?.into(), cluster: r.cluster.map(Into::into) })
+        let heard = r.heard.into_iter().map(|(node, mark)| (NodeId::new(node), mark.into())).collect();
+        Ok(JoinRequest { node: need(r.node, "join.node")?.into(), cluster: r.cluster.map(Into::into), heard })
     }
 }
 
@@ -77,6 +79,7 @@ impl From<JoinReply> for proto::JoinReply {
         proto::JoinReply {
             cluster: r.cluster.map(Into::into),
             node: r.node.map_or(0, NodeId::get),
+            yours: Some(r.yours.into()),
             nodes: each(r.nodes),
         }
     }
@@ -87,6 +90,7 @@ impl From<proto::JoinReply> for JoinReply {
         JoinReply {
             cluster: r.cluster.map(Into::into),
             node: (r.node != 0).then(|| NodeId::new(r.node)),
+            yours: r.yours.map(Into::into).unwrap_or_default(),
             nodes: each(r.nodes),
         }
     }

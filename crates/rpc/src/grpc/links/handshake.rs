@@ -20,7 +20,7 @@ use tokio_util::either::Either;
 
 use super::link::{Link, malformed};
 use super::{Lane, Role};
-use crate::grpc::{GrpcTransport, UNACKNOWLEDGED};
+use crate::grpc::{GrpcTransport, UNACKNOWLEDGED, impostor};
 use crate::peer::TURNS_MAX;
 use crate::security::{LINK_PROTOCOL, is_node};
 use crate::wire::proto::LinkHello;
@@ -86,7 +86,7 @@ pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) ->
     hello_for(transport, peer, purpose)?;
     let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
     let opening = async {
-        let stream = TcpStream::connect(&address).await?;
+        let stream = crate::dial::connect(&address, OPEN_WITHIN).await?;
         into_link(transport, peer, open(transport, peer, stream, purpose, 0).await?)
     };
     tokio::time::timeout(OPEN_WITHIN, opening).await?
@@ -100,7 +100,6 @@ pub(crate) async fn open(
     purpose: Purpose,
     padding: usize,
 ) -> io::Result<Socket> {
-    stream.set_nodelay(true)?;
     let security = &transport.config.security;
     let mut socket: Socket = if security.is_on() {
         let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
@@ -157,10 +156,18 @@ pub(super) async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::
     socket.read_exact(&mut bytes).await?;
     let LinkHello { hello, lane, log_link, yours, probes, tunnel_to } = LinkHello::decode(&bytes[..])?;
     let purpose = Purpose { lane, log_link, probes, tunnel_to };
-    let peer = transport.check_hello(hello.as_ref()).map_err(malformed)?;
-    if transport.address_of(peer).is_none() {
-        return Err(io::Error::other("the node is not in the address book"));
+    let hello = hello.ok_or_else(|| malformed("a link has no hello"))?;
+    let (peer, route) = transport.check_hello(&hello).map_err(malformed)?;
+    // Probes must get through while no stream does.
+    let is_peer = if purpose.carries_messages() {
+        route.leads_to(hello.process)
+    } else {
+        !route.contradicts(hello.process)
+    };
+    if !is_peer {
+        return Err(io::Error::other(impostor(peer, &route)));
     }
+    transport.peer_turns.hear(peer, hello.turns as usize);
     if purpose.carries_messages()
         && !transport.handler().zip(yours).is_some_and(|(handler, mark)| handler.has_mark(mark.into()))
     {
