@@ -1,5 +1,6 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod addresses;
 mod cert;
 mod debug;
 mod import;
@@ -15,13 +16,13 @@ use clap::{Args, Parser, Subcommand};
 use meridian_history::Isolation;
 use meridian_server::{
     ClockSource, Collector, DEFAULT_CHRONYD, DemoOptions, Latency, MachineClock, MasterOptions,
-    MasterReference, ServerError, StartOptions, Target,
+    MasterReference, Network, ServerError, StartOptions, Target,
 };
 use meridian_sim::cluster::Faults;
 use meridian_workload::tpcc;
 
-use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use addresses::{Ports, node_address};
 use cert::CertArgs;
 use debug::DebugCommand;
 use import::ImportArgs;
@@ -240,21 +241,25 @@ pub(crate) struct StartArgs {
     data: PathBuf,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Address for the other nodes.
+    /// Address for the other nodes. The default is 0.0.0.0:17000 with `--certs`, and else 127.0.0.1:17000.
     #[arg(long, env = "MERIDIAN_LISTEN")]
-    listen: SocketAddr,
-    /// Address for SQL clients.
+    listen: Option<SocketAddr>,
+    /// Address for SQL clients. The default is port 5432: at the address of `--listen` with `--certs`, and else at 127.0.0.1.
     #[arg(long, env = "MERIDIAN_PG")]
-    pg: SocketAddr,
-    /// Address for the console, metrics and health.
+    pg: Option<SocketAddr>,
+    /// Addresses or ranges of balancers that name their SQL clients by the PROXY protocol. They must do so.
+    #[arg(long, env = "MERIDIAN_PROXY_FROM", value_name = "RANGE", value_delimiter = ',')]
+    proxy_from: Vec<Network>,
+    /// Address for the console, metrics and health. The default is port 8080: at the address of `--listen` with
+    /// `--http-login`, and else at 127.0.0.1.
     #[arg(long, env = "MERIDIAN_HTTP")]
-    http: SocketAddr,
-    /// Addresses of the nodes of the cluster; for a new one, of all that shall form it.
-    #[arg(long, env = "MERIDIAN_JOIN", value_delimiter = ',', required = true)]
+    http: Option<SocketAddr>,
+    /// Addresses of the nodes of the cluster; for a new one, of all that shall form it. The default port is 17000.
+    #[arg(long, env = "MERIDIAN_JOIN", value_delimiter = ',', required = true, value_parser = node_address)]
     join: Vec<String>,
     /// The address that other nodes use for this one. Where it is not given, it is the one of `--join` that leads here, or
     /// else `--listen`.
-    #[arg(long, env = "MERIDIAN_ADVERTISE")]
+    #[arg(long, env = "MERIDIAN_ADVERTISE", value_parser = node_address)]
     advertise: Option<String>,
     /// This node's region.
     #[arg(long, env = "MERIDIAN_REGION", default_value = "default")]
@@ -339,17 +344,16 @@ impl TryFrom<StartArgs> for StartOptions {
             }
             (None, masters) => ClockSource::Masters(masters),
         };
-        let advertise = match args.advertise {
-            Some(address) => checked(address)?,
-            None => derive(args.listen, &args.join)?,
-        };
+        let ports = Ports { listen: args.listen, pg: args.pg, http: args.http };
+        let [listen, pg, http] = ports.complete(args.certs.is_some(), args.http_login);
         Ok(StartOptions {
             data: args.data,
             keys: args.keys.into(),
-            advertise,
-            listen: args.listen,
-            pg: args.pg,
-            http: args.http,
+            advertise: args.advertise,
+            listen,
+            pg,
+            proxies: args.proxy_from,
+            http,
             join: args.join,
             region: or_default(args.region),
             zone: or_default(args.zone),
@@ -383,8 +387,8 @@ fn or_default(place: String) -> String {
 
 #[derive(Args, Debug)]
 pub(crate) struct HostArgs {
-    /// A node's address (`--listen`).
-    #[arg(long, env = "MERIDIAN_HOST")]
+    /// A node's address (`--listen`). The default port is 17000.
+    #[arg(long, env = "MERIDIAN_HOST", value_parser = node_address)]
     host: String,
     /// Directory of ca.crt and the operator's client.root.crt and client.root.key (or the node's own), for a cluster with
     /// certificates.
@@ -394,7 +398,7 @@ pub(crate) struct HostArgs {
 
 impl From<HostArgs> for Target {
     fn from(args: HostArgs) -> Self {
-        Target { host: args.host, certs: args.certs }
+        Target::new(args.host, args.certs)
     }
 }
 
@@ -443,6 +447,9 @@ pub(crate) struct DrainArgs {
     /// First give pools this time to leave. Then refuse logins, and close each session between two transactions.
     #[arg(long, value_name = "TIME", value_parser = parse_span)]
     pub(crate) sessions: Option<Duration>,
+    /// Drain even if a shard has no quorum without this node.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Args, Debug)]

@@ -1,6 +1,5 @@
 //! The `meridian` binary: command line, configuration file, logging. Everything else is in `meridian-server`.
 
-mod advertise;
 mod args;
 mod audit_file;
 mod config;
@@ -180,7 +179,11 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Upgrade(UpgradeCommand::Check(args)) => meridian_server::upgrade_check(&args.into()).await,
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,
         Command::Node(NodeCommand::Drain(args)) => {
-            let options = meridian_server::DrainOptions { wait: args.wait, sessions: args.sessions };
+            let options = meridian_server::DrainOptions {
+                wait: args.wait,
+                sessions: args.sessions,
+                is_forced: args.force,
+            };
             meridian_server::node_drain(&args.target.into(), options).await
         }
         Command::Node(NodeCommand::Decommission(args)) => {

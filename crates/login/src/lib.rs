@@ -39,6 +39,7 @@ pub use client::Client;
 pub use examiner::Examiner;
 pub use file::{Listed, Place, RuleError};
 pub use ident::ListedMapping;
+pub use network::Network;
 pub use refusal::{Cause, Refusal};
 pub use rule::ListedRule;
 pub use rules::{AccessRules, Demand, RuleFiles, Verdict};

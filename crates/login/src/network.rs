@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// An address, and the bits of it that count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Network {
+pub struct Network {
     pub(crate) address: IpAddr,
     pub(crate) mask: IpAddr,
 }
@@ -20,11 +20,27 @@ impl Network {
         Some(Network { address, mask })
     }
 
-    pub(crate) fn contains(self, other: IpAddr) -> bool {
+    /// True if an address of the same family lies in the range.
+    pub fn contains(self, other: IpAddr) -> bool {
         let bits = |address: IpAddr| match address {
             IpAddr::V4(address) => u128::from(address.to_bits()),
             IpAddr::V6(address) => address.to_bits(),
         };
         other.is_ipv4() == self.address.is_ipv4() && (bits(other) ^ bits(self.address)) & bits(self.mask) == 0
+    }
+}
+
+impl std::str::FromStr for Network {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Network, Self::Err> {
+        let read = || match text.split_once('/') {
+            Some((address, bits)) => Network::with_prefix(address.parse().ok()?, bits.parse().ok()?),
+            None => {
+                let address: IpAddr = text.parse().ok()?;
+                Network::with_prefix(address, if address.is_ipv4() { 32 } else { 128 })
+            }
+        };
+        read().ok_or("give an IP address, or a range such as 10.0.0.0/24")
     }
 }

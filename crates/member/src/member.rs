@@ -607,6 +607,11 @@ impl Member {
         self.drained.store(true, Ordering::Release);
     }
 
+    /// Takes [`Member::fail_readiness`] back, for a drain that is refused before it has begun.
+    pub fn restore_readiness(&self) {
+        self.drained.store(false, Ordering::Release);
+    }
+
     /// Makes this node unready, and returns the nodes that may lead in its place.
     async fn begin_drain(&self) -> BTreeSet<NodeId> {
         self.fail_readiness();

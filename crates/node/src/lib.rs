@@ -76,6 +76,7 @@ pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::{give_way, give_way_as};
 pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
+pub use peers::marks::{has_drawn, heard_marks};
 pub use planted::Planted;
 pub use repair::Damage;
 pub use replicas::RecoveryHandler;

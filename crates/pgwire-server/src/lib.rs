@@ -37,6 +37,7 @@ mod listing;
 mod login;
 mod moving;
 mod progress;
+mod proxy;
 mod recode;
 mod server;
 mod sink;

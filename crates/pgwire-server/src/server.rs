@@ -12,7 +12,7 @@ use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_datum::{SqlError, SqlState};
-use meridian_login::AccessRules;
+use meridian_login::{AccessRules, Network};
 use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
 use meridian_revocation::Watch;
 use meridian_session::{LoginPort, ResultSink, SessionFactory, SessionParams};
@@ -33,6 +33,7 @@ use crate::input::{Input, hang_up};
 use crate::listing::Listing;
 use crate::login::Login;
 use crate::moving::MovingSocket;
+use crate::proxy::Balancers;
 use crate::sink::WireSink;
 use crate::socket::ClientSocket;
 use crate::startup::{Encryption, Opening, Protocol, negotiate};
@@ -57,12 +58,15 @@ pub struct PgServerOptions {
     pub security: Option<Arc<PgSecurity>>,
     /// Who may connect from where.
     pub rules: Arc<AccessRules>,
+    /// The balancers that name their clients by the PROXY protocol.
+    pub proxies: Vec<Network>,
 }
 
 /// The SQL port of a node: bound early, so that a port that is taken is known at once, and served once the node can.
 pub struct PgServer {
     door: crate::Door,
     listener: Listener,
+    balancers: Arc<Balancers>,
     max_connections: usize,
     security: Option<Arc<PgSecurity>>,
     rules: Arc<AccessRules>,
@@ -187,6 +191,7 @@ impl PgServer {
         Ok(PgServer {
             door: crate::Door::default(),
             listener,
+            balancers: Arc::new(Balancers::new(options.proxies.clone())),
             max_connections: options.max_connections,
             security: options.security.clone(),
             rules: options.rules.clone(),
@@ -274,9 +279,12 @@ impl PgServer {
                     () = self.door.closed.cancelled() => break,
                 };
                 match ClientSocket::new(stream) {
-                    Ok(stream) => meridian_loops::spawn(
-                        connections.track_future(shared.clone().client(stream, peer, slot)),
-                    ),
+                    Ok(stream) => meridian_loops::spawn(connections.track_future(shared.clone().client(
+                        stream,
+                        peer,
+                        slot,
+                        self.balancers.clone(),
+                    ))),
                     Err(error) => debug!(%error, %peer, "client left at once"),
                 }
             }
@@ -307,8 +315,21 @@ impl Drop for OpenGuard<'_> {
 
 impl Shared {
     /// Serves a client of the port. Until it has logged in, the listener may evict it.
-    async fn client(self: Arc<Self>, stream: ClientSocket, peer: SocketAddr, slot: Slot) {
+    async fn client(
+        self: Arc<Self>,
+        mut stream: ClientSocket,
+        peer: SocketAddr,
+        slot: Slot,
+        balancers: Arc<Balancers>,
+    ) {
         let writer = stream.writer();
+        let peer = tokio::select! {
+            biased;
+            client = balancers.client(&mut stream, peer) => client,
+            () = slot.evicted() => None,
+            () = self.shutdown.cancelled() => None,
+        };
+        let Some(peer) = peer else { return };
         tokio::select! {
             biased;
             () = self.connection(stream, peer, Some(slot.pass())) => {}

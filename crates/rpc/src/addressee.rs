@@ -12,8 +12,6 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use crate::wire::proto;
-
 /// The field of a request that names its addressee.
 const FIELD: &str = "meridian-to";
 
@@ -30,12 +28,6 @@ pub struct Addressee {
 }
 
 impl Addressee {
-    /// The addressee of a stream or a link.
-    pub(crate) fn of(hello: &proto::Hello) -> Addressee {
-        let cluster = proto::ClusterId { high: hello.cluster_high, low: hello.cluster_low };
-        Addressee { cluster: cluster.into(), node: NodeId::new(hello.to) }
-    }
-
     /// Decides whether `me` takes a call for this addressee. `me` is `None` until the node is a member.
     ///
     /// # Errors

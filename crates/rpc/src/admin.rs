@@ -14,7 +14,7 @@ use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
 
-use crate::peer::Mark;
+use crate::mark::Mark;
 
 /// How long a drain waits for a node's clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -310,7 +310,7 @@ impl GrpcTransport {
 
     /// Checks the opening of a stream or a link. Returns its sender, and the route back.
     fn check_hello(&self, hello: &proto::Hello) -> Result<(NodeId, Arc<Route>), Status> {
-        Addressee::of(hello).admit(Some(self.identity())).map_err(Status::failed_precondition)?;
+        Addressee::from(hello).admit(Some(self.identity())).map_err(Status::failed_precondition)?;
         let (from, to) = (Version::new(hello.speaks_from), Version::new(hello.speaks_to));
         let (spoken, sender) = (Spoken { oldest: from, newest: to }, NodeId::new(hello.from));
         if !spoken.includes(self.config.version.get()) {

@@ -26,6 +26,7 @@ mod grpc;
 mod guard;
 mod incoming;
 mod latency;
+mod mark;
 mod on_demand;
 pub mod peer;
 pub mod probes;

@@ -20,6 +20,7 @@ use meridian_tuning::tunable;
 use meridian_types::{Change, Duration, GroupId, KeyVersion, NodeId, Slot, Span};
 
 use crate::admin::NodeAddress;
+pub use crate::mark::Mark;
 use crate::probes::{LinkReport, Probed, Prober};
 
 /// Bytes that may wait for one peer. A peer that is this far behind gains nothing from older messages.
@@ -95,20 +96,6 @@ pub enum SnapshotVerdict {
     /// It would pass a split: the receiver's own replica has this span, and needs what else lives in there now. Offer
     /// it again together with that.
     Narrows(Span),
-}
-
-/// A sign of where a node's history has got to. Two histories that have the same one are the same up to there.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Mark {
-    /// Counts from 1.
-    pub number: u64,
-    /// Drawn at random.
-    pub token: u64,
-}
-
-impl Mark {
-    /// Of a node that has drawn none.
-    pub const NONE: Mark = Mark { number: 0, token: 0 };
 }
 
 /// What two nodes tell each other of their histories.

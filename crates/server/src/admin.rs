@@ -5,6 +5,7 @@
 //! whose folder was lost never again votes under the id whose promises it has forgotten (I-3); it joins as a new node
 //! and takes the old one's place by changes of members (see `succession`).
 
+mod book;
 mod bootstrap;
 #[cfg(test)]
 mod tests;
@@ -101,10 +102,7 @@ pub(crate) struct Admin {
     /// The request with this node's first replicas, where it came after a peer had told the node who it is and before
     /// the node runs. Its replicas are created as soon as it does.
     late: Mutex<Option<BootstrapRequest>>,
-    /// Nodes that were decommissioned.
-    gone: Mutex<BTreeSet<NodeId>>,
-    /// Held while the address book is stored, so that an older one cannot overwrite a newer one.
-    storing_book: Mutex<()>,
+    book: book::Book,
     reported: Mutex<crate::reports::Reported>,
     /// Cancelled once this node is one of them.
     pub(crate) departed: CancellationToken,
@@ -130,8 +128,7 @@ impl Admin {
             initialising: tokio::sync::Mutex::new(()),
             running: OnceLock::new(),
             late: Mutex::new(None),
-            gone: Mutex::default(),
-            storing_book: Mutex::default(),
+            book: book::Book::default(),
             reported: Mutex::default(),
             departed: CancellationToken::new(),
             pages: OnceLock::new(),
@@ -185,49 +182,6 @@ impl Admin {
         self.this.clone()
     }
 
-    /// Learns of nodes, from an answer of a peer.
-    pub(crate) fn learn(&self, nodes: Vec<NodeAddress>) {
-        let me = self.me.lock().node;
-        {
-            let gone = self.gone.lock();
-            for node in nodes {
-                if node.node != me && node.node != NodeId::default() && !gone.contains(&node.node) {
-                    self.peers.put(node, None);
-                }
-            }
-        }
-        self.book_changed();
-    }
-
-    /// Like [`Admin::learn`], on a thread that may wait for the disk. The caller's also polls the time masters.
-    pub(crate) async fn learn_aside(&self, nodes: Vec<NodeAddress>) {
-        let Some(this) = self.this.upgrade() else { return };
-        if let Err(error) = tokio::task::spawn_blocking(move || this.learn(nodes)).await {
-            tracing::error!(%error, "cannot learn of nodes");
-        }
-    }
-
-    /// Nodes have been decommissioned: whoever still names them is not believed.
-    pub(crate) fn forget(&self, nodes: BTreeSet<NodeId>) {
-        let known = self.peers.addresses();
-        let are_known = known.iter().any(|known| nodes.contains(&known.node));
-        self.gone.lock().extend(&nodes);
-        if are_known {
-            nodes.iter().for_each(|node| self.peers.remove(*node));
-            self.book_changed();
-        }
-    }
-
-    fn book_changed(&self) {
-        let _turn = self.storing_book.lock();
-        if let Err(error) = self.folder.set_peers(&self.peers.addresses()) {
-            tracing::error!(%error, "cannot remember the address book");
-        }
-        if let Some(running) = self.running.get() {
-            running.peers_changed();
-        }
-    }
-
     fn become_member(&self, identity: Identity, nodes: Vec<NodeAddress>) {
         let me = {
             let mut me = self.me.lock();
@@ -238,11 +192,6 @@ impl Admin {
         let handler: Weak<dyn AdminHandler> = self.this.clone();
         self.peers.put(me, Some(handler));
         self.learn(nodes);
-    }
-
-    /// Where the nodes are that this one has heard of.
-    pub(crate) fn known_addresses(&self) -> Vec<String> {
-        self.peers.addresses().into_iter().map(|n| n.address).collect()
     }
 
     fn cluster(&self) -> Option<ClusterId> {
@@ -292,7 +241,7 @@ impl AdminHandler for Admin {
                 let address = request.node.address.clone();
                 self.gathered.lock().insert(address, request.node);
             }
-            return Ok(JoinReply { cluster: None, node: None, nodes: Vec::new() });
+            return Ok(JoinReply::default());
         };
         if request.cluster.is_some_and(|theirs| theirs != mine) {
             return Err(AdminError::WrongCluster);
@@ -305,7 +254,7 @@ impl AdminHandler for Admin {
                     detail: "the node does not say which directory it has".into(),
                 });
             }
-            (id, _) if self.gone.lock().contains(&id) => return Err(AdminError::Decommissioned),
+            (id, _) if self.book.gone.lock().contains(&id) => return Err(AdminError::Decommissioned),
             (id, _) if id != NodeId::default() => Some(id),
             (_, Some(known)) => Some(known.node),
             (_, None) => match self.running.get() {
@@ -313,11 +262,13 @@ impl AdminHandler for Admin {
                 None => None,
             },
         };
-        let me = self.me.lock().node;
-        if let Some(id) = node.filter(|id| *id != me) {
-            self.learn_aside(vec![NodeAddress { node: id, ..request.node }]).await;
-        }
-        Ok(JoinReply { cluster, node, nodes: self.peers.addresses() })
+        let Some(id) = node else {
+            return Ok(JoinReply { cluster, nodes: addresses, ..JoinReply::default() });
+        };
+        let memory = request.heard.get(&self.me().node).copied().unwrap_or_default();
+        self.hear_claim(NodeAddress { node: id, ..request.node }, memory).await?;
+        let yours = self.heard_marks().await.remove(&id).unwrap_or_default();
+        Ok(JoinReply { cluster, node, nodes: self.peers.addresses(), yours })
     }
 
     async fn bootstrap(&self, request: BootstrapRequest) -> Result<(), AdminError> {
@@ -466,7 +417,7 @@ impl AdminHandler for Admin {
     async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
         let node = node.unwrap_or_else(|| self.me().node);
         let is_known = self.peers.addresses().iter().any(|known| known.node == node);
-        if !is_known && !self.gone.lock().contains(&node) {
+        if !is_known && !self.book.gone.lock().contains(&node) {
             return Err(AdminError::Failed { detail: format!("there is no node {node}") });
         }
         let departure = self.running()?.decommission(node).await?;

@@ -113,7 +113,14 @@ impl Member {
         if time.is_zero() || self.is_alone() || self.admin.departed.is_cancelled() {
             return;
         }
-        let left = self.drain.run(DrainOptions { sessions: Some(time), ..DrainOptions::default() }).await;
+        // A signal can't be refused.
+        let warning = async {
+            if let Some(danger) = self.drain.quorum_at_stake().await {
+                tracing::warn!("this node stops on a signal, although {danger}");
+            }
+        };
+        let options = DrainOptions { sessions: Some(time), ..DrainOptions::default() };
+        let (left, ()) = tokio::join!(self.drain.run(options), warning);
         for transaction in left.transactions {
             tracing::warn!(transaction, "a transaction has outlasted the drain");
         }
@@ -261,7 +268,9 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     };
     let closing = CancellationToken::new();
     let drain = Arc::new(Drain {
+        node: membership.identity.node,
         store: store.clone(),
+        peers: peers.clone(),
         clients: pg.cancels(membership.identity.node),
         sessions: served.clone(),
         door: pg.door(),
@@ -434,6 +443,9 @@ impl Running for RunningMember {
     }
 
     async fn drain(&self, options: DrainOptions) -> Result<Drained, AdminError> {
+        if !options.is_forced {
+            self.drain.claim_turn().await?;
+        }
         Ok(self.drain.run(options).await)
     }
 

@@ -32,13 +32,17 @@ pub fn clock_accept(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result
         if !is_confirmed && !crate::recover::ask() {
             return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
         }
+        let all = &nodes;
         let accepting = nodes.iter().map(|seen| async move {
             let node = seen.address.node;
             // The operator has not seen this node's time, and another node may have its address by now.
             if seen.status.is_none() {
                 return Some(format!("node {node} does not answer"));
             }
-            accept_at(target, &seen.address.address).await.err().map(|error| format!("node {node}: {error}"))
+            accept_at(target.member(all, &seen.address))
+                .await
+                .err()
+                .map(|error| format!("node {node}: {error}"))
         });
         let missed: Vec<String> = futures::future::join_all(accepting).await.into_iter().flatten().collect();
         println!("accepted at {} of {} nodes", nodes.len() - missed.len(), nodes.len());
@@ -46,8 +50,7 @@ pub fn clock_accept(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result
     })
 }
 
-async fn accept_at(target: &Target, address: &str) -> Result<(), ServerError> {
-    let node = Target { host: address.to_owned(), ..target.clone() };
+async fn accept_at(node: Target) -> Result<(), ServerError> {
     Ok(node.client(ACCEPT_TIMEOUT)?.accept_clock().await?)
 }
 

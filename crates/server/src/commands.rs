@@ -12,8 +12,9 @@ use hyper_util::rt::TokioIo;
 use meridian_loops::listener::Listener;
 use meridian_member::Countdown;
 use meridian_member::health::Seen;
+use meridian_rpc::Addressee;
 use meridian_rpc::AdminClient;
-use meridian_rpc::admin::{AdminError, NO_REPLICAS};
+use meridian_rpc::admin::{AdminError, JoinRequest, NO_REPLICAS, NodeAddress};
 use meridian_types::{NodeId, Span};
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
@@ -48,12 +49,29 @@ pub struct Target {
     pub host: String,
     /// Certificates, where the cluster has them.
     pub certs: Option<PathBuf>,
+    /// The member that is meant, where a command has found it in an address book.
+    member: Option<Addressee>,
 }
 
 impl Target {
+    /// The node that has this address.
+    pub fn new(host: String, certs: Option<PathBuf>) -> Target {
+        Target { host, certs, member: None }
+    }
+
+    /// One of the members that [`ask_all`] has found. Any other node at its address refuses the calls.
+    pub(crate) fn member(&self, all: &[Seen], member: &NodeAddress) -> Target {
+        let cluster = all.iter().find_map(|seen| seen.status.as_ref()?.cluster).unwrap_or_default();
+        let addressee = Addressee { cluster, node: member.node };
+        Target { host: member.address.clone(), certs: self.certs.clone(), member: Some(addressee) }
+    }
+
     pub(crate) fn client(&self, timeout: Duration) -> Result<AdminClient, ServerError> {
         let security = certificates::of_operator(self.certs.as_deref())?;
-        Ok(AdminClient::new(&self.host, &security, timeout)?)
+        Ok(match self.member {
+            Some(member) => AdminClient::of_member(member, &self.host, &security, timeout)?,
+            None => AdminClient::new(&self.host, &security, timeout)?,
+        })
     }
 }
 
@@ -292,11 +310,13 @@ pub(crate) async fn ask_all(target: &Target) -> Result<Vec<Seen>, ServerError> {
     let first = AdminClient::new(&target.host, &security, STATUS_TIMEOUT)?;
     let status = first.node_status(NO_REPLICAS).await?;
     let cluster = status.cluster.ok_or(AdminError::NotInitialised)?;
-    let request = meridian_rpc::admin::JoinRequest { node: status.node.clone(), cluster: status.cluster };
+    let request =
+        JoinRequest { node: status.node.clone(), cluster: status.cluster, ..JoinRequest::default() };
     let nodes = first.join(request).await?.nodes;
     let security = &security;
     let ask = nodes.into_iter().map(|address| async move {
-        let status = match AdminClient::of_member(cluster, &address, security, LONG_STATUS_TIMEOUT) {
+        let member = Addressee { cluster, node: address.node };
+        let status = match AdminClient::of_member(member, &address.address, security, LONG_STATUS_TIMEOUT) {
             Ok(client) => {
                 let (asked, probe) = (client.node_status(Span::ALL), client.node_status(NO_REPLICAS));
                 await_status(address.node, STATUS_TIMEOUT, asked, probe).await

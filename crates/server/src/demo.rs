@@ -253,7 +253,7 @@ async fn prepare(
     let (pg, http) =
         (local(options.pg_port, layout.offset + i)?, local(options.http_port, layout.offset + i)?);
     let rpc = layout.rpc_offset.map(|first| local(options.http_port, first + i)).transpose()?;
-    let pg_server = bind_pg(pg, None, Arc::default())?;
+    let pg_server = bind_pg(pg, None, Arc::default(), Vec::new())?;
     let http_listener = http::bind(http).await?;
     let path = layout.data.join(format!("node{}", i + 1));
     let folder = Arc::new(Folder::open(crate::encryption::unlock(&path, &options.keys).await?)?);

@@ -62,14 +62,6 @@ pub enum ServerError {
         /// What to do.
         advice: &'static str,
     },
-    /// The folder belongs to another cluster than the peers do.
-    #[error("data directory belongs to cluster {mine:032x}, but {peer} belongs to another one")]
-    ForeignFolder {
-        /// The folder's cluster.
-        mine: u128,
-        /// Who disagrees.
-        peer: String,
-    },
     /// The folder's node has left the cluster for good.
     #[error(transparent)]
     Refused(#[from] Refused),

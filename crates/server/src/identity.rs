@@ -8,6 +8,7 @@
 //! node has promised, so whoever has lost it gets another id (see `admin`), and the id is in the same engine as the
 //! promises. The data engine carries the folder's id too: data whose log is gone is not taken for a node's.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -122,6 +123,9 @@ struct Peer {
     home: String,
     #[serde(default)]
     starts: u64,
+    /// The addresses that the name in `address` had at its last lookup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    resolved: Vec<SocketAddr>,
 }
 
 impl From<&NodeAddress> for Peer {
@@ -137,6 +141,7 @@ impl From<&NodeAddress> for Peer {
             folder: format!("{:x}", p.folder.get()),
             home: p.home.clone(),
             starts: p.starts,
+            resolved: Vec::new(),
         }
     }
 }
@@ -411,17 +416,33 @@ impl Folder {
         if plan == before { Ok(()) } else { self.write(NODE_PLAN, encode_plan(&plan)) }
     }
 
-    /// The address book as last known.
-    pub(crate) fn peers(&self) -> Result<Vec<NodeAddress>, ServerError> {
+    fn book(&self) -> Result<Vec<Peer>, ServerError> {
         let Some(record) = self.read(NODE_PEERS)? else { return Ok(Vec::new()) };
-        let peers: Vec<Peer> =
-            serde_json::from_slice(&record).map_err(|e| self.corrupt(&format!("the address book: {e}")))?;
-        Ok(peers.into_iter().map(Into::into).collect())
+        serde_json::from_slice(&record).map_err(|e| self.corrupt(&format!("the address book: {e}")))
     }
 
-    /// Remembers the address book.
-    pub(crate) fn set_peers(&self, peers: &[NodeAddress]) -> Result<(), ServerError> {
-        let peers: Vec<Peer> = peers.iter().map(Into::into).collect();
+    /// The address book as last known.
+    pub(crate) fn peers(&self) -> Result<Vec<NodeAddress>, ServerError> {
+        Ok(self.book()?.into_iter().map(Into::into).collect())
+    }
+
+    /// Tells the dialler which addresses the names in the book had.
+    pub(crate) fn recall_names(&self) -> Result<(), ServerError> {
+        for peer in self.book()?.into_iter().filter(|peer| !peer.resolved.is_empty()) {
+            meridian_rpc::dial::recall(&peer.address, peer.resolved);
+        }
+        Ok(())
+    }
+
+    /// Remembers the address book, with the addresses that the name of each node has.
+    pub(crate) fn set_peers(
+        &self,
+        peers: &[NodeAddress],
+        resolved: &[Vec<SocketAddr>],
+    ) -> Result<(), ServerError> {
+        let peer =
+            |(node, resolved): (_, &Vec<SocketAddr>)| Peer { resolved: resolved.clone(), ..Peer::from(node) };
+        let peers: Vec<Peer> = peers.iter().zip(resolved).map(peer).collect();
         self.write(NODE_PEERS, serde_json::to_vec(&peers).expect("plain data is JSON"))
     }
 

@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod advertise;
 mod assembly;
 mod certificates;
 mod clock_commands;
@@ -28,6 +29,7 @@ mod expiries;
 mod history;
 mod http;
 mod identity;
+mod joining;
 mod latency;
 mod login_rules;
 mod memory;
@@ -67,6 +69,7 @@ pub use encryption::{KeyOptions, KeyRefusal, key_new, key_rotate};
 pub use error::ServerError;
 pub use latency::Latency;
 pub use memory::{choose_page_size, limit_memory};
+pub use meridian_login::Network;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::{give_way, give_way_as};
 pub use meridian_rpc::admin::DrainOptions;
@@ -140,12 +143,14 @@ pub struct StartOptions {
     pub data: PathBuf,
     /// Its master key.
     pub keys: KeyOptions,
-    /// What other nodes are told to connect to.
-    pub advertise: String,
+    /// What other nodes are told to connect to. Without it the node finds that out.
+    pub advertise: Option<String>,
     /// Where the node listens for other nodes.
     pub listen: SocketAddr,
     /// Where it listens for SQL clients.
     pub pg: SocketAddr,
+    /// The balancers that name their SQL clients by the PROXY protocol.
+    pub proxies: Vec<Network>,
     /// Where it serves HTTP.
     pub http: SocketAddr,
     /// Nodes to find the cluster by.

@@ -98,7 +98,7 @@ impl Peers {
         let node = address.node;
         if let Some((known, at)) = self.nodes.read().get(&node) {
             let knows_itself = at.client().is_none() && local.is_none();
-            if *known == address || knows_itself || known.starts > address.starts {
+            if *known == address || knows_itself {
                 return;
             }
         }
@@ -132,9 +132,19 @@ impl Peers {
         self.nodes.read().values().map(|(address, _)| address.clone()).collect()
     }
 
+    /// One entry of the book.
+    pub(crate) fn record(&self, node: NodeId) -> Option<NodeAddress> {
+        self.nodes.read().get(&node).map(|(address, _)| address.clone())
+    }
+
+    /// The youngest node of this cluster that has the address.
+    pub(crate) fn node_at(&self, address: &str) -> Option<NodeId> {
+        self.nodes.read().values().rfind(|(node, _)| node.address == address).map(|(node, _)| node.node)
+    }
+
     /// Whether a node of this cluster has the address.
     pub(crate) fn has_address(&self, address: &str) -> bool {
-        self.nodes.read().values().any(|(node, _)| node.address == address)
+        self.node_at(address).is_some()
     }
 
     /// How to ask `node`.

@@ -14,7 +14,7 @@ use meridian_rpc::site::proto::{
     RolePair, RoleProbe, RoleReply, RoleRequest, role_request, site_reply, site_request,
 };
 use meridian_rpc::site::{SiteNetwork, SiteReply, SiteRequest, SiteService};
-use meridian_rpc::{Callee, Security, SiteClient};
+use meridian_rpc::{Addressee, Callee, Security, SiteClient};
 use meridian_site::{LostFiles, SiteConfig};
 use meridian_types::{ClusterId, Spoken};
 use tokio::runtime::Handle;
@@ -31,6 +31,7 @@ pub(crate) const NOT_RUNNING: &str = "the node is still starting, or its cluster
 pub(crate) struct SiteHost {
     peers: Arc<Peers>,
     client: SiteClient,
+    cluster: OnceLock<ClusterId>,
     /// SQL is served.
     ready: Arc<AtomicBool>,
     member: OnceLock<Weak<Member>>,
@@ -41,10 +42,18 @@ pub(crate) struct SiteHost {
 impl SiteHost {
     pub(crate) fn new(peers: Arc<Peers>, security: Security, ready: Arc<AtomicBool>) -> Arc<Self> {
         let client = SiteClient::new(security);
-        Arc::new(SiteHost { peers, client, ready, member: OnceLock::new(), runtime: Handle::current() })
+        Arc::new(SiteHost {
+            peers,
+            client,
+            cluster: OnceLock::new(),
+            ready,
+            member: OnceLock::new(),
+            runtime: Handle::current(),
+        })
     }
 
     pub(crate) fn config(self: &Arc<Self>, cluster: ClusterId) -> SiteConfig {
+        self.cluster.get_or_init(|| cluster);
         SiteConfig { cluster, network: self.clone(), files: Arc::new(BackupLocations) }
     }
 
@@ -106,7 +115,11 @@ impl SiteService for SiteHost {
 #[async_trait]
 impl SiteNetwork for SiteHost {
     async fn call(&self, address: &str, request: SiteRequest) -> Result<SiteReply, String> {
-        let callee = if self.peers.has_address(address) { Callee::OwnCluster } else { Callee::OtherCluster };
+        let callee = match (self.peers.node_at(address), self.cluster.get()) {
+            (Some(node), Some(&cluster)) => Callee::Member(Addressee { cluster, node }),
+            (Some(_), None) => Callee::OwnCluster,
+            (None, _) => Callee::OtherCluster,
+        };
         let distance = self.peers.distance_to(address);
         distance.travel(Cause::Call, self.client.call(address, callee, request)).await
     }

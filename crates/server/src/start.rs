@@ -1,6 +1,5 @@
 //! `meridian start`: one node as a process.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::sync::Arc;
@@ -8,33 +7,29 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_login::AccessRules;
+use meridian_login::{AccessRules, Network};
 use meridian_loops::listener::Listener;
-use meridian_member::{Decommissioned, Refused};
+use meridian_member::Refused;
 use meridian_pgwire_server::{PgSecurity, PgServer, PgServerOptions};
-use meridian_rpc::admin::{AdminError, AdminHandler, JoinRequest, NodeAddress};
+use meridian_rpc::admin::{AdminHandler, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_rpc::{GrpcConfig, GrpcTransport, LatencyTable, NodeServices, serve_node};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::Admin;
+use crate::advertise::Candidates;
 use crate::assembly::Parts;
 use crate::certificates::NodeSecurity;
 use crate::http::{Logins, Pages};
-use crate::identity::{Folder, Identity};
+use crate::identity::Folder;
+use crate::joining::{ASK_EVERY, Joining};
 use crate::open_files::{OpenFiles, SESSIONS_MAX, ports};
 use crate::peers::Peers;
 use crate::site::SiteHost;
 use crate::{
     Runtimes, ServerError, StartOptions, assembly, certificates, clocks, http, login_rules, shift, shutdown,
 };
-
-/// How often a node that is no member yet makes itself known.
-const JOIN_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A peer that does not answer by then is asked again later.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a node looks whether its folder has turned out to be an old copy, or has to make a time shift.
 const LOOK_BACK_EVERY: Duration = Duration::from_millis(200);
@@ -59,16 +54,20 @@ pub fn start(options: StartOptions, runtimes: &Runtimes) -> BoxFuture<'_, Result
         // The wish to stop comes first: clients are still served then, and what serves them ends with the shutdown.
         let stop = shutdown::on_signal();
         // Whoever has nobody to rebuild from keeps what is left.
-        let has_peers = options.join.iter().any(|address| *address != options.advertise);
+        let candidates = Candidates::of(&options)?;
+        let has_peers = candidates.has_peers();
         let unlocked = crate::encryption::unlock(&options.data, &options.keys).await?;
         let folder = if has_peers { Folder::open_or_begin_anew(unlocked)? } else { Folder::open(unlocked)? };
         if !shift::carry_out(&folder, &stop)? {
             return Ok(());
         }
+        folder.recall_names()?;
+        let before = folder.peers()?.into_iter().find(|known| known.folder == folder.id);
+        let address = candidates.choose(before.as_ref(), &folder.home(options.machine.as_deref()))?;
         let folder = Arc::new(folder);
         let detail = tokio::select! {
             // A node that must not vote ends by itself, too.
-            ended = run(options, runtimes, security, folder.clone(), stop) => match folder.went_back() {
+            ended = run(options, address, runtimes, security, folder.clone(), stop) => match folder.went_back() {
                 Some(detail) => detail,
                 None => {
                     if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
@@ -142,6 +141,7 @@ async fn went_back(folder: &Folder) -> String {
 
 async fn run(
     options: StartOptions,
+    advertise: String,
     runtimes: &Runtimes,
     security: NodeSecurity,
     folder: Arc<Folder>,
@@ -153,7 +153,7 @@ async fn run(
     crate::otlp::start(options.otlp.as_ref());
     let rules = Arc::new(login_rules::read(&options)?);
     meridian_loops::spawn_permanent(login_rules::watch(rules.clone()));
-    let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
+    let pg = bind_pg(options.pg, security.clients.clone(), rules.clone(), options.proxies.clone())?;
     let peers = Peers::new(security.peers.clone());
     let certificates = security.clone();
     let dir = options.certs.clone();
@@ -169,9 +169,9 @@ async fn run(
     let rpc = Listener::new(rpc, ports().nodes.clone());
     let me = NodeAddress {
         node: Default::default(),
-        address: options.advertise.clone(),
-        sql_address: reachable(options.pg, &options.advertise),
-        http_address: reachable(options.http, &options.advertise),
+        address: advertise.clone(),
+        sql_address: reachable(options.pg, &advertise),
+        http_address: reachable(options.http, &advertise),
         region: options.region.clone(),
         zone: options.zone.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
@@ -207,15 +207,11 @@ async fn run(
         // Ends with the shutdown, or when every node has been told.
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(finish_init(admin.clone())));
     }
-    let joining = async {
-        join(&admin, &peers, &options.join, &folder, stop.clone()).await?;
-        // There is no other node to ask: the operator's `init` makes this one a member.
-        stop.cancelled().await;
-        Ok(())
-    };
+    let joining = Joining { admin: &admin, peers: &peers, folder: &folder, listed: &options.join };
     let membership = tokio::select! {
         membership = admin.member() => membership,
-        ended = joining => return ended,
+        refused = joining.run() => return Err(refused),
+        () = stop.cancelled() => return Ok(()),
     };
     let config = GrpcConfig {
         cluster: membership.identity.cluster,
@@ -248,23 +244,14 @@ async fn run(
         shutdown: shutdown.clone(),
     };
     // Goes on asking: addresses of peers may have changed since they were written down.
-    let joining = join(&admin, &peers, &options.join, &folder, stop.clone());
-    tokio::pin!(joining);
-    let starting = assembly::start(parts, membership);
-    tokio::pin!(starting);
-    let mut asked = false;
-    let member = loop {
-        tokio::select! {
-            member = &mut starting => break member?,
-            refused = &mut joining, if !asked => {
-                refused?;
-                asked = true;
-            }
-            () = stop.cancelled() => return Ok(()),
-        }
+    let mut asking = std::pin::pin!(joining.run());
+    let member = tokio::select! {
+        member = assembly::start(parts, membership) => member?,
+        refused = &mut asking => return Err(refused),
+        () = stop.cancelled() => return Ok(()),
     };
     let until_stopped = async {
-        let asking = async { if asked { Ok(()) } else { joining.await } };
+        let asking = async { stop.run_until_cancelled(asking).await.map_or(Ok(()), Err) };
         let ready = async { stop.run_until_cancelled(member.become_ready()).await.unwrap_or(Ok(())) };
         tokio::try_join!(asking, ready)?;
         stop.cancelled().await;
@@ -305,7 +292,7 @@ fn reachable(listen: SocketAddr, advertise: &str) -> String {
 async fn finish_init(admin: Arc<Admin>) {
     while let Err(error) = admin.init().await {
         tracing::warn!(%error, "an interrupted init is not finished yet");
-        tokio::time::sleep(JOIN_TIMEOUT).await;
+        tokio::time::sleep(ASK_EVERY).await;
     }
 }
 
@@ -314,68 +301,13 @@ pub(crate) fn bind_pg(
     listen: SocketAddr,
     security: Option<Arc<PgSecurity>>,
     rules: Arc<AccessRules>,
+    proxies: Vec<Network>,
 ) -> Result<PgServer, ServerError> {
     let max_connections = OpenFiles::of_node().sessions;
     if max_connections < SESSIONS_MAX {
         tracing::warn!(max_connections, "the limit on open files leaves room for fewer clients");
     }
     let capacity = ports().sql.clone();
-    PgServer::bind(&PgServerOptions { listen, max_connections, capacity, security, rules })
+    PgServer::bind(&PgServerOptions { listen, max_connections, capacity, security, rules, proxies })
         .map_err(|error| ServerError::Listen { what: "SQL", address: listen, error })
-}
-
-/// Makes this node known to its peers, until it is a member and each has answered once. Returns early only with an error.
-async fn join(
-    admin: &Arc<Admin>,
-    peers: &Peers,
-    addresses: &[String],
-    folder: &Folder,
-    shutdown: CancellationToken,
-) -> Result<(), ServerError> {
-    let mut heard: BTreeSet<String> = BTreeSet::new();
-    while !shutdown.is_cancelled() {
-        let identity = folder.identity()?;
-        let me = admin.me();
-        // Those that it was told of, and those that it has heard of since.
-        let mut waiting: BTreeSet<String> = addresses.iter().cloned().collect();
-        waiting.extend(admin.known_addresses());
-        waiting.retain(|address| *address != me.address && !heard.contains(address));
-        if waiting.is_empty() {
-            return Ok(());
-        }
-        let ask = waiting.iter().map(|address| {
-            let request = JoinRequest { node: me.clone(), cluster: identity.map(|i| i.cluster) };
-            async move {
-                let reply = match peers.client(address, JOIN_TIMEOUT) {
-                    Ok(client) => client.join(request).await,
-                    Err(error) => Err(error),
-                };
-                (address.clone(), reply)
-            }
-        });
-        let replies = futures::future::join_all(ask).await;
-        for (address, reply) in replies {
-            match reply {
-                Ok(reply) => {
-                    let (Some(cluster), Some(node)) = (reply.cluster, reply.node) else { continue };
-                    if identity.is_some() {
-                        heard.insert(address);
-                        admin.learn_aside(reply.nodes).await;
-                    } else {
-                        admin.admitted(Identity { cluster, node }, reply.nodes);
-                    }
-                }
-                Err(AdminError::WrongCluster) => {
-                    let mine = identity.map_or(0, |i| i.cluster.get());
-                    return Err(ServerError::ForeignFolder { mine, peer: address });
-                }
-                Err(AdminError::Decommissioned) => return Err(Refused::from(Decommissioned).into()),
-                Err(error) => tracing::debug!(%address, %error, "peer does not answer yet"),
-            }
-        }
-        // A member knows where the others are; who does not answer is told of it when it does.
-        let pause = if identity.is_some() { JOIN_TIMEOUT } else { JOIN_INTERVAL };
-        tokio::time::sleep(pause).await;
-    }
-    Ok(())
 }

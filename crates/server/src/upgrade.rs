@@ -1,14 +1,11 @@
 //! `meridian upgrade check`: whether the next node may be renewed, and whether the cluster's version may rise.
 
 use futures::future::BoxFuture;
-use meridian_member::health::Seen;
-use meridian_types::{Spoken, Version, limits};
+use meridian_member::health::{SETTLED_AFTER_NS, Seen};
+use meridian_types::{Spoken, Version};
 
 use crate::ServerError;
 use crate::commands::{Target, ask_all};
-
-/// A node that has started grants no lease for a lease length. Were another one stopped meanwhile, no shard would have a leader.
-pub(crate) const SETTLED_AFTER_NS: u64 = 2 * limits::LEASE.as_nanos();
 
 /// Shows what each node speaks, and what is to be done next.
 ///

@@ -13,6 +13,7 @@ mod gauges;
 mod links;
 mod nodes;
 mod outages;
+mod quorums;
 mod shards;
 #[cfg(test)]
 mod testing;
@@ -29,6 +30,7 @@ pub use autonomy::stands_alone;
 pub use background::troubles;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
+pub use quorums::SETTLED_AFTER_NS;
 pub use shards::{rising_writes, too_few_votes};
 
 /// The sources of alerts, in the order in which an operator reads them.

@@ -100,6 +100,32 @@ fn corrupt(what: &str) -> StorageError {
     StorageError::Corruption { detail: format!("malformed {what}") }
 }
 
+/// The last mark of each other node that a log engine has stored.
+///
+/// # Errors
+/// The engine fails.
+pub fn heard_marks(log: &dyn Reader) -> Result<BTreeMap<NodeId, Mark>, StorageError> {
+    let (mut heard, mut cursor) = (BTreeMap::new(), log.cursor(Family::Node, &local::heard_marks()));
+    let mut more = cursor.first()?;
+    while more {
+        let node = local::decode_heard_mark(cursor.key()).map_err(|_| corrupt("key of a heard mark"))?;
+        let (number, token) = cursor.value().split_at_checked(8).ok_or_else(|| corrupt("heard mark"))?;
+        let number = number.try_into().map(u64::from_be_bytes).map_err(|_| corrupt("heard mark"))?;
+        let token = token.try_into().map(u64::from_be_bytes).map_err(|_| corrupt("heard mark"))?;
+        heard.insert(node, Mark { number, token });
+        more = cursor.next()?;
+    }
+    Ok(heard)
+}
+
+/// True for a mark in the past of the node that has this log engine. A node stores a mark before it tells it.
+///
+/// # Errors
+/// The engine fails.
+pub fn has_drawn(log: &dyn Reader, mark: Mark) -> Result<bool, StorageError> {
+    Ok(Marks::load(log)?.state.into_inner().has(mark))
+}
+
 impl Marks {
     /// Reads them back.
     pub(super) fn load(log: &dyn Reader) -> Result<Marks, StorageError> {
@@ -112,16 +138,8 @@ impl Marks {
             state.own.insert(number, u64::from_be_bytes(token));
             more = cursor.next()?;
         }
-        let mut cursor = log.cursor(Family::Node, &local::heard_marks());
-        let mut more = cursor.first()?;
-        while more {
-            let node = local::decode_heard_mark(cursor.key()).map_err(|_| corrupt("key of a heard mark"))?;
-            let (number, token) = cursor.value().split_at_checked(8).ok_or_else(|| corrupt("heard mark"))?;
-            let number = number.try_into().map(u64::from_be_bytes).map_err(|_| corrupt("heard mark"))?;
-            let token = token.try_into().map(u64::from_be_bytes).map_err(|_| corrupt("heard mark"))?;
-            let peer = Peer { heard: Mark { number, token }, is_written: true, ..Peer::default() };
-            state.peers.insert(node, peer);
-            more = cursor.next()?;
+        for (node, heard) in heard_marks(log)? {
+            state.peers.insert(node, Peer { heard, is_written: true, ..Peer::default() });
         }
         let shift = crate::shift::made(log)?;
         let first_after_shift = if shift == Duration::ZERO { 0 } else { state.latest().number + 1 };

@@ -16,9 +16,14 @@ impl PgServer {
     /// Refuses each login with 57P03, until the future is dropped.
     pub async fn refuse_logins(&self) -> Infallible {
         loop {
-            let (stream, _, slot) = self.listener.accept().await;
-            let Ok(stream) = ClientSocket::new(stream) else { continue };
-            let answer = tokio::time::timeout(STARTUP_TIMEOUT, answer(stream, self.security.clone()));
+            let (stream, peer, slot) = self.listener.accept().await;
+            let Ok(mut stream) = ClientSocket::new(stream) else { continue };
+            let (balancers, security) = (self.balancers.clone(), self.security.clone());
+            let answer = tokio::time::timeout(STARTUP_TIMEOUT, async move {
+                if balancers.client(&mut stream, peer).await.is_some() {
+                    answer(stream, security).await;
+                }
+            });
             tokio::spawn(async move {
                 tokio::select! {
                     _ = answer => {}

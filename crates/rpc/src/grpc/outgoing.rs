@@ -226,7 +226,7 @@ impl Route {
         queue: &Arc<SendQueue>,
         epoch: Epoch,
     ) -> Result<(u64, Streaming<proto::Frame>), Status> {
-        let mut client = PeerClient::with_interceptor(channel, Addressing::to(Addressee::of(&hello)))
+        let mut client = PeerClient::with_interceptor(channel, Addressing::to(Addressee::from(&hello)))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let outgoing = Outgoing { hello: Some(hello), queue: queue.clone(), epoch, timer: None };

@@ -8,6 +8,7 @@ use meridian_types::{Duration, GroupId, Slot, Timestamp, TtInterval};
 
 use super::proto::peer_message as p;
 use super::{WireError, all, each, need, proto};
+use crate::addressee::Addressee;
 use crate::peer::{
     GroupClosed, Mark, PeerMarks, PeerMessage, ShardCall, SnapshotBeside, SnapshotPart, SnapshotRow,
     SnapshotVerdict,
@@ -148,6 +149,13 @@ impl From<p::BeatAnswer> for BeatAnswer {
             lease: a.lease.map(Into::into),
             left: a.left.into_iter().map(GroupId::new).collect(),
         }
+    }
+}
+
+impl From<&proto::Hello> for Addressee {
+    fn from(hello: &proto::Hello) -> Self {
+        let cluster = proto::ClusterId { high: hello.cluster_high, low: hello.cluster_low };
+        Addressee { cluster: cluster.into(), node: meridian_types::NodeId::new(hello.to) }
     }
 }
 

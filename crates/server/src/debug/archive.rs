@@ -102,25 +102,26 @@ pub fn debug_zip<'a>(target: &'a Target, path: &'a Path) -> BoxFuture<'a, Result
 
 /// Adds the cluster's status to the report, and returns its nodes.
 async fn find_nodes(target: &Target, report: &mut Report) -> Result<Vec<Source>, ServerError> {
-    let (mut status, is_http) = match ask_all(target).await {
-        Ok(seen) => (cluster_json(&seen), false),
+    let (mut status, is_http, members) = match ask_all(target).await {
+        Ok(seen) => (cluster_json(&seen), false, seen),
         Err(ServerError::Admin(error @ AdminError::NotInitialised)) => {
             report.missing.insert("status.json".to_owned(), error.to_string());
             let folder = "nodes/host".to_owned();
             return Ok(vec![Source { folder, target: target.clone(), is_http: false, is_live: true }]);
         }
         Err(error) => match timeout(STATUS_TIMEOUT, get_json(&target.host, "/api/v1/cluster")).await {
-            Ok(Some(status)) if status["nodes"].is_array() => (status, true),
+            Ok(Some(status)) if status["nodes"].is_array() => (status, true, Vec::new()),
             _ => return Err(error),
         },
     };
     hide_key_values(&mut status["shards"]);
     report.add_json("status.json", &status);
     let source = |node: &Value| {
-        let host = node[if is_http { "http_address" } else { "address" }].as_str().unwrap_or_default();
+        let by_http = || Target::new(node["http_address"].as_str().unwrap_or_default().to_owned(), None);
+        let member = members.iter().find(|seen| node["node"] == seen.address.node.get());
         Source {
             folder: format!("nodes/n{}", node["node"]),
-            target: Target { host: host.to_owned(), certs: target.certs.clone() },
+            target: member.map_or_else(by_http, |seen| target.member(&members, &seen.address)),
             is_http,
             is_live: node["live"] == true,
         }

@@ -39,7 +39,7 @@ pub(super) async fn pair(
 ) -> Result<(), ServerError> {
     let [east, west, views] = [0, 1, 2].map(|site| addresses(options, &layouts[site]));
     let (east, west, views) = (east?, west?, views?);
-    let operator = |nodes: &[String]| Operator::new(&Target { host: nodes[0].clone(), certs: None });
+    let operator = |nodes: &[String]| Operator::new(&Target::new(nodes[0].clone(), None));
     if operator(&west)?.report().await?.name.is_empty() {
         let pairing = Pairing {
             primary: east.clone(),

@@ -73,8 +73,7 @@ pub(crate) struct Pages {
     pub(crate) cuts: OnceLock<Arc<Cuts>>,
     /// The requests for metrics.
     pub(crate) scrapes: scrapes::Scrapes,
-    /// The node has voted and caught up since its start.
-    has_settled: AtomicBool,
+    settling: ready::Settling,
     site: Arc<SiteHost>,
     folder: Weak<Folder>,
     logins: Arc<Logins>,
@@ -98,7 +97,7 @@ impl Pages {
             sessions: Arc::default(),
             cuts: OnceLock::new(),
             scrapes: scrapes::Scrapes::new(),
-            has_settled: AtomicBool::new(false),
+            settling: ready::Settling::default(),
             logins: Arc::new(logins),
             turns,
         })

@@ -1,19 +1,26 @@
 //! Whether clients had better be sent to this node: what `/readyz` answers, for balancers and for people.
 //! `/settledz` also says whether the next node may be stopped, for whatever restarts nodes one after the other.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use meridian_member::health::{self, Seen, Survey};
+use meridian_member::health::{self, SETTLED_AFTER_NS, Seen, Survey};
 use meridian_rpc::admin::NodeStatus;
-use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
-use meridian_types::{GroupId, Slot, Span, limits};
+use meridian_types::Span;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::Pages;
 use super::site::SiteSeen;
-use crate::upgrade::SETTLED_AFTER_NS;
+
+/// A request waits this long for a survey. The next one gets the outcome of a slower survey.
+const VERDICT_WITHIN: Duration = Duration::from_millis(300);
+
+/// The most addresses whose faults an answer names.
+const FAULTS_MAX: usize = 3;
 
 /// Why the node or its site serves no statement, or no write if `must_write`. The nodes of a closed site can still be
 /// restarted in turn, so `/settledz` leaves the site out.
@@ -44,8 +51,14 @@ fn late_disk(pages: &Pages) -> Option<String> {
     disk.is_unfit.then(|| health::unfit_disk(disk.delay.as_nanos()).text)
 }
 
-/// What keeps a node from serving, or `None`.
+/// What keeps a node from serving, or `None`. The cause often lies in the connections, so their faults follow.
 async fn obstacle(pages: &Pages) -> Option<String> {
+    let obstacle = first_obstacle(pages).await?;
+    let faults = meridian_rpc::dial::faults().into_iter().take(FAULTS_MAX);
+    Some(faults.fold(obstacle, |text, (address, why)| format!("{text}; cannot reach {address}: {why}")))
+}
+
+async fn first_obstacle(pages: &Pages) -> Option<String> {
     if !pages.ready.load(Ordering::Acquire) {
         let unsure = pages.site.member().map(|member| member.node.clock().status().unsure);
         let why = unsure.filter(|why| !why.is_empty()).map(|why| format!("; the clock is unsure: {why}"));
@@ -83,56 +96,55 @@ async fn survey(pages: &Pages, status: &NodeStatus) -> Vec<Seen> {
     Vec::new()
 }
 
-/// What keeps a node from serving or from standing in for another one, or `None`. Once it has caught up it is not compared
-/// with the leaders again: that asks every node about every replica, and a busy node must not drop out for a moment's lag.
-pub(super) async fn unsettled(pages: &Pages) -> Option<String> {
-    let obstacle = obstacle(pages).await;
-    if obstacle.is_some() || pages.has_settled.load(Ordering::Acquire) {
+/// Whether a node has taken its share of the quorums since its start. From then on it is not compared with the others
+/// again: that asks every node about every replica, and a busy node must not drop out for a moment's lag.
+#[derive(Default)]
+pub(super) struct Settling(watch::Sender<Verdict>);
+
+#[derive(Default)]
+struct Verdict {
+    is_settled: bool,
+    is_surveying: bool,
+    /// The outcome of the last survey.
+    missing: Option<String>,
+}
+
+/// What keeps a node from serving or from standing in for another one, or `None`.
+pub(super) async fn unsettled(pages: &Arc<Pages>) -> Option<String> {
+    let (obstacle, Settling(verdict)) = (obstacle(pages).await, &pages.settling);
+    if obstacle.is_some() || verdict.borrow().is_settled {
         return obstacle;
     }
-    let all = pages.peers.all_statuses(Span::ALL).await;
-    let replicas = all.iter().filter_map(|seen| seen.status.as_ref()).flat_map(|status| &status.replicas);
-    let chosen = replicas.filter(|r| r.is_leader).map(|r| (r.descriptor.group, r.committed)).collect();
-    // Asked after the leaders, so that what they have chosen meanwhile is no lag.
-    let lag = match pages.peers.local_status().await {
-        Ok(status) => lag(&status, &chosen),
-        Err(error) => Some(error.to_string()),
-    };
-    pages.has_settled.fetch_or(lag.is_none(), Ordering::AcqRel);
-    lag
+    // A silent node delays a survey by more than a probe may wait, so the survey outlives the request.
+    if verdict.send_if_modified(|verdict| !std::mem::replace(&mut verdict.is_surveying, true)) {
+        let pages = pages.clone();
+        tokio::spawn(async move {
+            let missing = share_missing(&pages).await;
+            let is_settled = missing.is_none();
+            pages.settling.0.send_modify(|verdict| {
+                *verdict =
+                    Verdict { is_settled: is_settled || verdict.is_settled, is_surveying: false, missing };
+            });
+        });
+    }
+    let mut outcome = verdict.subscribe();
+    timeout(VERDICT_WITHIN, async { outcome.wait_for(|verdict| !verdict.is_surveying).await.is_ok() })
+        .await
+        .ok();
+    let verdict = verdict.borrow();
+    let waiting = || "this node is comparing its replicas with the others'".to_owned();
+    (!verdict.is_settled).then(|| verdict.missing.clone().unwrap_or_else(waiting))
 }
 
-/// Why a node that has started does not count in its shards' quorums yet, by what their leaders have `chosen`.
-fn lag(status: &NodeStatus, chosen: &BTreeMap<GroupId, Slot>) -> Option<String> {
-    if status.uptime_ns < SETTLED_AFTER_NS {
-        return Some("this node has just started, and does not vote yet".to_owned());
-    }
-    let is_behind = |replica: &&ReplicaStatus| {
-        let near = replica.committed.get() + limits::PIPELINE_SLOTS_MAX;
-        chosen.get(&replica.descriptor.group).is_some_and(|slot| near < slot.get())
+async fn share_missing(pages: &Pages) -> Option<String> {
+    let own = async || pages.peers.local_status().await.map_err(|error| error.to_string());
+    let verdict = async {
+        if own().await?.uptime_ns < SETTLED_AFTER_NS {
+            return Err("this node has just started, and does not vote yet".to_owned());
+        }
+        let (all, mine) = (pages.peers.all_statuses(Span::ALL).await, own().await?);
+        let gets_replicas = pages.site.member().is_some_and(|member| member.settings().places_replicas());
+        Survey::of(&all).share_missing(&mine, gets_replicas).map_or(Ok(()), Err)
     };
-    let behind = status.replicas.iter().filter(is_behind).count();
-    (behind > 0).then(|| format!("{behind} replicas of this node have not caught up yet"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::http::cluster::tests::led_by_one;
-
-    #[test]
-    fn a_node_has_settled_when_it_votes_and_has_caught_up() {
-        let replica = led_by_one(&[1, 2, 3]);
-        let chosen = |slot| BTreeMap::from([(replica.descriptor.group, Slot::new(slot))]);
-        let started = NodeStatus { replicas: vec![replica.clone()], ..NodeStatus::default() };
-        assert!(lag(&started, &chosen(1)).unwrap().contains("does not vote yet"));
-        let voting = NodeStatus { uptime_ns: SETTLED_AFTER_NS, ..started };
-        assert!(lag(&voting, &chosen(1_000_000)).unwrap().contains("not caught up"));
-        assert_eq!(lag(&voting, &chosen(1)), None);
-        assert_eq!(
-            lag(&voting, &BTreeMap::new()),
-            None,
-            "a shard without a leader has nothing to catch up with"
-        );
-    }
+    verdict.await.err()
 }

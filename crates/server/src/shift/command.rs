@@ -80,8 +80,9 @@ fn total(answers: &[Answer], now: Timestamp) -> Duration {
 pub fn clock_shift_back(target: &Target, is_confirmed: bool) -> BoxFuture<'_, Result<(), ServerError>> {
     Box::pin(async move {
         let mut answers = Vec::new();
-        for seen in ask_all(target).await? {
-            let (node, target) = (seen.address.node, Target { host: seen.address.address, ..target.clone() });
+        let all = ask_all(target).await?;
+        for seen in all.iter().cloned() {
+            let (node, target) = (seen.address.node, target.member(&all, &seen.address));
             let Some(status) = seen.status else {
                 println!("n{node}: does not answer; it follows by itself when it is back");
                 continue;
@@ -153,7 +154,7 @@ mod tests {
             (|seconds| Timestamp::ZERO + Duration::from_secs(seconds), Duration::from_secs(made));
         Answer {
             node: NodeId::new(1),
-            target: Target { host: String::new(), certs: None },
+            target: Target::new(String::new(), None),
             clock: ClockStatus { past: at(past), source: Some(at(source)), ..ClockStatus::default() },
             shift: ShiftStatus { made, ordered: made, refusal: String::new() },
         }

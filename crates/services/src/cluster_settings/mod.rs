@@ -293,6 +293,11 @@ impl ClusterSettings {
         self.duration(table::DISK_EXIT_AFTER)
     }
 
+    /// How long a balancer still sends new clients to a node that drains.
+    pub fn balancer_delay(&self) -> Duration {
+        self.duration(table::SHUTDOWN_BALANCER_DELAY)
+    }
+
     /// How long a node that stops waits for open transactions.
     pub fn shutdown_grace(&self) -> Duration {
         self.duration(table::SHUTDOWN_GRACE)

@@ -93,6 +93,7 @@ pub(super) const PLACEMENT: &str = "placement.automatic";
 pub(super) const COPY_RATE: &str = "placement.bytes_per_second";
 pub(super) const LOST_AFTER: &str = "placement.dead_after";
 pub(super) const GLOBAL_AHEAD: &str = "placement.global_ahead";
+pub(super) const SHUTDOWN_BALANCER_DELAY: &str = "shutdown.balancer_delay";
 pub(super) const SHUTDOWN_GRACE: &str = "shutdown.grace";
 pub(super) const STANDBY_MAX_LAG: &str = "standby.max_lag";
 pub(super) const STANDBY_SYNCHRONOUS: &str = "standby.synchronous";
@@ -301,6 +302,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "100",
         range: Range::Counts(0, 1_000),
         description: "A table with fewer rows than this is changed in one step, without a job. Its writers wait for that step.",
+    },
+    Definition {
+        name: SHUTDOWN_BALANCER_DELAY,
+        default: "5s",
+        range: Range::Durations(Duration::ZERO, Duration::from_secs(3_600)),
+        description: "How long a balancer takes to notice a drain. A node without sessions admits clients for that long.",
     },
     Definition {
         name: SHUTDOWN_GRACE,
