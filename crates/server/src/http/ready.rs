@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_member::health::{self, SETTLED_AFTER_NS, Seen, Survey};
-use meridian_rpc::admin::NodeStatus;
+use meridian_rpc::admin::{AdminError, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_types::Span;
 use tokio::sync::watch;
@@ -119,7 +119,7 @@ pub(super) async fn unsettled(pages: &Arc<Pages>) -> Option<String> {
     if verdict.send_if_modified(|verdict| !std::mem::replace(&mut verdict.is_surveying, true)) {
         let pages = pages.clone();
         tokio::spawn(async move {
-            let missing = share_missing(&pages).await;
+            let missing = share_missing(&pages).await.unwrap_or_else(|error| Some(error.to_string()));
             let is_settled = missing.is_none();
             pages.settling.0.send_modify(|verdict| {
                 *verdict =
@@ -136,15 +136,12 @@ pub(super) async fn unsettled(pages: &Arc<Pages>) -> Option<String> {
     (!verdict.is_settled).then(|| verdict.missing.clone().unwrap_or_else(waiting))
 }
 
-async fn share_missing(pages: &Pages) -> Option<String> {
-    let own = async || pages.peers.local_status().await.map_err(|error| error.to_string());
-    let verdict = async {
-        if own().await?.uptime_ns < SETTLED_AFTER_NS {
-            return Err("this node has just started, and does not vote yet".to_owned());
-        }
-        let (all, mine) = (pages.peers.all_statuses(Span::ALL).await, own().await?);
-        let gets_replicas = pages.site.member().is_some_and(|member| member.settings().places_replicas());
-        Survey::of(&all).share_missing(&mine, gets_replicas).map_or(Ok(()), Err)
-    };
-    verdict.await.err()
+async fn share_missing(pages: &Pages) -> Result<Option<String>, AdminError> {
+    if pages.peers.local_status().await?.uptime_ns < SETTLED_AFTER_NS {
+        return Ok(Some("this node has just started, and does not vote yet".to_owned()));
+    }
+    let all = pages.peers.all_statuses(Span::ALL).await;
+    let mine = pages.peers.local_status().await?;
+    let gets_replicas = pages.site.member().is_some_and(|member| member.settings().places_replicas());
+    Ok(Survey::of(&all).share_missing(&mine, gets_replicas))
 }
