@@ -1,8 +1,8 @@
 # Three nodes, spread over zones and machines. Before the first `kubectl apply -f meridian.yaml`, the certificates:
 #
-#   deploy/certs certs ca
-#   deploy/certs certs node meridian-{0,1,2}.meridian-nodes meridian localhost 127.0.0.1
-#   deploy/certs certs client root
+#   meridian cert ca
+#   meridian cert node meridian-{0..8}.meridian-nodes meridian meridian.default.svc localhost 127.0.0.1
+#   meridian cert client root
 #   kubectl create secret generic meridian-certs --from-file=certs/ca.crt --from-file=certs/node.crt --from-file=certs/node.key
 #
 # and after it, once:
@@ -119,6 +119,7 @@ spec:
             # have caught up.
             httpGet: {path: /settledz, port: http}
             periodSeconds: 2
+            timeoutSeconds: 3
           lifecycle:
             # Pools must retire their connections within this time: see docs/operate/load-balancing.md.
             preStop: {exec: {command: [meridian, node, drain, --sessions=45s]}}

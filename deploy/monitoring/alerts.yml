@@ -425,7 +425,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A revocation list in ca.crl must be renewed within {{ $value | humanizeDuration }}"
-          action: Renew it with `deploy/certs DIR revoke`, and copy it to all nodes.
+          action: Renew it with `meridian cert revoke`, and copy it to all nodes.
       - alert: MeridianCertificatesInvalid
         expr: meridian_certificates_stale > 0
         for: 1m

@@ -311,10 +311,13 @@ impl Cluster {
         self.commands[node][listen].clone()
     }
 
-    /// `meridian node drain` of node `node` (from 0): whether it says that nothing is led there any more.
+    /// `meridian node drain` of node `node` (from 0): whether it says that nothing is led there any more. It is
+    /// forced, so that nodes can be drained in turn without a restart.
     pub async fn drain(&self, node: usize) -> bool {
         let host = self.host(node);
-        let drain = move || Command::new(meridian_binary()).args(["node", "drain", "--host", &host]).status();
+        let drain = move || {
+            Command::new(meridian_binary()).args(["node", "drain", "--force", "--host", &host]).status()
+        };
         tokio::task::spawn_blocking(drain).await.unwrap().unwrap().success()
     }
 
@@ -583,13 +586,13 @@ pub fn package_folder() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
 }
 
-/// By the script that operators use: for nodes on this machine or on further `hosts`, for `root` and for `ann`.
+/// By the command that operators use: for nodes on this machine or on further `hosts`, for `root` and for `ann`.
 fn make_certificates(dir: &Path, hosts: &[String]) {
-    let script = package_folder().join("../deploy/certs");
     let node: Vec<_> =
         ["node", "localhost", "127.0.0.1"].into_iter().chain(hosts.iter().map(String::as_str)).collect();
     for what in [&["ca"][..], &node[..], &["client", "root"], &["client", "ann"]] {
-        let made = Command::new(&script).arg(dir).args(what).output().unwrap();
+        let made =
+            Command::new(meridian_binary()).args(["cert", "--certs"]).arg(dir).args(what).output().unwrap();
         assert!(made.status.success(), "{what:?}: {}", String::from_utf8_lossy(&made.stderr));
     }
 }

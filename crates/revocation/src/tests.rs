@@ -1,9 +1,10 @@
-//! Lists that `deploy/certs` writes, against certificates that it signs.
+//! Lists that `meridian cert` writes, against certificates that it signs.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use futures::FutureExt;
+use meridian_authority::Holder;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
@@ -15,13 +16,9 @@ struct Authority(PathBuf);
 impl Authority {
     fn new(name: &str) -> Authority {
         let dir = std::env::temp_dir().join(format!("meridian-revocation-{name}-{}", std::process::id()));
-        let ann = dir.join("client.ann.crt");
-        let script = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../deploy/certs");
-        for args in [&["ca"][..], &["client", "ann"], &["client", "bob"], &["revoke", ann.to_str().unwrap()]]
-        {
-            let made = Command::new(&script).arg(&dir).args(args).output().unwrap();
-            assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        }
+        let (authority, _) = meridian_authority::Authority::create(&dir, 30).unwrap();
+        let [ann, _] = ["ann", "bob"].map(|user| authority.issue(&Holder::Client(user.into()), 30).unwrap());
+        authority.revoke(&[ann], 30).unwrap();
         Authority(dir)
     }
 
@@ -74,11 +71,11 @@ fn a_revoked_authority_takes_along_all_below_it_although_they_are_trusted() {
     let root = Authority::new("issuing");
     let script = "new() { openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=$1 \
                       -keyout $1.key -out $1.crt -CA $2.crt -CAkey $2.key; }
-                  new upper ca; new lower upper; new client.eve lower
-                  $CARGO_MANIFEST_DIR/../../deploy/certs . revoke upper.crt";
+                  new upper ca; new lower upper; new client.eve lower";
     let before = root.read("ca.crl");
     let made = Command::new("bash").args(["-ec", script]).current_dir(&root.0).output().unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+    meridian_authority::Authority::open(&root.0).unwrap().revoke(&[root.0.join("upper.crt")], 30).unwrap();
     let trusted = ["lower.crt", "upper.crt", "ca.crt"].map(|name| root.read(name)).concat();
     let revoked = |file: &[u8]| {
         ["eve", "bob"].map(|user| Lists::parse(file, &trusted).unwrap().revoke(&root.chain(user)))

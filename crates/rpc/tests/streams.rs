@@ -9,7 +9,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use meridian_kernel::Poller;
 use meridian_rpc::admin::{CatalogNews, DrainOptions, Drained, RecoverOptions, *};
-use meridian_rpc::peer::{GroupClosed, Lane, Mark, PeerHandler, PeerMessage, SendError, Transport, share_of};
+use meridian_rpc::peer::{
+    GroupClosed, Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotRow, Transport, share_of,
+};
 use meridian_rpc::*;
 use meridian_shard::{ClosedTimestamp, LockStatus, Request};
 use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
@@ -67,7 +69,12 @@ impl AdminHandler for NoAdmin {
         Err(AdminError::AlreadyInitialised)
     }
     async fn join(&self, request: JoinRequest) -> Result<JoinReply, AdminError> {
-        Ok(JoinReply { cluster: request.cluster, node: None, nodes: vec![request.node] })
+        Ok(JoinReply {
+            cluster: request.cluster,
+            node: None,
+            nodes: vec![request.node],
+            yours: request.heard[&self.0.node],
+        })
     }
     async fn bootstrap(&self, _: BootstrapRequest) -> Result<(), AdminError> {
         Err(AdminError::WrongCluster)
@@ -116,6 +123,7 @@ impl TimeService for FixedTime {
 
 struct Node {
     transport: Arc<GrpcTransport>,
+    endpoint: Arc<PeerEndpoint>,
     address: NodeAddress,
     events: mpsc::UnboundedReceiver<Event>,
     handler: Arc<Recorder>,
@@ -148,14 +156,14 @@ async fn start(node: u32, cluster: u128) -> Node {
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let time: Arc<dyn TimeService> = Arc::new(FixedTime);
     let admin = Arc::new(NoAdmin(Addressee { cluster: ClusterId::new(cluster), node: NodeId::new(node) }));
-    let services = NodeServices { peers: endpoint, admin, site: None, time: Some(time) };
+    let services = NodeServices { peers: endpoint.clone(), admin, site: None, time: Some(time) };
     tokio::spawn(async move {
         let stop = async move { drop(stopped.await) };
         let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
         serve_node(listener, services, &Security::none(), stop).await
     });
     let address = NodeAddress { node: NodeId::new(node), address, ..NodeAddress::default() };
-    Node { transport, address, events, handler, version, _stop: stop }
+    Node { transport, endpoint, address, events, handler, version, _stop: stop }
 }
 
 fn message(n: u64) -> PeerMessage {
@@ -180,17 +188,63 @@ async fn receive(node: &mut Node, count: usize) -> Vec<PeerMessage> {
     all
 }
 
+fn introduce(nodes: &[&Node]) {
+    let book: Vec<NodeAddress> = nodes.iter().map(|node| node.address.clone()).collect();
+    nodes.iter().for_each(|node| node.transport.set_peers(&book));
+}
+
 /// The first life of node 1 stands for a machine that has vanished without closing its connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_stream_from_a_peer_ends_its_last_one() {
     let (first_life, second_life, mut receiver) = (start(1, 7).await, start(1, 7).await, start(2, 7).await);
-    let book = [receiver.address.clone()];
-    first_life.transport.set_peers(&book);
+    introduce(&[&first_life, &receiver]);
     send(&first_life, 2, message(1)).await;
     assert_eq!(receive(&mut receiver, 1).await, [message(1)]);
-    second_life.transport.set_peers(&book);
+    introduce(&[&second_life, &receiver]);
     send(&second_life, 2, message(2)).await;
     assert_eq!(receiver.events.recv().await, Some(Event::Disconnected(NodeId::new(1))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_is_not_heard_and_does_not_end_the_stream_of_its_original() {
+    let (original, mut copy, mut receiver) = (start(1, 7).await, start(1, 7).await, start(2, 7).await);
+    introduce(&[&original, &receiver]);
+    send(&original, 2, message(1)).await;
+    assert_eq!(receive(&mut receiver, 1).await, [message(1)]);
+    copy.transport.set_peers(std::slice::from_ref(&receiver.address));
+    send(&copy, 2, message(2)).await;
+    assert_eq!(copy.events.recv().await, Some(Event::Disconnected(NodeId::new(2))));
+    assert_eq!(copy.endpoint.take_doubters(), std::slice::from_ref(&receiver.address.address));
+    send(&original, 2, message(3)).await;
+    assert_eq!(receiver.events.recv().await, Some(Event::Received(NodeId::new(1), vec![message(3)])));
+}
+
+/// Messages on one connection keep their order, so an answer can pass the chunks only on another.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_version_6_on_snapshots_hold_up_no_other_message() {
+    for gate in [Gate::Replication5, Gate::Replication6] {
+        let (a, mut b) = (start(1, 5).await, start(2, 5).await);
+        [&a, &b].iter().for_each(|node| node.version.learn(gate.version()).unwrap());
+        introduce(&[&a, &b]);
+        send(&a, 2, message(0)).await;
+        receive(&mut b, 1).await;
+        let row = SnapshotRow { family: 0, key: "k".into(), value: vec![0; 1 << 20].into() };
+        let chunk = |sequence| PeerMessage::SnapshotChunk {
+            id: 1,
+            group: GroupId::new(1),
+            sequence,
+            rows: vec![row.clone()],
+            last: false,
+        };
+        for sequence in 0..48 {
+            send(&a, 2, chunk(sequence)).await;
+        }
+        send(&a, 2, message(1)).await;
+        let mut arrived = receive(&mut b, 49).await;
+        assert_eq!(arrived[48].is_snapshot(), gate == Gate::Replication6);
+        arrived.retain(PeerMessage::is_snapshot);
+        assert!(arrived.into_iter().eq((0..48).map(chunk)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -213,14 +267,14 @@ async fn messages_arrive_in_order_in_both_directions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_stops_is_reported_and_found_again() {
     let (mut a, b) = (start(1, 5).await, start(2, 5).await);
-    a.transport.set_peers(std::slice::from_ref(&b.address));
+    introduce(&[&a, &b]);
     send(&a, 2, message(1)).await;
     let mut b = b;
     assert_eq!(receive(&mut b, 1).await, [message(1)]);
     b.transport.shutdown();
     assert_eq!(a.events.recv().await, Some(Event::Disconnected(NodeId::new(2))));
     let mut c = start(2, 5).await;
-    a.transport.set_peers(std::slice::from_ref(&c.address));
+    introduce(&[&a, &c]);
     send(&a, 2, message(2)).await;
     assert_eq!(receive(&mut c, 1).await, [message(2)]);
 }
@@ -228,10 +282,17 @@ async fn a_peer_that_stops_is_reported_and_found_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_cluster_is_refused() {
     let (mut a, mut b) = (start(1, 5).await, start(2, 6).await);
-    a.transport.set_peers(std::slice::from_ref(&b.address));
-    send(&a, 2, message(1)).await;
-    assert_eq!(a.events.recv().await, Some(Event::Disconnected(NodeId::new(2))));
-    assert!(b.events.try_recv().is_err(), "nothing may arrive from another cluster");
+    introduce(&[&a, &b]);
+    while !dial::faults().iter().any(|(at, why)| *at == b.address.address && why.contains("another cluster"))
+    {
+        a.transport.send(NodeId::new(2), message(1)).ok();
+        assert_eq!(a.events.recv().await, Some(Event::Disconnected(NodeId::new(2))));
+    }
+    let mut events = std::iter::from_fn(|| b.events.try_recv().ok());
+    assert!(
+        !events.any(|event| matches!(event, Event::Received(..))),
+        "nothing may arrive from another cluster"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -242,8 +303,8 @@ async fn a_call_for_another_node_or_cluster_is_refused() {
         own.set(caller.transport.clone());
         let meant = NodeAddress { node: NodeId::new(node), ..callee.address.clone() };
         let of_node = AdminClient::of_peer(&meant, own, &Security::none(), patience);
-        let of_operator =
-            AdminClient::of_member(ClusterId::new(cluster), &meant, &Security::none(), patience);
+        let member = Addressee { cluster: ClusterId::new(cluster), node: meant.node };
+        let of_operator = AdminClient::of_member(member, &meant.address, &Security::none(), patience);
         for client in [of_node.unwrap(), of_operator.unwrap()] {
             // The second call follows the new dial.
             for _ in 0..2 {
@@ -273,15 +334,21 @@ async fn administration_and_time_are_answered() {
             Err(AdminError::Failed { detail: format!("{news:?}") })
         );
     }
-    let options = DrainOptions { sessions: Some(std::time::Duration::from_secs(3)), ..Default::default() };
+    let options = DrainOptions {
+        sessions: Some(std::time::Duration::from_secs(3)),
+        is_forced: true,
+        ..Default::default()
+    };
     let drained = Drained { leaders_left: 7, sessions: Some(2), transactions: vec![format!("{options:?}")] };
     assert_eq!(client.drain(options).await, Ok(drained));
     let departure = Departure { node: NodeId::new(4), replicas_left: 3, is_out: false };
     assert_eq!(client.decommission(Some(NodeId::new(4))).await, Ok(departure));
     assert_eq!(client.node_status(meridian_types::Span::ALL).await.map(|s| s.sessions), Ok(3));
     let me = NodeAddress { region: "eu".into(), ..node.address.clone() };
-    let reply = client.join(JoinRequest { node: me.clone(), cluster: Some(ClusterId::new(1 << 100)) }).await;
-    assert_eq!(reply, Ok(JoinReply { cluster: Some(ClusterId::new(1 << 100)), node: None, nodes: vec![me] }));
+    let (cluster, yours) = (Some(ClusterId::new(1 << 100)), Mark { number: 3, token: 4 });
+    let reply =
+        client.join(JoinRequest { node: me.clone(), cluster, heard: [(me.node, yours)].into() }).await;
+    assert_eq!(reply, Ok(JoinReply { cluster, node: None, nodes: vec![me], yours }));
     let mut time = TimeClient::new(&node.address.address, Security::none());
     assert_eq!(time.poll().await.map(|r| r.time), Ok(Timestamp::from_nanos(42)));
 }

@@ -10,10 +10,11 @@ use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
 use meridian_kv_api::trips::{Cause, Hop, Trip, Wait};
 use meridian_kv_api::{ClockInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
+use meridian_rpc::Addressee;
 use meridian_rpc::admin::{CatalogNews, NodeAddress};
 use meridian_session::StatementStore;
 use meridian_shard::{LockStatus, ReplicaStatus};
-use meridian_types::{NodeId, TxnId};
+use meridian_types::{ClusterId, NodeId, TxnId};
 
 use crate::globe::{Globe, one_way};
 use crate::host::{Face, Surroundings};
@@ -58,8 +59,12 @@ impl WorldAdmin {
         let hop = Hop::begin_if(node != self.me);
         let unavailable = |detail: &str| KvError::Unavailable { detail: format!("node {node}: {detail}") };
         tokio::time::sleep(way).await;
-        let face = self.surroundings.faces.lock().get(&node).cloned();
+        let reached = if node == self.me { node } else { self.surroundings.network.resolve(node) };
+        let face = self.surroundings.faces.lock().get(&reached).cloned();
         let face = face.ok_or_else(|| unavailable("connection refused"))?;
+        let member = |node| Addressee { cluster: ClusterId::default(), node };
+        member(node).admit(Some(member(reached))).map_err(unavailable)?;
+        assert_eq!(reached, node, "a node has taken a call for another");
         if !self.surroundings.network.is_reachable(self.me, node) {
             tokio::time::sleep(PATIENCE).await;
             return Err(unavailable("no answer"));

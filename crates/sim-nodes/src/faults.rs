@@ -20,6 +20,7 @@ enum Healing {
     Start(NodeId),
     Thaw(NodeId),
     Links,
+    Names,
     Master(usize),
 }
 
@@ -94,6 +95,12 @@ impl Faults {
                     let ms = self.rng.random_range(50..2_000);
                     self.heal_after(now, ms, Healing::Start(node));
                 }
+                if victim != other {
+                    world.network.swap_addresses(victim, other);
+                    let ms = self.rng.random_range(50..5_000);
+                    self.heal_after(now, ms, Healing::Names);
+                    *self.counts.entry("swapped addresses").or_default() += 1;
+                }
                 "power loss"
             }
             7..11 => {
@@ -147,6 +154,7 @@ fn heal(world: &mut World, healing: Healing) {
         }
         Healing::Thaw(node) => world.host(node).thaw(),
         Healing::Links => world.network.mend(),
+        Healing::Names => world.network.update_names(),
         Healing::Master(number) => *world.masters[number].lock() = MasterModel::gps(UNCERTAINTY),
     }
 }

@@ -15,8 +15,8 @@
 //! network, then lets each host do all that it can at this moment, then moves its clock. Computing takes no time; waiting
 //! does. A crash drops the runtime: every task ends where it waits.
 //!
-//! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; nodes that stand still and go on
-//! later without knowing; links that carry nothing in one direction or in both; single links that break or stall; turns that stand
+//! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; two nodes that come back at each
+//! other's address; nodes that stand still and go on later without knowing; links that carry nothing in one direction or in both; single links that break or stall; turns that stand
 //! still; disks that crawl or hang; messages that take long; clocks that are
 //! off and drift; a time master that lies, drifts or stops; and operators who split and merge shards, hand over leadership, move
 //! replicas and change the schema meanwhile.

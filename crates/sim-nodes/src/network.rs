@@ -9,7 +9,9 @@
 //!
 //! These are the streams. Most replication and calls take [other links](crate::links).
 //!
-//! Replication, calls and all other messages overtake each other, as they do on their separate connections.
+//! Replication, calls, snapshots and all other messages overtake each other, as they do on their separate connections.
+//!
+//! Nodes dial names. After two nodes have swapped their addresses, each one's name leads to the other for a while.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -55,6 +57,8 @@ pub(crate) struct State {
     pub(crate) all_links: AllLinks,
     links: BTreeMap<(NodeId, NodeId), Link>,
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
+    /// The node that a name leads to, if that is not its own.
+    late_names: BTreeMap<NodeId, NodeId>,
     pub(crate) wires: Wires,
     /// Nodes that stand still take nothing.
     pub(crate) frozen: BTreeSet<NodeId>,
@@ -96,6 +100,7 @@ impl Network {
                 ports: BTreeMap::new(),
                 links: BTreeMap::new(),
                 cut: BTreeSet::new(),
+                late_names: BTreeMap::new(),
                 wires: Wires::default(),
                 frozen: BTreeSet::new(),
                 lost: BTreeSet::new(),
@@ -142,6 +147,23 @@ impl Network {
     /// Nothing passes from `from` to `to` any more.
     pub(crate) fn cut(&self, from: NodeId, to: NodeId) {
         self.state.lock().cut.insert((from, to));
+    }
+
+    /// Two nodes that are down get each other's address. Their names follow at [`Network::update_names`].
+    pub(crate) fn swap_addresses(&self, a: NodeId, b: NodeId) {
+        let (at_a, at_b) = (self.resolve(a), self.resolve(b));
+        let names = &mut self.state.lock().late_names;
+        names.extend([(a, at_b), (b, at_a)]);
+        names.retain(|name, node| name != node);
+    }
+
+    pub(crate) fn update_names(&self) {
+        self.state.lock().late_names.clear();
+    }
+
+    /// The node that answers a dial of this node's name.
+    pub(crate) fn resolve(&self, name: NodeId) -> NodeId {
+        self.state.lock().late_names.get(&name).copied().unwrap_or(name)
     }
 
     /// Everything passes again.
@@ -193,14 +215,17 @@ impl Network {
         if let Some(broken) = state.broken_promise.take() {
             panic!("I-3: {broken}");
         }
-        let State { ports, links, all_links, cut, wires, frozen, lost, delivered, .. } = &mut *state;
+        let State { ports, links, all_links, cut, late_names, wires, frozen, lost, delivered, .. } =
+            &mut *state;
         let mut arrivals: BTreeMap<NodeId, Arrivals> = BTreeMap::new();
         for (&(from, to), link) in links.iter_mut() {
             let is_swallowed = |message: &PeerMessage| {
                 wires.paths(from, to).any(|path| wires.swallows(path, std::slice::from_ref(message)))
             };
             let is_blocked = |path: (NodeId, NodeId)| {
+                // A stream names its addressee, so the node that has the address refuses it.
                 cut.contains(&path)
+                    || late_names.contains_key(&path.1)
                     || frozen.contains(&path.0)
                     || frozen.contains(&path.1)
                     || !ports.contains_key(&path.1)
@@ -258,7 +283,10 @@ impl State {
 
     /// True while packets get from one node to the other.
     pub(crate) fn passes(&self, from: NodeId, to: NodeId) -> bool {
-        !self.cut.contains(&(from, to)) && !self.frozen.contains(&from) && !self.frozen.contains(&to)
+        !self.cut.contains(&(from, to))
+            && !self.late_names.contains_key(&to)
+            && !self.frozen.contains(&from)
+            && !self.frozen.contains(&to)
     }
 
     /// Ends the stream from one node to another, which is dialled again at once. Both are told.
@@ -284,6 +312,7 @@ fn connection_of(message: &PeerMessage) -> u8 {
         _ if message.calling_lane().is_some() => 1,
         PeerMessage::Answer { .. } => 2,
         _ if message.log_group().is_some() => 3,
+        _ if message.is_snapshot() => 4,
         _ => 0,
     }
 }
@@ -327,7 +356,7 @@ impl Transport for End {
     }
 
     fn set_peers(&self, _: &[NodeAddress]) {
-        // Nodes find each other by id.
+        // Names never change.
     }
 
     fn is_live(&self, node: NodeId) -> bool {

@@ -148,11 +148,11 @@ async fn certificates_are_read_again() {
     let is_in = |file: &str, part: &Option<String>| part.as_ref().is_some_and(|part| file.contains(part));
     let old = std::fs::read_to_string(certs.join("node.crt")).unwrap();
     assert!(both().iter().all(|part| is_in(&old, part)));
-    let script = meridian_sql_tests::package_folder().join("../deploy/certs");
     let mut new = old;
     for is_signalled in [true, false] {
+        let renew = ["cert", "renew", "--certs"];
         let made =
-            Command::new(&script).arg(&certs).args(["node", "localhost", "127.0.0.1"]).output().unwrap();
+            Command::new(meridian_sql_tests::meridian_binary()).args(renew).arg(&certs).output().unwrap();
         assert!(made.status.success());
         new = std::fs::read_to_string(certs.join("node.crt")).unwrap();
         if is_signalled {

@@ -1,4 +1,6 @@
 use meridian_rpc::admin::RecoverOptions;
+use meridian_rpc::peer::Mark;
+use meridian_rpc::{Capacity, Listener, NodeServices, Security, serve_node};
 use meridian_types::GroupId;
 
 use super::*;
@@ -97,7 +99,7 @@ impl Scratch {
             Folder::open(crate::encryption::Unlocked::plain(&self.0).expect("a lock")).expect("a folder"),
         );
         let me = NodeAddress { folder: folder.id, ..me };
-        let admin = Admin::new(me, join, folder.clone(), Peers::new(meridian_rpc::Security::none()));
+        let admin = Admin::new(me, join, folder.clone(), Peers::new(Security::none()));
         if let Some(identity) = folder.identity().unwrap() {
             admin.resume(identity, folder.peers().unwrap()).unwrap();
         }
@@ -169,7 +171,7 @@ async fn init_is_repeated_with_the_same_cluster() {
     let peer = NodeAddress { address: "127.0.0.1:9".into(), ..address(2) };
     let join = vec![peer.address.clone()];
     let (folder, admin) = scratch.start(address(1), join.clone());
-    admin.join(JoinRequest { node: peer.clone(), cluster: None }).await.unwrap();
+    admin.join(JoinRequest { node: peer.clone(), ..JoinRequest::default() }).await.unwrap();
     assert!(matches!(admin.init().await, Err(AdminError::Unreachable { .. })));
     let plan = folder.plan().unwrap().unwrap();
     assert!(plan.is_own && !plan.complete);
@@ -198,7 +200,9 @@ async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
     admin.take_bootstrap(request_for(&folder)).unwrap();
     admin.set_running(Arc::new(Created::default()));
     let cluster = Some(ClusterId::new(7));
-    let join = async |node: NodeAddress, cluster| admin.join(JoinRequest { node, cluster }).await;
+    let join = async |node: NodeAddress, cluster| {
+        admin.join(JoinRequest { node, cluster, ..JoinRequest::default() }).await
+    };
 
     let same = join(address(2), None).await.unwrap();
     assert_eq!(same.node, Some(NodeId::new(2)), "it was told before and does not know it");
@@ -207,10 +211,8 @@ async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
     assert_eq!(given.node, Some(NodeId::new(9)));
     assert_eq!(join(lost, None).await.unwrap().node, Some(NodeId::new(9)), "asked again");
     let back = NodeAddress { node: NodeId::new(2), ..address(2) };
-    let same = join(back.clone(), cluster).await.unwrap();
+    let same = join(back, cluster).await.unwrap();
     assert_eq!(same.node, Some(NodeId::new(2)), "its address says nothing about who it is");
-    let elsewhere = NodeAddress { address: "h5:1".into(), ..back };
-    assert_eq!(join(elsewhere, cluster).await.unwrap().node, Some(NodeId::new(2)));
     // What is meant for the folder that was lost does not reach the new one.
     let other = BootstrapRequest {
         nodes: vec![NodeAddress { node: NodeId::new(3), ..address(3) }],
@@ -220,12 +222,48 @@ async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
 }
 
 #[tokio::test]
+async fn a_member_moves_only_by_its_own_word_when_it_has_left_and_shares_the_history() {
+    let (own, peer) = (Scratch::new("book"), Scratch::new("book-peer"));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let at = listener.local_addr().unwrap().to_string();
+    let (_peer_folder, original) = peer.start(NodeAddress { address: at.clone(), ..address(2) }, Vec::new());
+    let (folder, admin) = own.start(address(3), Vec::new());
+    let (mut request, two) = (request_for(&folder), NodeId::new(2));
+    request.nodes[1] = NodeAddress { node: two, ..original.me() };
+    original.take_bootstrap(BootstrapRequest { node: two, ..request.clone() }).unwrap();
+    admin.take_bootstrap(request).unwrap();
+    let (listener, stop) = (Listener::new(listener, Capacity::new(8, 8)), CancellationToken::new());
+    let services = NodeServices { peers: Arc::default(), admin: original.clone(), site: None, time: None };
+    let end = stop.clone().cancelled_owned();
+    let serving = tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });
+
+    let moved = NodeAddress { address: "h5:1".into(), starts: 7, ..original.me() };
+    let claim = async |node: &NodeAddress, mark| {
+        let heard = [(admin.me().node, mark)].into();
+        let reply = admin.join(JoinRequest { node: node.clone(), cluster: admin.cluster(), heard }).await;
+        reply.map(|reply| reply.node).map_err(|error| error.to_string())
+    };
+    let clone = NodeAddress { home: "elsewhere:/data".into(), ..original.me() };
+    for copy in [&moved, &clone, &NodeAddress { address: "h6:1".into(), ..admin.me() }] {
+        assert!(claim(copy, Mark::NONE).await.unwrap_err().contains("this is a copy"));
+    }
+    admin.learn(vec![moved.clone()]);
+    assert_eq!(admin.rumours(), ["h5:1"]);
+    stop.cancel();
+    serving.await.unwrap().unwrap();
+    assert!(claim(&moved, Mark { number: 1, token: 1 }).await.unwrap_err().contains("beside a copy"));
+    assert_eq!(admin.peers.record(two), Some(original.me()));
+    assert_eq!(claim(&moved, Mark::NONE).await, Ok(Some(two)));
+    assert!(folder.peers().unwrap().contains(&moved) && admin.rumours().is_empty());
+}
+
+#[tokio::test]
 async fn a_call_within_the_demo_goes_both_ways_and_is_counted() {
     use meridian_kv_api::trips;
 
     let (scratch, one_way) = (Scratch::new("far"), std::time::Duration::from_millis(10));
     let (_folder, admin) = scratch.start(address(2), Vec::new());
-    let peers = Peers::new(meridian_rpc::Security::none());
+    let peers = Peers::new(Security::none());
     for (i, region) in [(1, "here"), (2, "there")] {
         let node = NodeAddress { node: NodeId::new(i), region: region.into(), ..address(i) };
         peers.put(node, Some(admin.handler()));
