@@ -126,6 +126,8 @@ struct Peer {
     /// The addresses that the name in `address` had at its last lookup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     resolved: Vec<SocketAddr>,
+    #[serde(default)]
+    utc: u32,
 }
 
 impl From<&NodeAddress> for Peer {
@@ -142,6 +144,7 @@ impl From<&NodeAddress> for Peer {
             home: p.home.clone(),
             starts: p.starts,
             resolved: Vec::new(),
+            utc: p.utc as u32,
         }
     }
 }
@@ -160,6 +163,7 @@ impl From<Peer> for NodeAddress {
             folder: FolderId::new(u128::from_str_radix(&p.folder, 16).unwrap_or(0)),
             home: p.home,
             starts: p.starts,
+            utc: p.utc.into(),
         }
     }
 }

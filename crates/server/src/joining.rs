@@ -76,6 +76,9 @@ impl Joining<'_> {
                     }
                     self.admin.departed.cancel();
                 }
+                Err(error @ AdminError::NeedsUtc) if identity.is_none() => {
+                    return Err(ServerError::Usage { detail: error.to_string() });
+                }
                 Err(AdminError::Unreachable { detail, .. }) => dial::failed(&address, &detail),
                 Err(error) => dial::failed(&address, &format!("it refuses this node: {error}")),
             }

@@ -183,6 +183,7 @@ async fn run(
         folder: folder.id,
         home: folder.home(options.machine.as_deref()),
         starts: folder.incarnation,
+        utc: clocks::utc_use(&options.clock, &folder)?,
     };
     let admin = Admin::new(me, options.join.clone(), folder.clone(), peers.clone());
     let endpoint = peers.endpoint();
