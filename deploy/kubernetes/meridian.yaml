@@ -1,8 +1,8 @@
 # Three nodes, spread over zones and machines. Before the first `kubectl apply -f meridian.yaml`, the certificates:
 #
-#   deploy/certs certs ca
-#   deploy/certs certs node meridian-{0,1,2}.meridian-nodes meridian localhost 127.0.0.1
-#   deploy/certs certs client root
+#   meridian cert ca
+#   meridian cert node meridian-{0..8}.meridian-nodes meridian meridian.default.svc localhost 127.0.0.1
+#   meridian cert client root
 #   kubectl create secret generic meridian-certs --from-file=certs/ca.crt --from-file=certs/node.crt --from-file=certs/node.key
 #
 # and after it, once:
@@ -92,9 +92,9 @@ spec:
             - --pg=0.0.0.0:5432
             - --http=0.0.0.0:8080
             - --join=meridian-0.meridian-nodes:17000,meridian-1.meridian-nodes:17000,meridian-2.meridian-nodes:17000
-            # chrony has to keep the clocks of the machines. It can't be asked from within a pod, so that this is your word
-            # that none is ever farther off: see docs/operate/clocks.md.
-            - --clock=system
+            # A new cluster keeps its own time. One that is on UTC takes the machine's clock, with your word that this is
+            # never farther off: see docs/operate/clocks.md.
+            - --clock=inherited
             - --clock-error=1ms
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -119,6 +119,7 @@ spec:
             # have caught up.
             httpGet: {path: /settledz, port: http}
             periodSeconds: 2
+            timeoutSeconds: 3
           lifecycle:
             # Pools must retire their connections within this time: see docs/operate/load-balancing.md.
             preStop: {exec: {command: [meridian, node, drain, --sessions=45s]}}

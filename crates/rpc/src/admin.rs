@@ -5,12 +5,16 @@
 //!   operator ------Init---> one node --Bootstrap--> each gathered node
 //! ```
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use meridian_kv_api::{Cuts, FragmentPage, FragmentRequest};
 pub use meridian_kv_api::{DataKeyInfo, SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
+
+use crate::mark::Mark;
 
 /// How long a drain waits for a node's clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,11 +23,13 @@ pub struct DrainOptions {
     pub wait: std::time::Duration,
     /// For sessions to leave, before the rest are closed. With `None` they stay.
     pub sessions: Option<std::time::Duration>,
+    /// Drain even if the stop of the node would take a quorum away.
+    pub is_forced: bool,
 }
 
 impl Default for DrainOptions {
     fn default() -> Self {
-        DrainOptions { wait: std::time::Duration::from_secs(45), sessions: None }
+        DrainOptions { wait: std::time::Duration::from_secs(45), sessions: None, is_forced: false }
     }
 }
 
@@ -84,6 +90,30 @@ pub struct NodeAddress {
     pub home: String,
     /// How often a process has started on the folder. Of two addresses of a node the one of the later start is right.
     pub starts: u64,
+    /// What its flags say of its source of time.
+    pub utc: UtcUse,
+}
+
+/// When a node uses a bound on UTC. The numbers are sent and stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum UtcUse {
+    /// As all nodes of older releases.
+    #[default]
+    Always = 0,
+    /// Only while its cluster is on UTC.
+    Inherited = 1,
+    /// It has no source of UTC.
+    Never = 2,
+}
+
+impl From<u32> for UtcUse {
+    fn from(number: u32) -> UtcUse {
+        match number {
+            0 => UtcUse::Always,
+            1 => UtcUse::Inherited,
+            _ => UtcUse::Never,
+        }
+    }
 }
 
 /// Answer to `Init`.
@@ -96,16 +126,18 @@ pub struct InitReply {
 }
 
 /// A started node makes itself known.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JoinRequest {
     /// Itself.
     pub node: NodeAddress,
     /// What it remembers from earlier.
     pub cluster: Option<ClusterId>,
+    /// The last marks that it has heard of other nodes.
+    pub heard: BTreeMap<NodeId, Mark>,
 }
 
 /// Who the asker is, as far as is known.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JoinReply {
     /// `None` while the cluster is not initialised.
     pub cluster: Option<ClusterId>,
@@ -113,6 +145,8 @@ pub struct JoinReply {
     pub node: Option<NodeId>,
     /// The nodes known, the asker included.
     pub nodes: Vec<NodeAddress>,
+    /// The last mark of the asker that the answering node has heard.
+    pub yours: Mark,
 }
 
 /// The initialising node tells another who it is.
@@ -182,13 +216,27 @@ pub struct ClockStatus {
     pub sources: Vec<ClockSourceStatus>,
     /// The latest time that the node has stored or used. It serves no earlier one.
     pub past: Timestamp,
-    /// The masters' steady time, also while the node is unsure of it.
+    /// The masters' steady time, also while the node is unsure of it. Among keepers, else the machine's time of day.
     pub source: Option<Timestamp>,
     /// The size of a jump of the source that the node refuses; negative for one back.
     pub jump_ns: Option<i64>,
     /// The nodes that contradict the source, each with the nanoseconds by which the source is ahead of it. A sure clock
     /// lists only nodes that are sure too.
     pub contradictions: Vec<(NodeId, i64)>,
+    /// `None` in a cluster that uses only UTC.
+    pub keeping: Option<KeepingStatus>,
+}
+
+/// A node's view of the keepers of the cluster's own time. A list without keepers stands for UTC.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeepingStatus {
+    pub keepers: Vec<NodeId>,
+    /// The keepers to which the cluster is changing.
+    pub next: Option<Vec<NodeId>>,
+    /// Why this node promises nothing although it is a keeper, or empty.
+    pub silence: String,
+    /// How far the time is ahead of most keepers' system clocks.
+    pub lead_ns: u64,
 }
 
 /// The time shifts of a node's folder (docs/decisions/0124).
@@ -331,6 +379,9 @@ pub enum AdminError {
     /// It has left for good.
     #[error("node was decommissioned: it can join again only with a new data directory")]
     Decommissioned,
+    /// The asker has no source of UTC, and the cluster needs one.
+    #[error("this cluster takes its time from UTC: the node needs --time-masters ADDR,... or --clock system")]
+    NeedsUtc,
     /// What is asked is meant for another data folder: the one that the node had has been lost or exchanged.
     #[error("the node has another data directory than the one that is meant")]
     OtherFolder,
@@ -457,6 +508,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// An operator says that this node's time source is right. The node follows a jump that it has refused.
     async fn accept_clock(&self) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
+    /// Changes the cluster's source of time to UTC, or to its own keepers.
+    async fn set_time_source(&self, _is_utc: bool) -> Result<(), AdminError> {
         Err(AdminError::NotInitialised)
     }
 

@@ -113,7 +113,14 @@ impl Member {
         if time.is_zero() || self.is_alone() || self.admin.departed.is_cancelled() {
             return;
         }
-        let left = self.drain.run(DrainOptions { sessions: Some(time), ..DrainOptions::default() }).await;
+        // A signal can't be refused.
+        let warning = async {
+            if let Some(danger) = self.drain.quorum_at_stake().await {
+                tracing::warn!("this node stops on a signal, although {danger}");
+            }
+        };
+        let options = DrainOptions { sessions: Some(time), ..DrainOptions::default() };
+        let (left, ()) = tokio::join!(self.drain.run(options), warning);
         for transaction in left.transactions {
             tracing::warn!(transaction, "a transaction has outlasted the drain");
         }
@@ -213,6 +220,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
     // The nodes of a demo share the cores.
     let cores = meridian_types::cores() / crate::open_files::nodes();
+    clock.keep_ceiling_in(meridian_node::CeilingFile::new(folder.path(), folder.id));
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -261,7 +269,9 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     };
     let closing = CancellationToken::new();
     let drain = Arc::new(Drain {
+        node: membership.identity.node,
         store: store.clone(),
+        peers: peers.clone(),
         clients: pg.cancels(membership.identity.node),
         sessions: served.clone(),
         door: pg.door(),
@@ -434,6 +444,9 @@ impl Running for RunningMember {
     }
 
     async fn drain(&self, options: DrainOptions) -> Result<Drained, AdminError> {
+        if !options.is_forced {
+            self.drain.claim_turn().await?;
+        }
         Ok(self.drain.run(options).await)
     }
 
@@ -442,11 +455,17 @@ impl Running for RunningMember {
         Ok(())
     }
 
+    fn needs_utc(&self) -> bool {
+        self.store.needs_utc()
+    }
+
+    async fn set_time_source(&self, is_utc: bool) -> Result<(), AdminError> {
+        self.store.set_time_source(is_utc).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
+    }
+
     async fn recover(&self, lost: &[NodeId], options: RecoverOptions) -> Result<Vec<String>, AdminError> {
         let losses = match (options.gives_up, self.sessions.get()) {
-            (false, _) => {
-                self.store.cluster.recover_from(lost, options.is_confirmed).await.map_err(Into::into)
-            }
+            (false, _) => self.store.recover(lost, options.is_confirmed).await.map_err(Into::into),
             (true, Some(sessions)) => self.store.give_up(sessions, lost, options.is_confirmed).await,
             (true, None) => {
                 Err("this node does not know the schema yet: recover without --give-up first".into())
