@@ -111,3 +111,34 @@ async fn large_and_small_tenants_of_a_setting_get_their_own_plans() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_range_of_ctids_costs_its_own_rows() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    let mut number = async |sql: &str| -> Option<i64> {
+        let out = run_block(&mut session, sql).await;
+        assert!(!out.contains("ERROR"), "{sql}: {out}");
+        out.lines().nth(1)?.parse().ok()
+    };
+    let read = "select sum(seq_tup_read + idx_tup_fetch) from pg_stat_user_tables";
+    for (columns, values, range, expected) in [
+        ("(id int primary key)", "g * 1000", "between '(4,0)' and '(4,65535)'", 33),
+        ("(id bigint primary key)", "g * -1000", "between '(3,1)' and '(4,0)'", 33),
+        ("(a int, b int, primary key (a, b))", "g / 10, g % 10", "between '(20,0)' and '(23,65535)'", 20),
+        ("(n int)", "g", "> '(1,0)'", 953),
+        ("(id text primary key)", "g", ">= '(1,1)'", 0),
+    ] {
+        number(&format!("create table t {columns}; insert into t select {values} from generate_series(1, 3000) g")).await;
+        for mode in ["force_custom_plan", "force_generic_plan"] {
+            number(&format!("set plan_cache_mode = {mode}; deallocate all")).await;
+            let (before, bound) = range.split_once('\'').unwrap();
+            let (bound, after) = bound.split_once('\'').unwrap();
+            number(&format!("prepare part (tid) as select count(*) from t where ctid {before} $1 {after}")).await;
+            let first = number(read).await.unwrap();
+            assert_eq!(number(&format!("execute part ('{bound}')")).await, Some(expected), "{columns}");
+            assert_eq!(number(read).await.unwrap() - first, expected, "{columns}, {mode}");
+        }
+        number("drop table t").await;
+    }
+}
