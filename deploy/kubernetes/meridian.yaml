@@ -1,8 +1,9 @@
-# Three nodes, spread over zones and machines. Before the first `kubectl apply -f meridian.yaml`, the certificates:
+# Three nodes, spread over zones and machines. deploy/helm/manifest prints this file from the chart.
+# Before the first `kubectl apply -f meridian.yaml`, the certificates:
 #
-#   deploy/certs certs ca
-#   deploy/certs certs node meridian-{0,1,2}.meridian-nodes meridian localhost 127.0.0.1
-#   deploy/certs certs client root
+#   meridian cert ca
+#   meridian cert node meridian-{0..99}.meridian-nodes meridian meridian.default.svc localhost 127.0.0.1
+#   meridian cert client root
 #   kubectl create secret generic meridian-certs --from-file=certs/ca.crt --from-file=certs/node.crt --from-file=certs/node.key
 #
 # and after it, once:
@@ -10,7 +11,16 @@
 #   kubectl exec meridian-0 -- meridian init
 #
 # `image` has to name what deploy/oci/build has made, in a registry that the machines reach. Where pods do not get ready,
-# `kubectl exec meridian-0 -- meridian status` says why, such as that a machine's clock is not synchronised.
+# `kubectl exec meridian-0 -- meridian status` says why.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: meridian
+spec:
+  # Two of three replicas of each shard have to be there.
+  maxUnavailable: 1
+  selector: {matchLabels: {app: meridian}}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,15 +46,6 @@ spec:
   ports:
     - {name: sql, port: 5432}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: meridian
-spec:
-  # Two of three replicas of each shard have to be there.
-  maxUnavailable: 1
-  selector: {matchLabels: {app: meridian}}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -62,7 +63,7 @@ spec:
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          # A cluster may have one zone only.
+          # Unless zones are named, a cluster may have one only, or machines without any.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: meridian}}
         - topologyKey: kubernetes.io/hostname
@@ -113,20 +114,24 @@ spec:
             - {name: http, containerPort: 8080}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
             # Not /readyz: updates and the disruption budget let the next pod go when this one is ready, so it has to vote and to
             # have caught up.
             httpGet: {path: /settledz, port: http}
+            timeoutSeconds: 3
             periodSeconds: 2
           lifecycle:
             # Pools must retire their connections within this time: see docs/operate/load-balancing.md.
             preStop: {exec: {command: [meridian, node, drain, --sessions=45s]}}
+          # There is no limit on processor time, since a node that is held up for seconds loses its leases.
           resources:
-            # A statement may hold 256 MB (statement_memory_limit). There is no limit of CPU, since a node that is held up for
-            # seconds loses its leases.
-            requests: {cpu: "2", memory: 4Gi}
-            limits: {memory: 4Gi}
+            limits:
+              memory: 4Gi
+            requests:
+              cpu: "2"
+              memory: 4Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -135,8 +140,10 @@ spec:
             - {name: data, mountPath: /var/lib/meridian}
             - {name: certs, mountPath: /etc/meridian/certs, readOnly: true}
       volumes:
-        # Keys that others can read are refused.
-        - {name: certs, secret: {secretName: meridian-certs, defaultMode: 0440}}
+        - name: certs
+          secret:
+            secretName: meridian-certs
+            defaultMode: 0440
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
