@@ -10,7 +10,10 @@ permissions:
 
 jobs:
   build:
+    # A failure on ARM must not hold back the other packages.
+    continue-on-error: ${{ matrix.architecture == 'aarch64' }}
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { runner: ubuntu-24.04, architecture: x86_64, layout: "on" }

@@ -56,9 +56,9 @@ spec:
             - --pg={{ .Values.listenHost }}:5432
             - --http={{ .Values.listenHost }}:8080
             - --join={{ include "meridian.seeds" . }}
-            # chrony has to keep the clocks of the machines. It can't be asked from within a pod, so that this is your word
-            # that none is ever farther off: see docs/operate/clocks.md.
-            - --clock=system
+            # A new cluster keeps its own time. One that is on UTC takes the machine's clock, with your word that this is
+            # never farther off: see docs/operate/clocks.md.
+            - --clock=inherited
             - --clock-error=1ms
             {{- range .Values.extraArgs }}
             - {{ quote . }}
