@@ -1,6 +1,5 @@
 //! The `meridian` binary: command line, configuration file, logging. Everything else is in `meridian-server`.
 
-mod advertise;
 mod args;
 mod audit_file;
 mod config;
@@ -77,6 +76,11 @@ fn main() -> ExitCode {
         Command::Sim(args) => return sim::sim(&args.into()),
         Command::Completion(args) => return pages::completion(args.shell),
         Command::Man(args) => return pages::manual(args.folder.as_deref()),
+        Command::Cert(args) => {
+            let written =
+                args.run().map(|paths| paths.iter().for_each(|path| println!("{}", path.display())));
+            return written.map_or_else(|error| fail(&error.to_string()), |()| ExitCode::SUCCESS);
+        }
         command => command,
     };
     let started = (
@@ -180,7 +184,11 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Upgrade(UpgradeCommand::Check(args)) => meridian_server::upgrade_check(&args.into()).await,
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,
         Command::Node(NodeCommand::Drain(args)) => {
-            let options = meridian_server::DrainOptions { wait: args.wait, sessions: args.sessions };
+            let options = meridian_server::DrainOptions {
+                wait: args.wait,
+                sessions: args.sessions,
+                is_forced: args.force,
+            };
             meridian_server::node_drain(&args.target.into(), options).await
         }
         Command::Node(NodeCommand::Decommission(args)) => {
@@ -191,6 +199,10 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         }
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
+        }
+        Command::Clock(ClockCommand::Source(args)) => {
+            meridian_server::clock_source(&args.target.into(), args.source.map(|source| source == "utc"))
+                .await
         }
         Command::Debug(command) => command.run().await,
         Command::Key(command) => command.run().await,
@@ -208,7 +220,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
             meridian_server::clock_shift_back(&args.target.into(), args.yes).await
         }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
-        Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
+        Command::Sim(_) | Command::Completion(_) | Command::Man(_) | Command::Cert(_) => {
             unreachable!("they need no runtime, and were run without")
         }
         Command::Check(_) | Command::Workload(_) | Command::Import(_) => {

@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod advertise;
 mod assembly;
 mod certificates;
 mod clock_commands;
@@ -28,6 +29,7 @@ mod expiries;
 mod history;
 mod http;
 mod identity;
+mod joining;
 mod latency;
 mod login_rules;
 mod memory;
@@ -56,7 +58,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-pub use clock_commands::clock_accept;
+pub use clock_commands::{clock_accept, clock_source};
 pub use commands::{Target, init, node_decommission, node_list, status, time_master};
 pub use cuts::{demo_cut, demo_heal};
 pub use debug::{debug_zip, remember_event};
@@ -67,6 +69,7 @@ pub use encryption::{KeyOptions, KeyRefusal, key_new, key_rotate};
 pub use error::ServerError;
 pub use latency::Latency;
 pub use memory::{choose_page_size, limit_memory};
+pub use meridian_login::Network;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::{give_way, give_way_as};
 pub use meridian_rpc::admin::DrainOptions;
@@ -140,12 +143,14 @@ pub struct StartOptions {
     pub data: PathBuf,
     /// Its master key.
     pub keys: KeyOptions,
-    /// What other nodes are told to connect to.
-    pub advertise: String,
+    /// What other nodes are told to connect to. Without it the node finds that out.
+    pub advertise: Option<String>,
     /// Where the node listens for other nodes.
     pub listen: SocketAddr,
     /// Where it listens for SQL clients.
     pub pg: SocketAddr,
+    /// The balancers that name their SQL clients by the PROXY protocol.
+    pub proxies: Vec<Network>,
     /// Where it serves HTTP.
     pub http: SocketAddr,
     /// Nodes to find the cluster by.
@@ -187,6 +192,10 @@ pub enum ClockSource {
     Masters(Vec<String>),
     /// The machine's own clock, as far as its error is known.
     System(MachineClock),
+    /// The same while the cluster is on UTC. A new cluster keeps its own time.
+    Inherited(MachineClock),
+    /// The cluster's keepers alone.
+    Cluster,
 }
 
 /// The machine's own clock, which a daemon keeps.

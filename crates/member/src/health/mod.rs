@@ -13,6 +13,7 @@ mod gauges;
 mod links;
 mod nodes;
 mod outages;
+mod quorums;
 mod shards;
 #[cfg(test)]
 mod testing;
@@ -29,6 +30,7 @@ pub use autonomy::stands_alone;
 pub use background::troubles;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
+pub use quorums::SETTLED_AFTER_NS;
 pub use shards::{rising_writes, too_few_votes};
 
 /// The sources of alerts, in the order in which an operator reads them.
@@ -94,6 +96,12 @@ pub enum Cause {
     ClockUnsure,
     /// Two clocks contradict each other, and both are sure.
     ClocksDiffer,
+    /// A keeper of the cluster's time promises nothing.
+    KeeperSilent,
+    /// The cluster's own time is ahead of the system clocks.
+    TimeAhead,
+    /// Most keepers are in another region than some node, whose commits wait for them.
+    KeepersFar,
     /// A follower has met another history.
     Forked,
     /// Expiry and garbage collection have not caught up with a leap of the clock.
