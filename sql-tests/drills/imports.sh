@@ -3,8 +3,8 @@ shop="$old dbname=shop" copy="$any_node dbname=shop"
 sql "$old" -f "$root/sql-tests/drills/imports.sql" >/dev/null 2>&1
 
 # The importer needs TLS and a password.
-"$root/deploy/certs" postgres/certs ca >/dev/null
-"$root/deploy/certs" postgres/certs node 127.0.0.1 >/dev/null
+"$binary" cert --certs postgres/certs ca >/dev/null
+"$binary" cert --certs postgres/certs node 127.0.0.1 >/dev/null
 cp postgres/certs/ca.crt .
 chown -R --reference=postgres postgres/certs
 sed -i '1i hostssl all importer 127.0.0.1/32 scram-sha-256\nhost all importer all reject' postgres/db/pg_hba.conf

@@ -67,7 +67,10 @@ impl Joining<'_> {
         for (address, outcome) in futures::future::join_all(ask).await {
             match outcome {
                 Ok(is_informed) => {
-                    dial::succeeded(&address);
+                    // The stream to a member may still be refused, and tells by itself when it stands.
+                    if !self.peers.has_address(&address) {
+                        dial::succeeded(&address);
+                    }
                     informed.extend(is_informed.then_some(address));
                 }
                 Err(AdminError::Decommissioned) if self.peers.has_address(&address) => {

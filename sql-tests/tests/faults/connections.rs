@@ -172,3 +172,25 @@ async fn certificates_are_read_again() {
     .await;
     assert!(both().iter().all(|part| is_in(&new, part)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rules_see_the_client_that_a_balancer_names() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "proxy").await;
+    let rules = cluster.data().join("pg_hba.conf");
+    std::fs::write(&rules, "host all all 192.0.2.7/32 trust\nhost all all all reject\n").unwrap();
+    cluster.kill(0);
+    cluster.restart_with(0, &["--proxy-from", "127.0.0.1", "--hba", rules.to_str().unwrap()]);
+    cluster.wait_ready(0).await;
+    let answer = |node: usize, client: &str| {
+        let mut stream = TcpStream::connect(("127.0.0.1", cluster.pg_port(node))).unwrap();
+        let header = format!("PROXY TCP4 {client} 127.0.0.1 4000 5432\r\n");
+        let startup = message(b"", b"\0\x03\0\0user\0root\0database\0defaultdb\0\0");
+        stream.write_all(&[header.as_bytes(), &startup].concat()).unwrap();
+        let (tag, body) = read_message(&mut stream);
+        format!("{} {}", char::from(tag), body.escape_ascii())
+    };
+    assert!(answer(0, "192.0.2.7").starts_with('R'));
+    let refusal = answer(0, "192.0.2.8");
+    assert!(refusal.starts_with('E') && refusal.contains("192.0.2.8"), "{refusal}");
+    assert!(answer(1, "192.0.2.7").starts_with('E'), "this node lists no balancer");
+}

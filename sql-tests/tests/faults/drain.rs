@@ -81,6 +81,17 @@ async fn sessions_are_closed_after_their_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_takes_no_quorum_away_unless_it_is_forced() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "drain-quorum").await;
+    cluster.kill(2);
+    let refusal = outcome(drain(&cluster, &[])).unwrap_err();
+    assert!(refusal.contains("no quorum: node 3 does not answer"), "{refusal}");
+    cluster.wait_ready(0).await;
+    drain(&cluster, &["--force"]).wait().unwrap();
+    assert!(cluster.readiness(0).contains("drained"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_setting_lengthens_the_grace_of_a_stop() {
     let cluster = Cluster::start(ClusterKind::Processes, "grace").await;
     let client = connect(&cluster.url(0)).await.unwrap();

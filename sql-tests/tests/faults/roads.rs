@@ -85,6 +85,28 @@ async fn a_node_whose_folder_was_restored_from_a_copy_joins_as_a_new_one() {
     }
 }
 
+/// A node restarts with a member of another cluster in its `--join`, and a copy of its folder starts beside it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_stranger_nor_a_copy_stops_a_member() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "member").await;
+    let strangers = Cluster::start(ClusterKind::Processes, "strangers").await;
+    chaos::create_beat(&connect(&cluster.url(0)).await.unwrap()).await;
+    cluster.kill(1);
+    let copy = cluster.data().join("copy");
+    copy_folder(&cluster.folder(1), &copy);
+    cluster.set_flag(1, "--join", &format!("{},{}", cluster.host(0), strangers.host(0)));
+    cluster.restart(1);
+    cluster.wait_ready(1).await;
+    let twin = cluster.add_node_with(&["--data", copy.to_str().unwrap()]);
+    eventually("both are refused", Duration::from_secs(60), || async {
+        cluster.log(1).contains("another cluster")
+            && cluster.log(twin).contains("a copy of its data directory")
+    })
+    .await;
+    cluster.kill(2);
+    chaos::write_at(&cluster, &[0, 1]).await;
+}
+
 /// All nodes are stopped, two come back at each other's addresses, and one listens at every address of its machine.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_are_known_by_their_folders_and_not_by_their_addresses() {

@@ -35,12 +35,16 @@ impl<'a> Census<'a> {
     }
 
     /// Why a shard can't count on a voter.
-    fn absence(&self, node: NodeId, group: GroupId) -> Option<&'static str> {
+    fn absence(&self, node: NodeId, shard: &ReplicaStatus) -> Option<&'static str> {
         let Some(status) = self.statuses.get(&node) else { return Some("does not answer") };
         let reasons = [
             (status.disk_failed, "has a failed disk"),
             (status.draining, "is drained, and has not restarted"),
-            (!self.sound.contains(&(node, group)), "lacks a sound replica"),
+            // Without a leader, the description may be that of a replica which a merge has left behind.
+            (
+                shard.is_leader && !self.sound.contains(&(node, shard.descriptor.group)),
+                "lacks a sound replica",
+            ),
             (status.node.starts > 1 && status.uptime_ns < SETTLED_AFTER_NS, "has just restarted"),
         ];
         reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
@@ -59,7 +63,7 @@ impl Survey<'_> {
             }
             let others = voters.iter().filter(|other| **other != node);
             let missing: Vec<_> =
-                others.filter_map(|other| Some((*other, census.absence(*other, group)?))).collect();
+                others.filter_map(|other| Some((*other, census.absence(*other, shard)?))).collect();
             if 2 * (voters.len() - 1 - missing.len()) <= voters.len() {
                 groups.push(group);
                 absent.extend(missing);
