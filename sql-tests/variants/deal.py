@@ -13,6 +13,7 @@ FORMS = {
     "wrapped": ("partitioned", "family", "trigger", "policy", "regional"),
     "stored": ("view", "function", "atomic", "plpgsql", "expression"),
     "aged": ("caches", "restart", "retention"),
+    "migrated": ("step", "job", "block", "locked", "deferred"),
 }
 VARIANTS = (*OF_NODES, "remote", *FORMS)
 # Stands for two or three variants that the seed chooses.

@@ -33,7 +33,7 @@ class Rule(NamedTuple):
 
 CATALOGS = r"\bpg_(?!temp\b)\w+\b(?!\s*[(.])|\binformation_schema\b|\bpg_(get_\w*def|\w*size|partition|stat)\w*"
 WRAPPED = "wrapped:partitioned wrapped:family wrapped:trigger wrapped:policy"
-CHANGES_PLANS = "small eager plain again remote wrapped stored aged"
+CHANGES_PLANS = "small eager plain again remote wrapped stored aged migrated"
 
 RULES = [
     Rule(Effect.ANSWER, CHANGES_PLANS, "shows a plan", r"\bEXPLAIN\b"),
@@ -45,6 +45,10 @@ RULES = [
 
     Rule(Effect.FILE, "wrapped stored aged:retention", "its event triggers would see the variant's DDL",
          r"\bCREATE EVENT TRIGGER\b"),
+    Rule(Effect.FILE, "migrated:deferred", "its event triggers would run in the job's session",
+         r"\bCREATE EVENT TRIGGER\b"),
+    Rule(Effect.FILE, "migrated", "it chooses the methods of its changes itself",
+         r"\b(schema_change_(mode|locking)|small_table_rows)\b"),
     Rule(Effect.FILE, "wrapped:partitioned", "a cursor does not follow a row into another partition",
          r"\bCURRENT OF\b"),
     Rule(Effect.FILE, "wrapped remote", "it places its tables itself",
@@ -76,9 +80,10 @@ RULES = [
 ]
 
 # The variants under which rows that no ORDER BY sorts may come in another order.
-REORDERS = {"small", "eager", "plain", "remote", "wrapped", "aged"}
-# Those under which an error has other details: it lists the partitions, or hides the row behind a policy.
-REWORDS = {"wrapped:partitioned", "wrapped:policy"}
+REORDERS = {"small", "eager", "plain", "remote", "wrapped", "aged", "migrated"}
+# Those under which an error has other details: it lists the partitions, hides the row behind a policy, or comes
+# from a job's record.
+REWORDS = {"wrapped:partitioned", "wrapped:policy", "migrated:deferred"}
 
 DEFINITION = re.compile(r"\bCREATE (?:OR REPLACE )?(?:TEMP\w* )?(?:FUNCTION|PROCEDURE|VIEW) (?:\w+\.)?(\w+)", re.I)
 

@@ -9,6 +9,7 @@ from aged import Aged
 from checked import Checked
 from cluster import Cluster, has_variants
 from deal import Deal
+from migrated import Migrated
 from relay import Relay
 from remote import Remote
 from rules import Rules
@@ -17,7 +18,7 @@ from wire import Fault, Session
 from wrapped import Wrapped
 
 # A statement passes them in this order.
-OF_CLIENTS = (Checked, Aged, Remote, Wrapped, Stored)
+OF_CLIENTS = (Checked, Aged, Remote, Wrapped, Stored, Migrated)
 # The clients' ports, above the first port of a run.
 ENTRANCES = (0, 6, 7)
 THE_END = "the end"

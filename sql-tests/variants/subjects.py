@@ -145,7 +145,7 @@ class Spec(Subject):
         self.name = path.name if path.parent == FOLDERS[".spec"] else str(path)
 
     def why_unfit(self, item: str) -> str | None:
-        if variant_of(item) == "stored" or item in ("aged:restart", "aged:retention"):
+        if variant_of(item) in ("stored", "migrated") or item in ("aged:restart", "aged:retention"):
             return "its sessions are always in transactions"
         return rules.why_not_in_file(item, self.script)
 
