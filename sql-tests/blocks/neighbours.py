@@ -51,6 +51,7 @@ JOBS = {
 
 # These must not wait for any job.
 UNRELATED = ["ALTER TABLE apart ADD note text", "GRANT SELECT ON apart TO PUBLIC", "COMMENT ON TYPE size IS 'wide'"]
+GRANTS = ["GRANT SELECT ON t, whole, low, part TO PUBLIC", "REVOKE ALL ON t, whole, low, part FROM PUBLIC"]
 
 # Writes whose outcomes show what the catalogs may hide. They are rolled back.
 PROBES = [

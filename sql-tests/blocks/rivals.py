@@ -147,8 +147,9 @@ def play(random: Random, meridian: Meridian, change: str, method: str, ending: s
         sql(last, f"SET CLUSTER SETTING schema_changes.rest = '{REST_SECONDS}s'")
         migration = threads.submit(migrate, last, change, method)
         job = stop_at(db, random.choice((0, 0, 1, 1, 2)), migration.done)
-        db.execute("SET lock_timeout = '1ms'")
-        unrelated = random.choice(neighbours.UNRELATED)
+        db.execute(f"SET lock_timeout = '{REST_SECONDS * 700}ms'")
+        # A client's block keeps its tables to itself.
+        unrelated = random.choice(neighbours.UNRELATED + neighbours.GRANTS * (method != "in a block"))
         passed = Outcome(unrelated, state_after(db, unrelated))
         db.execute("RESET lock_timeout")
         sent = [threads.submit(send, first, texts) for texts in rivals]
@@ -162,7 +163,7 @@ def play(random: Random, meridian: Meridian, change: str, method: str, ending: s
         sessions = [[Outcome(change, migration.result())], *(each.result() for each in sent)]
     meridian.await_nodes(meridian.size)
     until("the jobs end", lambda: sql(first, f"SELECT NOT EXISTS (SELECT {OPEN})"), PATIENCE_SECONDS)
-    # No other statement shares an object with this one, so its place in the order does not matter.
+    # No other statement depends on this one, so its place in the order does not matter.
     sessions[0].append(passed)
     return sessions
 

@@ -100,6 +100,28 @@ fn repeat<T: Clone + PartialEq>(current: &mut Vec<T>, before: &[T], after: &[T],
 }
 
 impl TableDesc {
+    /// Takes the *annotations* of another version: its owner, its privileges and its comments.
+    pub fn take_annotations(&mut self, other: &TableDesc) {
+        self.owner.clone_from(&other.owner);
+        self.notes.grants.clone_from(&other.notes.grants);
+        self.notes.comments.clone_from(&other.notes.comments);
+        self.notes.revocations = other.notes.revocations;
+    }
+
+    /// `true` if two versions differ at most in their annotations, and in the numbers that they give out next.
+    pub fn is_like(&self, other: &TableDesc) -> bool {
+        let TableDesc { version, quiet_changes, valid_from, next_column, next_index, .. } = *other;
+        let mut own =
+            TableDesc { version, quiet_changes, valid_from, next_column, next_index, ..self.clone() };
+        own.take_annotations(other);
+        own == *other
+    }
+
+    /// `true` if this version has other annotations than `old`, and no other difference.
+    pub fn is_annotation_of(&self, old: &TableDesc) -> bool {
+        (&self.owner, &self.notes) != (&old.owner, &old.notes) && self.is_like(old)
+    }
+
     /// Removes the notes on parts that the table no longer has.
     pub(crate) fn prune_notes(&mut self) {
         // The table keeps its own notes meanwhile, because triggers and policies are found there.

@@ -162,6 +162,7 @@ impl DdlServices {
         let mut draft = Draft::lone(before.clone(), changes.to_vec(), self.planned_on);
         draft.concerns_plans = changes.iter().any(|c| concerns_plans(c, before));
         draft.take(holds);
+        draft.passed = Box::pin(self.passed_tables(changes, before)).await?;
         let (intent, own) = holds::intent_of(&draft, changes, before);
         if let Some(at) = self.activate_at.filter(|_| !draft.concerns_plans) {
             self.cancel.guard(self.wait_until(at)).await??;

@@ -74,6 +74,7 @@ impl DdlServices {
             // No job knows the tables that the transaction has made.
             tables.retain(|id| committed.table(*id).is_some());
             self.check_turn(&tables).await?;
+            self.note_claimed(tables.iter().copied());
             match ddl {
                 Ddl::Nothing => return Ok(outcome),
                 Ddl::Several(changes) => {
@@ -262,6 +263,7 @@ impl DdlServices {
             let (claims, intent) =
                 (Claims::of(&changes, &before), Intent::of(&changes, Holds::default(), &before));
             Box::pin(self.check_holders(&intent)).await?;
+            self.note_claimed(scaffold::replaced_tables(&changes));
             Box::pin(self.await_regions(&changes, committed)).await?;
             Box::pin(self.warn_of_old_rights(&changes, committed)).await?;
             let newest = if self.defers_claims() {

@@ -173,7 +173,7 @@ impl<'a> Commit<'a> {
             return Ok(());
         }
         scaffold::wait_for_others(
-            scaffold::replaced_tables(changes),
+            scaffold::replaced_tables(changes).filter(|id| !self.draft.passed.contains(id)),
             self.base.snapshot(),
             self.services.scaffolding.job,
         )
@@ -190,9 +190,10 @@ impl<'a> Commit<'a> {
             && !FAR_BYTES_MAX.is_exceeded_by(txn.written_bytes())
             && self.wait_for_scaffolds(changes).is_ok();
         let beside = txn.lead_beside(&SystemKey::CatalogVersion.encode()).filter(|_| !self.is_lone());
+        let locks = draft.locks();
         let change = FarChange {
             changes,
-            claims: draft.claims(),
+            claims: &locks,
             closing,
             is_fenced: draft.concerns_plans,
             beside: beside.unwrap_or_default(),
@@ -278,7 +279,7 @@ impl<'a> Commit<'a> {
         let Commit { services, txn, draft, .. } = *self;
         // Between regions, the statements of a block may not have waited for their claims.
         if self.is_lone() || services.kv.geography().spans_regions() {
-            services.lock_claims(txn, draft.claims()).await?;
+            services.lock_claims(txn, &draft.locks()).await?;
         }
         self.wait_for_scaffolds(changes)?;
         services.close(self.closing, txn).await?;

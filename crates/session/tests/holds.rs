@@ -186,7 +186,14 @@ async fn a_change_of_a_partitioned_table_holds_it_and_leaves_nothing_if_it_is_ca
     run(&mut s, "insert into part values (9000, 2); delete from part where id = 9000").await;
     run(&mut s, attach).await;
     let late = "create table late partition of whole for values from (9000) to (9999)";
-    check_holds(&world, "create unique index on whole (id)", &[late], &[]).await;
+    let annotations =
+        ["grant select on whole, part to reader, bystander", "revoke select on part from reader"];
+    check_holds(&world, "create unique index on whole (id)", &[late], &annotations).await;
+    let readers = "select string_agg(grantee || ' ' || table_name, ', ' order by grantee, table_name)
+        from information_schema.table_privileges where table_name in ('whole', 'part') and grantee <> 'root'";
+    assert_eq!(value(&mut s, readers).await, "bystander part, bystander whole, reader whole");
+    let built = all(&world).await.into_iter().filter(|job| job.statement.starts_with("create unique"));
+    assert_eq!(built.map(|job| job.work).collect::<Vec<_>>(), [JobWork::Scaffold], "no index is built twice");
 }
 
 #[tokio::test(start_paused = true)]

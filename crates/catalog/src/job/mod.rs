@@ -329,7 +329,7 @@ pub struct Job {
     pub rest: Vec<Span>,
     /// Why it failed.
     pub error: Option<JobError>,
-    /// What a backup, a restore, a schedule, a clean-up, partitioned DML or a deferred statement has to know besides.
+    /// What else the job has to know, in a record that depends on its work.
     pub plan: Bytes,
 }
 

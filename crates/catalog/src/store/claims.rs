@@ -112,6 +112,16 @@ impl Claims {
         self.0.is_empty()
     }
 
+    /// These claims without those on the descriptors of some tables.
+    pub(super) fn without(&self, tables: &[TableId]) -> Claims {
+        let mut rest = self.clone();
+        for id in tables {
+            rest.0.remove_mut(&Claim::Changes(id.0));
+            rest.0.remove_mut(&Claim::Reshapes(id.0));
+        }
+        rest
+    }
+
     /// Adds the claims of other changes.
     pub fn add(&mut self, more: &Claims) {
         more.0.iter().for_each(|claim| self.0.insert_mut(claim.clone()));

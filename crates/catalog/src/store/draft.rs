@@ -37,6 +37,8 @@ pub struct Draft {
     claims: Claims,
     /// A change can invalidate plans of other sessions, so the commit needs an announced activation.
     pub concerns_plans: bool,
+    /// The tables that the changes only annotate, while another statement has their claims and scaffolds.
+    pub passed: Vec<TableId>,
     /// The holds of a job that begins with these changes.
     taken: Holds,
     /// The job of the transaction's scaffolds, which the transaction itself does not see.
@@ -69,6 +71,7 @@ impl Draft {
             roles: RedBlackTreeMapSync::new_sync(),
             claims: Claims::default(),
             concerns_plans: false,
+            passed: Vec::new(),
             taken: Holds::default(),
             scaffold_job: None,
             table_changes: 0,
@@ -131,6 +134,11 @@ impl Draft {
     /// The claims of all steps.
     pub fn claims(&self) -> &Claims {
         &self.claims
+    }
+
+    /// The claims that the commit locks.
+    pub fn locks(&self) -> Claims {
+        self.claims.without(&self.passed)
     }
 
     /// Adds a step with its claims.

@@ -146,8 +146,9 @@ impl Running {
     }
 
     /// Turns a block's job to the next statement.
-    pub(crate) fn begin_statement(&self, table: &TableDesc, statement: &str) {
+    pub(crate) fn begin_statement(&self, table: &TableDesc, statement: &str, plan: Bytes) {
         let state = &mut *self.state.lock();
+        state.job.plan = plan;
         (state.job.table, state.job.table_name) = (Some(table.id), table.name.clone());
         (state.job.statement, state.job.phase) = (statement.to_owned(), JobPhase::Waiting);
         state.is_stopped = false;

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, Job, JobPhase, JobWish, JobWork, ObjectId, Scaffold, TableDesc, TableRef,
 };
@@ -17,7 +18,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::Instant;
 
 use super::design::{Stage, Work, unused};
-use super::numbers;
+use super::{is_same_host, numbers};
 use crate::jobs::{Directive, NOTICE_INTERVAL, POLL_INTERVAL, Running, cancelled, describe};
 use crate::labels::with_new_labels;
 use crate::{ATTEMPTS_MAX, DdlServices, constrain, pieces, replace};
@@ -87,10 +88,11 @@ impl BlockJob {
         statement: &DdlServices,
         stages: Vec<Stage>,
         catalog: Arc<CatalogSnapshot>,
+        plan: Bytes,
     ) -> Result<()> {
         let (job, mut services) = (self.clone(), statement.detached());
         services.scaffolding.job = Some(self.id());
-        self.running.begin_statement(&stages[0].subject, &statement.statement_text);
+        self.running.begin_statement(&stages[0].subject, &statement.statement_text, plan);
         // The task outlives a statement that is dropped, so that no activation is left half done.
         let mut task = tokio::spawn(meridian_kv_api::trips::inherit(async move {
             let _turn = job.turn.lock().await;
@@ -122,7 +124,7 @@ impl BlockJob {
         activate(services, &self.running, |stored| {
             let current = stored.table(host.id).ok_or_else(outdated_plan)?;
             // The block's claims rule this out, unless they were lost with a leader.
-            if current.without_scaffold().version != host.without_scaffold().version {
+            if !is_same_host(current, &host, true) {
                 return Err(outdated_plan());
             }
             let mut tables = vec![host.clone()];
@@ -228,6 +230,8 @@ async fn activate(
         let mut changes = vec![CatalogChange::SetJob(Box::new(running.job()))];
         for mut table in next(&stored)? {
             let current = stored.table(table.id).ok_or_else(outdated_plan)?;
+            // An earlier descriptor must not bring back a revoked privilege.
+            table.take_annotations(current);
             let versions = current.scaffold.as_ref().map_or(0, |scaffold| scaffold.versions) + 1;
             let scaffold = table.scaffold.get_or_insert_with(|| Box::new(Scaffold::new(running.id())));
             (scaffold.job, scaffold.versions) = (running.id(), versions);

@@ -18,12 +18,13 @@ mod job;
 mod method;
 mod needless;
 mod numbers;
+mod passing;
 
 pub(crate) use design::compare_alike;
 pub(crate) use job::{fence_writers, undo_abandoned};
 pub(crate) use method::Obstacle;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -73,6 +74,8 @@ struct State {
     /// The transaction's changes of committed tables, in order. Those from [`Draft::table_changes`] on are left from
     /// before a rollback or a retry.
     steps: Vec<Step>,
+    /// The tables that a lone statement has claimed. Empty in a block.
+    claimed: BTreeSet<TableId>,
     /// The error of the last step that has failed, for the job's record.
     failure: Option<SqlError>,
 }
@@ -224,16 +227,23 @@ fn numbered(table: &TableDesc, (next_column, next_index): (u32, u32)) -> TableRe
     Arc::new(TableDesc { next_column, next_index, ..table.clone() })
 }
 
-/// The table without the ids that each attempt allocates anew, and without the time of its last scaffold.
+/// The table without the ids that each attempt allocates anew, and without what a scaffold or an annotation changes.
 fn shape(table: &TableDesc) -> TableDesc {
     let mut table = TableDesc { storage: table.id, notes: Default::default(), ..table.clone() };
-    table.valid_from = meridian_types::Timestamp::ZERO;
+    (table.version, table.valid_from) = (0, meridian_types::Timestamp::ZERO);
+    table.owner.clear();
     for index in std::iter::once(&mut table.primary).chain(&mut table.indexes) {
         (index.oid, index.constraint_oid) = (0, index.constraint_oid.map(|_| 0));
     }
     table.checks.iter_mut().for_each(|check| check.oid = 0);
     table.foreign_keys.iter_mut().for_each(|key| key.oid = 0);
     table
+}
+
+/// `true` if two stored descriptors are the same without their scaffolds. With `may_annotate`, annotations may lie between.
+fn is_same_host(one: &TableDesc, other: &TableDesc, may_annotate: bool) -> bool {
+    let (one, other) = (one.without_scaffold(), other.without_scaffold());
+    one.version == other.version || may_annotate && one.is_like(&other)
 }
 
 /// `true` for a table that the transaction has made and not written, and that is neither nested nor partitioned.
@@ -363,7 +373,9 @@ impl DdlServices {
         }
         // Until a table's first scaffold, other sessions can change it between the attempts.
         let stored = self.site(statement, committed, table.id, position).await?;
-        if stored.host.without_scaffold().version != earlier.host.without_scaffold().version {
+        let numbers = |table: &TableDesc| (table.next_column, table.next_index);
+        let has_numbers = stored.host.scaffold.is_some() || numbers(&stored.host) == numbers(&earlier.host);
+        if !is_same_host(&stored.host, &earlier.host, has_numbers) {
             return Ok(None);
         }
         let site = Site { host: earlier.host.clone(), ..stored };
@@ -401,7 +413,8 @@ impl DdlServices {
         self.block.iter().for_each(|draft| draft.lock().own_scaffolds(job.id()));
         let holds: Holds =
             stages.iter().flat_map(|stage| Holds::of_scaffold(&stage.host, committed)).collect();
-        job.build(self, stages, catalog).await?;
+        let plan = passing::plan(&scaffolds.0.lock().claimed);
+        job.build(self, stages, catalog, plan).await?;
         // A scaffold has its holds only from its activation on.
         if holds.are_kept(committed, &self.catalog.latest()) { Ok(()) } else { Err(outdated_plan()) }
     }
