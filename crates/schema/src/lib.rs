@@ -80,6 +80,7 @@ mod table_locks;
 mod truncate;
 mod upkeep;
 mod violations;
+mod whole_log;
 
 pub use backup::{BackupPlace, LostParts, Names, check_backup_key, note_salvage, parse_backup_key};
 pub use drops::trim_drops;
@@ -439,7 +440,7 @@ fn placeholder() -> PlannedStatement {
         needs: Default::default(),
         is_read_only: true,
         single_operation: false,
-        writes_apart: false,
+        writes_in_with: false,
         commit_timestamps_read: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),

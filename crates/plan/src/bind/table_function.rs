@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use meridian_datum::plain::{range_in, ranges_of};
 use meridian_datum::{
-    ArrayValue, CastContext, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility, is_set_function, lookup_function, lookup_set_function, natural_type,
+    ArrayValue, CastContext, Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, is_set_function, lookup_function, lookup_set_function,
 };
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
@@ -80,11 +80,10 @@ static RANGES: FunctionDef = FunctionDef {
     result: Ty::Any,
     strict: true,
     volatility: Volatility::Immutable,
-    eval: |_, args| {
-        let ranges = ranges_of(&args[0]);
-        let ty = ranges.first().map_or(DataType::Text, natural_type);
-        Ok(Datum::Array(Arc::new(ArrayValue::new(ty, ranges))))
-    },
+    eval: Code::Typed(|_, call, args| {
+        let ty = call.result_type.element().expect("the result is an array");
+        Ok(Datum::Array(Arc::new(ArrayValue::new(ty, ranges_of(&args[0])))))
+    }),
     kernel: None,
     extension: "",
 };
@@ -595,7 +594,7 @@ impl Binder<'_> {
                 let outputs = super::input::ERROR_FIELDS.map(|n| (Arc::from(n), DataType::Text));
                 Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
             }
-            _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args, at),
+            _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args),
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs =

@@ -38,6 +38,7 @@ pub(crate) fn note_start(options: &StartOptions) {
         "hba": options.hba.is_some(),
         "ident": options.ident.is_some(),
         "http_login": options.http_login,
+        "allow_unencrypted": options.allows_unencrypted,
         "shards_per_table": options.shards_per_table,
         "turns": options.turns,
         "drain_on_stop": options.drain_on_stop.map(|time| time.as_secs_f64()),
@@ -70,7 +71,7 @@ pub(crate) fn describe_process() -> Value {
         "kernel": read("/proc/sys/kernel/osrelease"),
         "clock_source": read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         "load": read("/proc/loadavg"),
-        "cores": std::thread::available_parallelism().map_or(1, usize::from),
+        "cores": meridian_types::cores(),
         "memory_limit_bytes": crate::memory::of_process(),
         "flags": FLAGS.get(),
     })

@@ -15,7 +15,12 @@ fn quiet_split() -> Request {
 fn a_patient_read_waits_for_a_younger_holder() {
     let mut shard = Shard::new();
     let (young, _) = shard.reads(20, "a");
-    let mode = ReadMode::Locking { txn: blind(10), mode: LockMode::Exclusive, wait: WaitPolicy::Patient };
+    let mode = ReadMode::Locking {
+        txn: blind(10),
+        mode: LockMode::Exclusive,
+        wait: WaitPolicy::Patient,
+        below_layer: None,
+    };
     let old = shard.ask(Request::Read { mode, ops: get("a") });
     assert_eq!(shard.replica.waits_for(), [(txn(10), txn(20))]);
     shard.commit(young, vec![put("a", "1")]).unwrap();
@@ -32,6 +37,20 @@ fn a_quiet_split_lets_a_short_transaction_end_and_holds_new_ones_back() {
     shard.pass(Duration::from_millis(50));
     assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
     assert!(matches!(shard.answer(newcomer), Err(ShardError::WrongShard { .. })));
+}
+
+#[test]
+fn a_quiet_split_lets_in_an_older_transaction_for_which_a_holder_may_wait_elsewhere() {
+    let mut shard = Shard::new();
+    let (holder, _) = shard.reads(20, "x");
+    let split = shard.ask(quiet_split());
+    let (older, _) = shard.reads(10, "y");
+    let younger = shard.lock(blind(30), LockMode::Exclusive, get("z"));
+    shard.commit(older, vec![put("y", "1")]).unwrap();
+    shard.commit(holder, vec![put("x", "1")]).unwrap();
+    shard.pass(Duration::from_millis(50));
+    assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
+    assert!(matches!(shard.answer(younger), Err(ShardError::WrongShard { .. })));
 }
 
 #[test]
