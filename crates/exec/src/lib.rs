@@ -94,7 +94,7 @@ pub mod walk;
 
 pub use cancel::CancelHandle;
 pub use carry::{Carry, Closure, Departure, Footprint, Heeded, Rewrites};
-pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
+pub use changes::{ChangeStream, PendingLog, Wanted, record_logging_families, trim_change_log};
 pub use commit_timestamp::pending_with_schema_change;
 pub use context::{Ctx, Environment, Statement};
 pub use current_of::{CursorPlace, CursorScan, statement_snapshot};

@@ -74,6 +74,8 @@ impl Slots {
             true => Lane::all(slot.database.0).map(Lane::span).collect(),
             false => tables.map(|table| rows_span(catalog, table)).collect::<Result<_>>()?,
         };
+        let families = crate::changes::logging_families(catalog, Some(slot.database));
+        spans.extend(families.into_iter().map(meridian_keys::family::bounds));
         spans.extend([SystemKey::truncations(), Span::point(&SystemKey::CatalogVersion.encode())]);
         spans.sort_by(|a, b| a.start.cmp(&b.start));
         let read = tokio::time::timeout(ASKING_MAX, self.read_each_shard(spans, slot.confirmed)).await;

@@ -3,16 +3,20 @@
 //! ```text
 //!   80 01 01 | database lane 1 time node seq          the head of a transaction; `time` is when its commit began
 //!   80 01 01 | database lane 2 time node seq number   a chunk of a large one; `time` is when it wrote the first
+//!   80 family 00 | tenant | 05 hour minute | time node seq     a head in a tenant's directory (docs/decisions/0198)
 //! ```
-//! The log is laid out like a table with a reserved id, so its shards split, merge and move like any others.
+//! The lanes are laid out like a table with a reserved id, so their shards split, merge and move like any others.
 
-use meridian_types::{Key, Span, Timestamp, TxnId};
+use meridian_types::{FamilyMember, Key, Span, Timestamp, TxnId};
 
 use crate::home::{self, Home, Kind};
-use crate::{Direction, IndexId, IndexKey, KeyBuilder, KeyError, TableId, table_span};
+use crate::{Direction, IndexId, IndexKey, KeyBuilder, KeyError, TableId, family, table_span};
 
 /// The ids of users' tables begin at 16,384.
 const TABLE: TableId = TableId::new(1);
+
+/// The storage of the epoch's first hour in a family. The ids of tables stay below it.
+const FIRST_HOUR: u32 = 1 << 31;
 
 /// Lanes of a database's log. Keys ascend with time, so one lane would send all writes to one shard.
 pub const LANES: u8 = 8;
@@ -46,9 +50,81 @@ pub fn span() -> Span {
     Span::new(key([1]), table_span(TABLE).end)
 }
 
-/// `true` for a key in [`span`], and for [`last_trim`].
+/// `true` for a key in [`span`], for a head in a family, and for the records of the trimmer.
 pub fn contains(key: &[u8]) -> bool {
-    IndexKey::parse(key).is_ok_and(|key| key.table == TABLE)
+    IndexKey::parse(key).is_ok_and(|key| key.table == TABLE) || FamilyMember::of(key).is_some_and(has_heads)
+}
+
+/// `true` for the members of a family that hold its log.
+pub fn has_heads(member: FamilyMember) -> bool {
+    member.storage() >= FIRST_HOUR
+}
+
+/// The key of the trimmer's record of a family.
+pub fn family_record(family: TableId) -> Key {
+    key([0, family.get()])
+}
+
+/// All those records.
+pub fn family_records() -> Span {
+    Span::new(key([0, 0]), Some(key([1])))
+}
+
+/// A minute since the epoch. A family's log has one member for each.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Minute(u32);
+
+impl Minute {
+    const NANOS: u64 = 60_000_000_000;
+
+    /// The minute in which a time lies.
+    pub fn of(time: Timestamp) -> Minute {
+        Minute((time.as_nanos() / Minute::NANOS) as u32)
+    }
+
+    /// Its first moment.
+    pub fn start(self) -> Timestamp {
+        Timestamp::from_nanos(u64::from(self.0).saturating_mul(Minute::NANOS))
+    }
+
+    /// The one that follows.
+    #[must_use]
+    pub fn next(self) -> Minute {
+        Minute(self.0 + 1)
+    }
+
+    /// The first minute of its hour.
+    #[must_use]
+    pub fn hour(self) -> Minute {
+        Minute(self.0 - self.0 % 60)
+    }
+
+    /// The first minute of the following hour.
+    #[must_use]
+    pub fn next_hour(self) -> Minute {
+        Minute(self.hour().0 + 60)
+    }
+
+    fn member(self) -> FamilyMember {
+        FamilyMember::from_numbers(FIRST_HOUR + self.0 / 60, 1 + self.0 % 60).expect("the storage is not 0")
+    }
+
+    /// Its heads in all directories of a family.
+    pub fn heads(self, family: TableId) -> Span {
+        family::member_span(family, self.member())
+    }
+
+    /// The same for its whole hour.
+    pub fn heads_of_hour(self, family: TableId) -> Span {
+        family::member_span(family, self.member().with_all_indexes())
+    }
+}
+
+/// The key of a transaction's head in the directory with this prefix.
+pub fn head_in(directory: &[u8], time: Timestamp, txn: TxnId) -> Key {
+    let mut key = KeyBuilder::from_prefix(family::section(directory, Minute::of(time).member()).start.as_bytes());
+    key.push_raw(apart_at(time, txn).as_bytes());
+    key.finish()
 }
 
 /// The key of the time at which a node last began to trim the log.
@@ -170,6 +246,20 @@ mod tests {
         assert_eq!(apart_again(key.as_bytes(), new.as_bytes()), Some(apart(home, new.as_bytes(), 6)));
         assert!(apart_before(home, at(10)).contains(key.as_bytes()));
         assert!(!apart_before(home, at(9)).contains(key.as_bytes()));
+    }
+
+    #[test]
+    fn a_head_in_a_family_is_frozen_and_lies_in_its_minute_and_hour() {
+        let (family, time) = (TableId::new(0x20), Timestamp::from_nanos(62 * Minute::NANOS));
+        let txn = TxnId { first_start: time, node: NodeId::new(3), seq: 4 };
+        let (key, minute) = (head_in(b"\x80\x20\0\x21\x07", time, txn), Minute::of(time));
+        let bytes = key.as_bytes();
+        assert!(bytes.starts_with(b"\x80\x20\0\x21\x07\x05\xfb\x80\0\0\x01\x03") && contains(bytes));
+        assert!(minute.heads(family).contains(bytes) && minute.hour().heads_of_hour(family).contains(bytes));
+        assert!(!minute.next().heads(family).contains(bytes));
+        assert!(!minute.next_hour().heads_of_hour(family).contains(bytes));
+        assert!(family_records().contains(family_record(family).as_bytes()));
+        assert!(!family_records().contains(last_trim().as_bytes()) && !family_records().overlaps(&span()));
     }
 
     #[test]

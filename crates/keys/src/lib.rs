@@ -43,6 +43,7 @@
 //! | `08 16 database origin` / `08 17 database origin number part` | [`SystemKey::Applied`], [`SystemKey::Conflict`] | records | the committer |
 //! | `08 76 database` / `08 77 database` | [`SystemKey::Copies`], [`SystemKey::Committer`] | nodes / a lease | the placer / the committer |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
+//! | `80 family 00 tenant 05 hour minute columns` | the same in a [`family`] | records of changes | likewise |
 //! | `80 08 01 database region kind` | the system's data in a [`home`] region | by kind | by kind |
 //! | `80 09 01 database bucket id` | a part of one of the [`counters`] | last value | nextval |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |

@@ -65,12 +65,12 @@ impl Core {
         request: ChangesRequest,
         safe: Timestamp,
     ) -> Result<(ChangesPage, Option<Span>), KvError> {
-        let ChangesRequest { span, after, until, max_bytes } = request;
+        let ChangesRequest { span, after, until, max_bytes, labels } = request;
         let mut tries = Tries::new();
         loop {
             let route = self.route(&span.start, &mut tries).await?;
             let (part, end) = (span.intersect(&route.span), ChangePosition::end_of(until));
-            let op = ReadOp::Changes { span: part.clone(), after: after.clone(), end, max_bytes };
+            let op = ReadOp::Changes { span: part.clone(), after: after.clone(), end, max_bytes, labels: labels.clone() };
             match self.changes_of(route.shard, ReadMode::at(until, safe), vec![op]).await {
                 Ok(mut found) => {
                     let (page, left) = found.remove(0);
@@ -88,7 +88,7 @@ impl Core {
         request: ChangesRequest,
         safe: Timestamp,
     ) -> Result<ChangesPage, KvError> {
-        let ChangesRequest { span, after, until, max_bytes } = request;
+        let ChangesRequest { span, after, until, max_bytes, labels } = request;
         let mut page = FirstChanges::new(after.clone(), ChangePosition::end_of(until), max_bytes);
         let (mut rest, mut tries) = (vec![span], Tries::new());
         while !rest.is_empty() {
@@ -99,7 +99,7 @@ impl Core {
                 let ask = |(shard, spans): &(Arc<Shard>, Vec<Span>)| {
                     let op = |span: &Span| {
                         let (span, after, end) = (span.clone(), after.clone(), end.clone());
-                        ReadOp::Changes { span, after, end, max_bytes }
+                        ReadOp::Changes { span, after, end, max_bytes, labels: labels.clone() }
                     };
                     self.changes_of(shard.clone(), ReadMode::at(until, safe), spans.iter().map(op).collect())
                 };

@@ -80,7 +80,7 @@ impl DdlServices {
             services.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
             // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
-                log.seal(&*self.kv, &*txn, self.session.retention()).await?;
+                log.seal(&*self.kv, &*txn, self.session.retention(), None).await?;
             }
             let draft = block.lock().clone();
             if draft.concerns_plans { Ok(draft) } else { Err(outdated_plan()) }

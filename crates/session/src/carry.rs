@@ -479,7 +479,7 @@ pub(crate) async fn before_commit(
         let (limit, now) = (permit.limit(), session.client.shared.kv.now().map_err(sql_error)?);
         if !permit.is_fenced()
             || limit >= now.latest() + COMMIT_MARGIN
-            || bytes == 0
+            || (bytes == 0 && t.attempt.deferred.log().is_none())
             || passed == ACTIVATIONS_MAX
         {
             return Ok(Some(permit));

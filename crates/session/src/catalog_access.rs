@@ -378,15 +378,20 @@ impl Session {
         let t = &mut self.txn;
         t.gather_used();
         let t = &self.txn;
-        if let Some(log) = t.attempt.deferred.log() {
-            let seal = log.seal(&*self.client.shared.kv, kv, self.client.shared.server.cluster.gc_ttl());
-            Box::pin(self.client.cancel.guard(seal)).await??;
-        }
         let permit =
             if t.attempt.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
-        if self.txn.attempt.deferred.has_pending()
-            && let Err(error) = self.stamp_at_commit().await
-        {
+        let mut written = Ok(());
+        // The place of the log depends on the catalog, so it is chosen after the last carry.
+        if let Some(log) = self.txn.attempt.deferred.log() {
+            let (t, shared) = (&self.txn, &self.client.shared);
+            let catalog = t.attempt.lease.as_ref().filter(|_| !t.has_draft()).map(|lease| &**lease.committed());
+            let seal = log.seal(&*shared.kv, kv, shared.server.cluster.gc_ttl(), catalog);
+            written = Box::pin(self.client.cancel.guard(seal)).await.and_then(|sealed| sealed);
+        }
+        if written.is_ok() && self.txn.attempt.deferred.has_pending() {
+            written = self.stamp_at_commit().await;
+        }
+        if let Err(error) = written {
             if let Some(permit) = permit {
                 permit.end();
             }

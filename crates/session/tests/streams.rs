@@ -1,5 +1,6 @@
 //! Streams of changes, as a subscriber sees them.
 
+mod families;
 mod forks;
 mod gaps;
 mod log;

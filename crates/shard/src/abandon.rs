@@ -39,8 +39,13 @@ fn all_of(span: &Span) -> ReadOp {
     ReadOp::Scan { span: span.clone(), reverse: false, limit_rows: 0, limit_bytes: 0 }
 }
 
-/// `true` for abandoned entries of the change log: those in its lanes, and the rows that lie apart in their regions.
+/// `true` for abandoned entries of the change log: those in its lanes, those in families, and the rows that lie apart in
+/// their regions.
 pub(crate) fn is_trim(span: &Span) -> bool {
+    // A member's span may begin at a key of any other member.
+    if let Some(member) = span.member() {
+        return change_log::has_heads(member);
+    }
     let start = span.start.as_bytes();
     let lies_apart = |key: home::Parsed| {
         Home::of_database(key.database, &key.region).section(Kind::Changes).contains_span(span)

@@ -519,7 +519,7 @@ fn serve_op(
             let marks = serve.marks.as_deref();
             meridian_mvcc::has_changed(reader, span, (*since, serve.at), marks).map(ReadResult::Changed)
         }
-        ReadOp::Changes { span, after, end, max_bytes } => {
+        ReadOp::Changes { span, after, end, max_bytes, labels } => {
             let keys = serve.changed.iter().find(|(at, _)| *at == position);
             let options = HistoryOptions {
                 span,
@@ -529,7 +529,8 @@ fn serve_op(
                 keys: keys.map(|(_, keys)| keys.as_slice()),
                 marks: serve.marks.as_deref(),
             };
-            let (page, rest) = meridian_mvcc::history(reader, &options)?;
+            let (mut page, rest) = meridian_mvcc::history(reader, &options)?;
+            page.changes.retain(|change| labels.want(change.value.as_deref()));
             Ok(ReadResult::Changes { page, rest })
         }
         ReadOp::Scan { span, reverse, limit_rows, limit_bytes } => {

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use meridian_types::{Change, ChangePosition, ChangesPage, ChangesRequest, Span, Timestamp};
+use meridian_types::{Change, ChangePosition, ChangesPage, ChangesRequest, Labels, Span, Timestamp};
 
 /// Changes between two moments.
 ///
@@ -20,6 +20,7 @@ pub struct Merge {
     /// The transaction that is being gathered, and whether a part of it was given out.
     open: Option<(Timestamp, bool)>,
     piece_bytes_max: usize,
+    labels: Labels,
 }
 
 #[derive(Debug)]
@@ -68,7 +69,14 @@ impl Merge {
             bytes: 0,
             open: None,
             piece_bytes_max,
+            labels: Labels::default(),
         }
+    }
+
+    /// Lets the sources leave out the changes that `labels` do not want.
+    #[must_use]
+    pub fn wanting(self, labels: Labels) -> Merge {
+        Merge { labels, ..self }
     }
 
     /// Takes a page that [`Next::Read`] has asked for.
@@ -131,7 +139,7 @@ impl Merge {
         let max_bytes = (self.piece_bytes_max / asking.max(1)).max(1);
         let request = |(number, source): (usize, &Source)| {
             let (span, after) = (source.span.clone(), source.seen.clone());
-            (number, ChangesRequest { span, after, until: self.until, max_bytes })
+            (number, ChangesRequest { span, after, until: self.until, max_bytes, labels: self.labels.clone() })
         };
         self.sources.iter().enumerate().filter(needs).map(request).collect()
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::time::Timestamp;
-use crate::{Key, Span};
+use crate::{Key, Labels, Span};
 
 /// What a change takes in memory and in messages beside its key and its values, about.
 const CHANGE_BYTES: usize = 64;
@@ -106,6 +106,15 @@ pub struct ChangesRequest {
     pub until: Timestamp,
     /// Stop before a page has more than this, by [`Change::bytes`]. It has one change at least, where there is one.
     pub max_bytes: usize,
+    /// Replicas may leave out the changes whose new values these do not [want](Labels::want).
+    pub labels: Labels,
+}
+
+impl ChangesRequest {
+    /// A request for all changes of a span.
+    pub fn new(span: Span, after: ChangePosition, until: Timestamp, max_bytes: usize) -> Self {
+        ChangesRequest { span, after, until, max_bytes, labels: Labels::default() }
+    }
 }
 
 /// Gathers a page of changes from all that there are, which come in any order.

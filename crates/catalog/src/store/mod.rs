@@ -232,7 +232,7 @@ impl CatalogStore {
         let (mut place, end) = (ChangePosition::end_of(after), ChangePosition::end_of(until));
         while place < end {
             let span = Span::point(&key);
-            let request = ChangesRequest { span, after: place, until, max_bytes: MOMENTS_BYTES.get() };
+            let request = ChangesRequest::new(span, place, until, MOMENTS_BYTES.get());
             let page = kv.changes(request).await?;
             for change in page.changes {
                 let Some(value) = change.value else { continue };

@@ -7,6 +7,7 @@ use meridian_keys::change_log::{LANES, Lane};
 use meridian_kv_api::Use;
 use meridian_stream::{Lsn, UniqueValues, order_updates};
 
+use super::families::Directory;
 use super::pending::PendingLog;
 use super::record::{self, LogicalMessage, Record};
 use super::table_log::{Route, TableLog};
@@ -106,12 +107,14 @@ impl Statement {
             }
         }
         let Some(log) = &writer.log else { return Ok(()) };
-        Box::pin(self.log_steps(log, rows.steps(writer), &|route| rows.is_sent_by(route))).await
+        Box::pin(self.log_steps(log, Some(&writer.primary), rows.steps(writer), &|route| rows.is_sent_by(route))).await
     }
 
+    /// With the table's `primary` index, the log may lie in the directory of a row.
     async fn log_steps(
         &self,
         table: &TableLog,
+        primary: Option<&IndexWriter>,
         steps: Vec<Step<'_>>,
         sends: &(dyn Fn(&Route) -> bool + Sync),
     ) -> Result<()> {
@@ -121,6 +124,11 @@ impl Statement {
                 || PendingLog::new(table.lane(new.or(old), self.lane_choice())),
                 |log| {
                     log.describe(table);
+                    log.label(table.labels(Some(&row)));
+                    if table.is_in_family && log.seeks_directory() {
+                        let key = primary.zip(new.or(old)).map(|(primary, row)| primary.key(row)).transpose()?;
+                        log.directory = key.and_then(|key| Directory::of_row(table.id, &key));
+                    }
                     let (kv, txn, mut writes) = (&*self.kv, &*self.txn, Vec::new());
                     match table.region_apart(new.or(old), log.lane) {
                         Some(region) => writes = log.push_apart(&row, region, kv, txn).map_err(sql_error)?,
@@ -153,7 +161,7 @@ impl Statement {
         rows: &[TableRow],
     ) -> Result<()> {
         let steps = rows.iter().map(|row| (Some(&row[..]), None)).collect();
-        self.log_steps(table, steps, &|route| loses_a_part(route, emptied)).await
+        self.log_steps(table, None, steps, &|route| loses_a_part(route, emptied)).await
     }
 
     /// Logs a TRUNCATE of these tables.
@@ -169,7 +177,10 @@ impl Statement {
         self.deferred.with_log(
             || PendingLog::new(first.lane(None, self.lane_choice())),
             |log| {
-                logs.iter().for_each(|table| log.describe(table));
+                for table in &logs {
+                    log.describe(table);
+                    log.label(table.labels(None));
+                }
                 log.push(Record::Truncate(record));
             },
         );

@@ -14,11 +14,12 @@ use meridian_keys::home::Home;
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_stream::{Merge, Next};
 use meridian_tuning::tunable;
-use meridian_types::{Duration, Span, Timestamp};
+use meridian_types::{Duration, Labels, Span, Timestamp};
 use prost::Message;
 
 use super::decoder::{Decoder, Followed};
-use super::record::{Head, Record, Row, damaged};
+use super::families::FollowedFamilies;
+use super::record::{Head, MESSAGE_LABEL, Record, Row, damaged, label_of};
 use super::{COMMIT_WINDOW, PIECE_BYTES, Progress, Stream, undefined_publication};
 use crate::kv_error::sql_error;
 use crate::records;
@@ -36,12 +37,13 @@ tunable! {
 
 #[derive(Default)]
 pub(super) struct LogReader {
-    /// The merge of all lanes over the stretch at hand, and the end of that stretch.
+    /// The merge of all lanes and families over the stretch at hand, and the end of that stretch.
     stretch: Option<(Merge, Timestamp)>,
     /// Transactions that the merge has given and that are not fully sent.
     commits: VecDeque<Commit>,
     decoder: Decoder,
     publications: Option<Publications>,
+    families: FollowedFamilies,
     /// The publications that have the subscriber's names when it connects. They may have had other names before.
     intended: Vec<Followed>,
     /// The records of `commits` that are not sent yet; `None` where rows get their places without that number.
@@ -79,8 +81,11 @@ impl LogReader {
                 return Ok(Progress::CaughtUp);
             }
             let until = self.check_publications(stream, until).await?;
-            let end = end_of_stretch(stream, until).await?;
-            self.stretch = Some((Merge::new(heads(stream, end), stream.seen, end, PIECE_BYTES.get()), end));
+            let until = self.families.advance(stream, until).await?;
+            let (first, end) = next_stretch(stream, &self.families, until).await?;
+            let sources = [heads(stream, end), self.families.heads(first, end)].concat();
+            let merge = Merge::new(sources, stream.seen, end, PIECE_BYTES.get());
+            self.stretch = Some((merge.wanting(self.labels(stream)), end));
             return Ok(Progress::Read(0));
         };
         match merge.proceed() {
@@ -105,6 +110,17 @@ impl LogReader {
             Next::End => (stream.seen, self.stretch) = (*end, None),
         }
         Ok(Progress::Read(0))
+    }
+
+    /// The labels of the heads that the subscriber may want in the next stretch.
+    fn labels(&self, stream: &Stream) -> Labels {
+        let wanted = &stream.wanted;
+        if wanted.publications.is_empty() {
+            return Labels::default();
+        }
+        let followed = self.publications.iter().flat_map(|known| &known.followed).map(|(_, name)| name);
+        let names = wanted.publications.iter().chain(followed);
+        names.map(|name| label_of(name)).chain(wanted.messages.then_some(MESSAGE_LABEL)).collect()
     }
 
     /// Sends the next page of a transaction.
@@ -267,10 +283,15 @@ fn heads(stream: &Stream, until: Timestamp) -> Vec<Span> {
     Lane::all(stream.wanted.database.0).map(|lane| lane.during(Section::Heads, times.clone())).collect()
 }
 
-/// A stretch passes over any length of time without commits.
-async fn end_of_stretch(stream: &Stream, until: Timestamp) -> Result<Timestamp> {
+/// The earliest time in the keys of the next stretch's heads, and the stretch's end. It passes over any length of time
+/// without commits.
+async fn next_stretch(
+    stream: &Stream,
+    families: &FollowedFamilies,
+    until: Timestamp,
+) -> Result<(Timestamp, Timestamp)> {
     if until <= stream.seen + STRETCH.get() {
-        return Ok(until);
+        return Ok((stream.seen.saturating_sub(COMMIT_WINDOW), until));
     }
     STRETCH.note_crossing();
     let mut first = until;
@@ -279,5 +300,6 @@ async fn end_of_stretch(stream: &Stream, until: Timestamp) -> Result<Timestamp> 
             first = first.min(change_log::parse(key.as_bytes()).map_err(damaged)?.1);
         }
     }
-    Ok(until.min(first.max(stream.seen) + STRETCH.get()))
+    let first = families.first_head(stream, first).await?;
+    Ok((first, until.min(first.max(stream.seen) + STRETCH.get())))
 }

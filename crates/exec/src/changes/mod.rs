@@ -11,6 +11,7 @@
 
 mod capture;
 mod decoder;
+mod families;
 mod log_reader;
 mod pending;
 mod record;
@@ -31,11 +32,12 @@ use meridian_types::{Duration, Timestamp};
 
 use crate::kv_error::sql_error;
 pub(crate) use capture::Written;
+pub(crate) use families::logging_families;
 use log_reader::LogReader;
 pub(crate) use pending::LogState;
 pub use pending::PendingLog;
 pub use table_log::TableLog;
-pub use trim::trim_change_log;
+pub use trim::{record_logging_families, trim_change_log};
 use versions::VersionReader;
 pub(crate) use versions::{WrittenTables, rows_span};
 

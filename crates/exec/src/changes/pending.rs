@@ -2,23 +2,27 @@
 //!
 //! Full chunks become writes of the transaction as they come, so the log of a large one holds little memory, and a
 //! rollback undoes them with the rows. The head is written just before the commit.
+//!
+//! A short log stays in memory if its transaction has written to a family. Its head then has all records, and lies in a
+//! tenant's directory (docs/decisions/0198).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::boxed;
 use bytes::{Bytes, BytesMut};
-use meridian_catalog::TableId;
+use meridian_catalog::{CatalogSnapshot, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::change_log::{self, Lane, Section};
 use meridian_keys::home::{self, Home, Kind};
 use meridian_kv_api::{Attempts, Kv, KvError, KvTxn, KvWrite, transact, write_bytes};
 use meridian_tuning::tunable;
-use meridian_types::{Duration, Key, Timestamp};
+use meridian_types::{Duration, Gate, Key, Labels, Timestamp};
 use prost::Message;
 
 use super::COMMIT_WINDOW;
-use super::record::{Apart, Head, Record, Row};
+use super::families::Directory;
+use super::record::{Apart, Head, MESSAGE_LABEL, Record, Row};
 use super::table_log::TableLog;
 use crate::kv_error::sql_error;
 
@@ -28,6 +32,9 @@ tunable! {
 
     /// A row that lies apart is cut into chunks of this size.
     const APART_BYTES: usize = 256 << 10, small = 16;
+
+    /// A longer log lies in a lane, and not in a directory.
+    const HEAD_BYTES_MAX: usize = 256 << 10, small = 512;
 }
 
 /// The records of one transaction.
@@ -50,6 +57,10 @@ pub struct PendingLog {
     apart_at: Option<(Timestamp, Key)>,
     /// The number of their chunks.
     apart: u64,
+    /// That of the first row in a family.
+    pub(super) directory: Option<Directory>,
+    /// Those of all records.
+    labels: Labels,
 }
 
 impl PendingLog {
@@ -66,10 +77,29 @@ impl PendingLog {
             records: 0,
             apart_at: None,
             apart: 0,
+            directory: None,
+            labels: Labels::default(),
         }
     }
 
+    pub(super) fn label(&mut self, labels: impl Iterator<Item = u32>) {
+        labels.for_each(|label| self.labels.insert(label));
+    }
+
+    /// `true` while the head could hold all records.
+    fn is_short(&self) -> bool {
+        self.written == 0 && self.apart == 0 && !HEAD_BYTES_MAX.is_exceeded_by(self.held_bytes())
+    }
+
+    /// `true` if the log has no directory, and could still lie in one.
+    pub(super) fn seeks_directory(&self) -> bool {
+        self.directory.is_none() && self.is_short()
+    }
+
     pub(super) fn push(&mut self, record: Record) {
+        if matches!(record, Record::Message(_)) {
+            self.labels.insert(MESSAGE_LABEL);
+        }
         record.append_to(&mut self.tail);
         self.records += 1;
         while CHUNK_BYTES.is_reached_by(self.tail.len()) {
@@ -143,6 +173,10 @@ impl PendingLog {
 
     /// Takes the full chunks, which the caller writes in `txn`.
     pub(super) fn take_chunks(&mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<Vec<KvWrite>, KvError> {
+        if self.directory.is_some() && self.is_short() {
+            return Ok(Vec::new());
+        }
+        self.directory = None;
         if self.chunks_at.is_none() && !self.unwritten.is_empty() {
             self.chunks_at = Some(self.entry(Section::Chunks, kv, txn)?);
         }
@@ -181,14 +215,35 @@ impl PendingLog {
         }
     }
 
-    pub(crate) async fn write(mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<(), KvError> {
+    /// Writes the rest of the log. Without `catalog`, as [`PendingLog::seal`] defines it, the head lies in the lane and
+    /// has no labels.
+    pub(crate) async fn write(
+        mut self,
+        kv: &dyn Kv,
+        txn: &dyn KvTxn,
+        catalog: Option<&CatalogSnapshot>,
+    ) -> Result<(), KvError> {
+        let catalog = catalog.filter(|catalog| catalog.has(Gate::Sql6));
+        self.directory.take_if(|directory| !catalog.is_some_and(|catalog| directory.is_followed(catalog)));
         let mut writes = self.take_chunks(kv, txn)?;
-        let (now, key) = self.entry(Section::Heads, kv, txn)?;
+        let (now, mut key) = self.entry(Section::Heads, kv, txn)?;
+        if let Some(directory) = &self.directory {
+            let id = txn.id().expect("a transaction that writes has an id");
+            key = change_log::head_in(directory.prefix.as_bytes(), now, id);
+        }
+        let mut tail = self.tail.freeze();
+        if !self.unwritten.is_empty() {
+            self.unwritten.push(tail);
+            tail = self.unwritten.concat().into();
+        }
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
         let apart_at = self.apart_at.map(|(_, common)| common.into_bytes()).unwrap_or_default();
         let (chunks, records) = (self.written, self.records);
-        let head = Head { chunks_at, chunks, tail: self.tail.freeze(), records, apart_at };
-        writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
+        let head = Head { chunks_at, chunks, tail, records, apart_at };
+        let mut value = catalog.map(|_| self.labels.prefix()).unwrap_or_default();
+        value.reserve_exact(head.encoded_len());
+        head.encode(&mut value).expect("the buffer grows");
+        writes.push(KvWrite { key, value: Some(value.into()) });
         // Readers look no further back for heads. A commit is never below the time of its last write.
         txn.limit_commit_timestamp(now + COMMIT_WINDOW);
         // All rows have passed `transactions.bytes_max` by now, and the log does not count against it.
@@ -198,9 +253,12 @@ impl PendingLog {
 
     /// Writes the rest of the log in its transaction, which commits next. `retention` is the setting `gc.ttl`.
     ///
+    /// The caller gives a `catalog` only if the transaction's tables will be as there at its commit timestamp. It must not
+    /// be carried afterwards, and must not change the schema.
+    ///
     /// # Errors
     /// 72000 where the first chunks would be trimmed before subscribers have had time to read them.
-    pub async fn seal(self: Arc<Self>, kv: &dyn Kv, txn: &dyn KvTxn, retention: Duration) -> Result<()> {
+    pub async fn seal(self: Arc<Self>, kv: &dyn Kv, txn: &dyn KvTxn, retention: Duration, catalog: Option<&CatalogSnapshot>) -> Result<()> {
         let longest = COMMIT_WINDOW + Duration::from_nanos(retention.as_nanos() / 2);
         if let Some(first) = self.chunks_at.iter().chain(&self.apart_at).map(|(time, _)| *time).min()
             && kv.now().map_err(sql_error)?.earliest().since(first) > longest
@@ -209,7 +267,7 @@ impl PendingLog {
             return Err(SqlError::new(SqlState::SNAPSHOT_TOO_OLD, message)
                 .with_hint("Raise the cluster setting \"gc.ttl\", or use shorter transactions."));
         }
-        Arc::unwrap_or_clone(self).write(kv, txn).await.map_err(sql_error)
+        Arc::unwrap_or_clone(self).write(kv, txn, catalog).await.map_err(sql_error)
     }
 
     /// Commits a log that has only messages in a transaction of its own, and returns its timestamp.
@@ -220,7 +278,7 @@ impl PendingLog {
     pub async fn commit_alone(&self, kv: &dyn Kv) -> Result<Timestamp> {
         assert_eq!(self.written, 0, "chunks belong to the transaction that has written them");
         let committed = transact(kv, Attempts::ONCE, |txn| async move {
-            self.clone().write(kv, &*txn).await?;
+            self.clone().write(kv, &*txn, None).await?;
             txn.commit().await
         })
         .await;

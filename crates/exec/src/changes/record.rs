@@ -9,7 +9,16 @@ use bytes::{Buf, Bytes, BytesMut};
 use meridian_datum::{Result, SqlError, SqlState};
 use prost::{Message, Oneof};
 
-/// The entry by which readers find a transaction. Its version has the commit timestamp.
+/// The [label](meridian_types::Labels) of a head with a message.
+pub(super) const MESSAGE_LABEL: u32 = 0;
+
+/// The label of a head with a record that the publication of this name sends: the name's FNV-1a hash.
+pub(super) fn label_of(publication: &str) -> u32 {
+    publication.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+/// The entry by which readers find a transaction. Its version has the commit timestamp. Its labels precede it, in the
+/// place of a field with tag 15.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Head {
     /// The common prefix of the chunks' keys.
@@ -220,6 +229,7 @@ mod tests {
         let row = Row { table: 9, matches: vec![NEW], new: vec![7], ..Row::default() };
         let message = LogicalMessage { is_transactional: true, prefix: "p".into(), content: vec![0; 300] };
         let records = [Record::Row(row), Record::Message(message)];
+        assert_eq!(label_of("a"), 0xe40c_292c);
         let mut log = BytesMut::new();
         records.iter().for_each(|record| record.clone().append_to(&mut log));
         assert_eq!(log[..11], *b"\x0a\x12\x08\x08\x09\x12\x01\x02\x22\x01\x07");

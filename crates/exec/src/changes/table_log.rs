@@ -22,6 +22,7 @@ pub struct TableLog {
     pub(super) id: TableId,
     /// An encoded [`record::Table`], whose columns and routes are in the order of those below.
     pub(super) description: Bytes,
+    pub(super) is_in_family: bool,
     columns: Vec<LoggedColumn>,
     routes: Vec<Route>,
     database: u32,
@@ -47,6 +48,7 @@ pub(super) struct Route {
     pub(super) changes: Changes,
     pub(super) as_table: TableId,
     pub(super) has_identity: bool,
+    label: u32,
     /// A condition over a row of `as_table`, with the ordinals that its columns have in this table.
     filter: Option<(Expr, Vec<usize>)>,
 }
@@ -80,6 +82,7 @@ impl TableLog {
         let mut log = TableLog {
             id: table.id,
             description: Bytes::new(),
+            is_in_family: table.family().is_some(),
             columns: Vec::new(),
             routes: Vec::new(),
             database: first.database().0,
@@ -94,7 +97,7 @@ impl TableLog {
         };
         let mut stored = record::Table { id: table.id.0, ..record::Table::default() };
         for (publication, published) in &publications {
-            let shape = log.add_route(catalog, table, published, &mut stored.columns)?;
+            let shape = log.add_route(catalog, table, (&publication.head.name, published), &mut stored.columns)?;
             let at = stored.shapes.iter().position(|known| *known == shape).unwrap_or_else(|| {
                 stored.shapes.push(shape);
                 stored.shapes.len() - 1
@@ -114,7 +117,7 @@ impl TableLog {
         &mut self,
         catalog: &CatalogSnapshot,
         table: &TableDesc,
-        published: &Published<'_>,
+        (name, published): (&str, &Published<'_>),
         stored: &mut Vec<record::Column>,
     ) -> Result<record::Shape> {
         let shown = catalog.table(published.as_table).expect("a publication has only tables that exist");
@@ -153,6 +156,7 @@ impl TableLog {
             changes: published.changes,
             as_table: shown.id,
             has_identity: !shape.key.is_empty(),
+            label: record::label_of(name),
             filter: published.filter.map(bind).transpose()?,
         });
         Ok(shape)
@@ -195,6 +199,12 @@ impl TableLog {
 
     pub(super) fn has_route(&self, sends: impl Fn(&Route) -> bool) -> bool {
         self.routes.iter().any(sends)
+    }
+
+    /// The labels of the publications that send a row, or of all the table's publications.
+    pub(super) fn labels(&self, row: Option<&record::Row>) -> impl Iterator<Item = u32> {
+        let sends = move |(at, _): &(usize, &Route)| row.is_none_or(|row| row.matches[*at] != 0);
+        self.routes.iter().enumerate().filter(sends).map(|(_, route)| route.label)
     }
 
     fn region<'a>(&'a self, row: Option<&'a [Datum]>) -> Option<&'a str> {

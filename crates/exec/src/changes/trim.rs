@@ -2,16 +2,22 @@
 //!
 //! Entries are [abandoned](Kv::abandon) soon after their commit, like the rows of a dropped table. Each shard then keeps
 //! them for `gc.ttl`, removes them with one deletion of a range, and refuses the subscribers that still need them.
+//!
+//! A family's log is abandoned hour by hour. The trimmer has a record of each such family, because its last hours
+//! outlive its tables.
 
 use async_trait::boxed;
 use bytes::Bytes;
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::Result;
-use meridian_keys::change_log::{self, Section};
+use meridian_keys::change_log::{self, Minute, Section};
 use meridian_keys::home::{self, Home};
 use meridian_kv_api::Kv;
 use meridian_types::{Duration, Timestamp};
+use prost::Message;
 
 use super::COMMIT_WINDOW;
+use super::families::logging_families;
 use super::record::damaged;
 use crate::kv_error::sql_error;
 use crate::records;
@@ -19,16 +25,90 @@ use crate::records;
 /// Trims within one `gc.ttl`. Each leaves a record at its shards for that long.
 const TRIMS: u64 = 16;
 
+/// A family whose log is not all abandoned. The times are in nanoseconds, and the tags never change.
+#[derive(Clone, PartialEq, Message)]
+struct FamilyRecord {
+    #[prost(uint32, tag = "1")]
+    family: u32,
+    /// A time in the first hour that is not abandoned.
+    #[prost(fixed64, tag = "2")]
+    kept_from: u64,
+    /// When a trimmer first found the family without tables.
+    #[prost(fixed64, optional, tag = "3")]
+    gone_since: Option<u64>,
+}
+
+fn family_id(number: u32) -> meridian_keys::TableId {
+    meridian_keys::TableId::new(number.into())
+}
+
+/// Tells the trimmer of the families in which transactions may log under a catalog. `known` has those that this node
+/// has recorded before. `retention` is the setting `gc.ttl`.
+///
+/// # Errors
+/// The store's.
+#[boxed]
+pub async fn record_logging_families(
+    kv: &dyn Kv,
+    catalog: &CatalogSnapshot,
+    retention: Duration,
+    known: &mut Vec<u32>,
+) -> Result<()> {
+    let families: Vec<u32> = logging_families(catalog, None).iter().map(|id| id.get() as u32).collect();
+    for &family in families.iter().filter(|family| !known.contains(family)) {
+        let now = kv.now().map_err(sql_error)?.earliest();
+        records::change(kv, [change_log::family_record(family_id(family))], |[row], _| {
+            let found = row.clone().map(FamilyRecord::decode).transpose().map_err(damaged)?;
+            // After a time shift a record lies in the future, and the shards have forgotten the hours that it covers.
+            if found.is_none_or(|found| found.kept_from > now.as_nanos()) {
+                let kept_from = now.saturating_sub(retention).saturating_sub(COMMIT_WINDOW).as_nanos();
+                *row = Some(FamilyRecord { family, kept_from, gone_since: None }.encode_to_vec().into());
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    *known = families;
+    Ok(())
+}
+
+/// Abandons the hours of a family's log in which nothing can commit any more. Returns their number.
+async fn trim_family(kv: &dyn Kv, catalog: &CatalogSnapshot, record: Bytes, now: Timestamp) -> Result<usize> {
+    let FamilyRecord { family, kept_from, gone_since } = FamilyRecord::decode(record).map_err(damaged)?;
+    let due = Minute::of(now.saturating_sub(COMMIT_WINDOW)).hour();
+    let (mut hour, mut abandoned) = (Minute::of(Timestamp::from_nanos(kept_from)).hour(), 0);
+    while hour < due {
+        let old = hour.heads_of_hour(family_id(family));
+        if records::first_key(kv, old.clone()).await?.is_some() {
+            kv.abandon(old, false).await.map_err(sql_error)?;
+            abandoned += 1;
+        }
+        hour = hour.next_hour();
+    }
+    // This node's catalog may be older than the family, so only a later trim takes the absence for a drop.
+    let is_gone = catalog.families().all(|known| known.id.0 != family);
+    let is_done = is_gone && gone_since.is_some_and(|since| since < due.start().as_nanos());
+    let gone_since = is_gone.then(|| gone_since.unwrap_or(now.as_nanos()));
+    let next = FamilyRecord { family, kept_from: hour.start().as_nanos(), gone_since };
+    records::change(kv, [change_log::family_record(family_id(family))], |[row], _| {
+        *row = (!is_done).then(|| next.encode_to_vec().into());
+        Ok(abandoned)
+    })
+    .await
+}
+
 /// Trims the logs of all databases, dropped ones included, unless some node has done so lately. Returns the number of
 /// spans that it has abandoned. `retention` is the setting `gc.ttl`.
 ///
 /// # Errors
 /// The store's. The next trim covers the entries that this one has missed.
 #[boxed]
-pub async fn trim_change_log(kv: &dyn Kv, retention: Duration) -> Result<usize> {
+pub async fn trim_change_log(kv: &dyn Kv, catalog: &CatalogSnapshot, retention: Duration) -> Result<usize> {
     let mut rest = change_log::span();
     let now = kv.now().map_err(sql_error)?.earliest();
-    if records::first_key(kv, rest.clone()).await?.is_none() || !claim(kv, now, retention).await? {
+    // The records of families lie just before the lanes.
+    let all = rest.starting_at(change_log::family_records().start);
+    if records::first_key(kv, all).await?.is_none() || !claim(kv, now, retention).await? {
         return Ok(0);
     }
     let mut abandoned = 0;
@@ -55,7 +135,15 @@ pub async fn trim_change_log(kv: &dyn Kv, retention: Duration) -> Result<usize> 
         }
         rest.start = own.span().end.expect("a home has an end");
     }
-    Ok(abandoned)
+    // A family that is unavailable holds up no other.
+    let mut failure = None;
+    for (_, record) in records::read_all(kv, change_log::family_records()).await? {
+        match trim_family(kv, catalog, record, now).await {
+            Ok(hours) => abandoned += hours,
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.map_or(Ok(abandoned), Err)
 }
 
 /// `true` for the one node that finds a trim due.

@@ -203,7 +203,7 @@ impl<'a> History<'a> {
 
     async fn page(&self, period: &Period, span: Span, after: ChangePosition) -> Result<ChangesPage> {
         self.stmt.checkpoint().await?;
-        let request = ChangesRequest { span, after, until: period.until, max_bytes: PAGE_BYTES };
+        let request = ChangesRequest::new(span, after, period.until, PAGE_BYTES);
         self.stmt.wait(self.stmt.kv.changes(request)).await
     }
 }

@@ -345,7 +345,7 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>
             lock_writes(txn, &rows).await.map_err(sql_error)?;
             if let Some(mut log) = log {
                 rows.extend(log.reattach_apart(apart, kv, txn).map_err(sql_error)?);
-                log.write(kv, txn).await.map_err(sql_error)?;
+                log.write(kv, txn, None).await.map_err(sql_error)?;
             }
             rows
         }

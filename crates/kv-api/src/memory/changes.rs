@@ -7,7 +7,7 @@ use crate::{KvError, ReadBound};
 
 impl State {
     pub(super) fn changes(&mut self, request: ChangesRequest) -> Result<ChangesPage, KvError> {
-        let ChangesRequest { span, after, until, max_bytes } = request;
+        let ChangesRequest { span, after, until, max_bytes, labels } = request;
         let until = self.choose(ReadBound::At(until))?;
         let at = after.snapshot();
         if at < self.horizon {
@@ -22,6 +22,8 @@ impl State {
                 before = value.clone();
             }
         }
-        Ok(page.finish())
+        let mut page = page.finish();
+        page.changes.retain(|change| labels.want(change.value.as_deref()));
+        Ok(page)
     }
 }

@@ -290,7 +290,7 @@ async fn changes_come_in_the_order_of_commits_with_what_was_before() {
     for max_bytes in [1, 150, 1_000] {
         let (mut after, mut found) = (ChangePosition::end_of(first), Vec::new());
         while after < ChangePosition::end_of(end) {
-            let request = ChangesRequest { span: span("a", "d"), after, until: end, max_bytes };
+            let request = ChangesRequest::new(span("a", "d"), after, end, max_bytes);
             let page = kv.changes(request).await.unwrap();
             found.extend(page.changes);
             after = page.seen;
@@ -298,7 +298,7 @@ async fn changes_come_in_the_order_of_commits_with_what_was_before() {
         assert_eq!(found, expected);
     }
     kv.set_horizon(second);
-    let ask = |after, until| kv.changes(ChangesRequest { span: Span::ALL, after, until, max_bytes: 1_000 });
+    let ask = |after, until| kv.changes(ChangesRequest::new(Span::ALL, after, until, 1_000));
     assert_eq!(ask(ChangePosition::end_of(second), end).await.unwrap().changes.len(), 1);
     let within = ChangePosition { at: second, key: Some(k("b")) };
     let too_old = KvError::SnapshotTooOld { at: second.prev(), horizon: second };

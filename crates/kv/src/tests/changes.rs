@@ -51,7 +51,7 @@ async fn shards_tell_what_was_committed_while_they_split() {
                     .await
                     .unwrap();
             }
-            let request = ChangesRequest { span: Span::ALL, after, until, max_bytes: 200 };
+            let request = ChangesRequest::new(Span::ALL, after, until, 200);
             let page = gateway.changes(request).await.unwrap();
             found.extend(page.changes.into_iter().filter(|c| names.iter().any(|name| k(name) == c.key)));
             after = page.seen;
@@ -66,6 +66,6 @@ async fn the_future_has_no_changes_yet() {
     let (_fake, gateway) = warm_cluster().await;
     let until = Timestamp::MAX;
     let after = ChangePosition::end_of(Timestamp::ZERO);
-    let request = ChangesRequest { span: Span::ALL, after, until, max_bytes: 200 };
+    let request = ChangesRequest::new(Span::ALL, after, until, 200);
     assert_eq!(gateway.changes(request).await, Err(KvError::InFuture { at: until }));
 }

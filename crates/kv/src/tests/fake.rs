@@ -587,7 +587,7 @@ impl State {
             }
             ReadOp::Versions { .. } => panic!("whole nodes are tested with versions, not the fake"),
             ReadOp::Digest { .. } => panic!("the fake has one copy of each row"),
-            ReadOp::Changes { span, after, end, max_bytes } => {
+            ReadOp::Changes { span, after, end, max_bytes, .. } => {
                 // One key at a time, so that somebody has to ask on.
                 let mut inside = self.data.iter().filter(|(key, _)| span.contains(key.as_bytes()));
                 let mut page = FirstChanges::new(after, end, max_bytes);

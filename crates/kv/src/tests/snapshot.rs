@@ -186,7 +186,7 @@ async fn the_present_stays_readable_when_the_uncertainty_shrinks() {
         assert_eq!(began.elapsed(), Duration::from_millis(8), "only the first read waits");
     }
     let (span, after) = (Span::point(&k("b")), ChangePosition::end_of(Timestamp::ZERO));
-    let page = gateway.changes(ChangesRequest { span, after, until: present, max_bytes: 200 }).await.unwrap();
+    let page = gateway.changes(ChangesRequest::new(span, after, present, 200)).await.unwrap();
     assert_eq!(page.seen, ChangePosition::end_of(present));
 }
 

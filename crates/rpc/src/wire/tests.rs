@@ -125,6 +125,7 @@ fn requests() -> Vec<Request> {
                 after: ChangePosition { at: ts(5), key: Some(key("k")) },
                 end: ChangePosition::end_of(ts(77)),
                 max_bytes: 9,
+                labels: [3, 7].into_iter().collect(),
             }],
         },
         Request::Stage {

@@ -42,7 +42,7 @@ impl<'a> Versions<'a> {
         let (since, until) = self.between;
         let Some((span, after)) = self.pieces.pop() else { return Ok(None) };
         let request =
-            ChangesRequest { span: span.clone(), after: after.clone(), until, max_bytes: self.max_bytes };
+            ChangesRequest::new(span.clone(), after.clone(), until, self.max_bytes);
         let (mut page, rest) = self.kv.changes_of_first_keys(request).await.map_err(sql_error)?;
         if page.seen < ChangePosition::end_of(until) || rest.is_some() {
             PIECE_BYTES.note_crossing();
@@ -94,7 +94,7 @@ impl Lookout {
         }
         if !self.seen.as_ref().is_some_and(|seen| seen.encloses(span.start.as_bytes())) {
             let (ahead, after) = (Span::new(span.start.clone(), end), ChangePosition::end_of(since));
-            let request = ChangesRequest { span: ahead.clone(), after, until, max_bytes: PIECE_BYTES.get() };
+            let request = ChangesRequest::new(ahead.clone(), after, until, PIECE_BYTES.get());
             (self.seen, self.changed) = match kv.changes_of_first_keys(request).await {
                 Ok((page, rest)) => {
                     let mut keys: Vec<Key> = page.changes.into_iter().map(|change| change.key).collect();

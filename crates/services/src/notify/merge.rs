@@ -155,7 +155,7 @@ async fn page_of(
     until: Timestamp,
 ) -> Result<Option<ChangesPage>, KvError> {
     let span = lane.during(after.snapshot().saturating_sub(COMMIT_WINDOW)..until.next());
-    let request = ChangesRequest { span, after, until, max_bytes: PAGE_BYTES.get() };
+    let request = ChangesRequest::new(span, after, until, PAGE_BYTES.get());
     let reading = async {
         loop {
             match kv.changes(request.clone()).await {

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_datum::Result;
-use meridian_exec::{trim_change_log, two_phase};
+use meridian_exec::{record_logging_families, trim_change_log, two_phase};
 use meridian_types::{Gate, Spoken};
 
 use crate::node::Services;
 
 /// How often a node looks whether the log may begin. The look reads only memory.
 const LOOK_FOR_GATE: Duration = Duration::from_millis(500);
+
+/// How often it looks for a new version of the catalog, in which more families may hold a log. That reads only memory.
+const LOOK_FOR_FAMILIES: Duration = Duration::from_secs(1);
 
 /// How often it looks whether a trim is due.
 const LOOK_FOR_TRIM: Duration = Duration::from_secs(60);
@@ -51,7 +54,8 @@ impl Services {
                 {
                     tracing::debug!(%error, "the records of dropped tables were not trimmed");
                 }
-                if let Err(error) = trim_change_log(&*shared.kv, shared.server.cluster.gc_ttl()).await {
+                let (catalog, retention) = (shared.catalog.latest(), shared.server.cluster.gc_ttl());
+                if let Err(error) = trim_change_log(&*shared.kv, &catalog, retention).await {
                     tracing::debug!(%error, "the change log could not be trimmed");
                 }
             }
@@ -62,6 +66,23 @@ impl Services {
             () = work => {}
             () = self.sweep_prepared() => {}
             () = self.follow_upgrade() => {}
+            () = self.follow_families() => {}
+        }
+    }
+
+    /// Tells the trimmer of each family that may hold a log. Never returns.
+    async fn follow_families(&self) {
+        let (mut recorded, mut known) = (None, Vec::new());
+        loop {
+            tokio::time::sleep(LOOK_FOR_FAMILIES).await;
+            let catalog = self.catalog.latest();
+            if recorded == Some(catalog.version()) || !self.kv.site_role().writes() {
+                continue;
+            }
+            match record_logging_families(&*self.kv, &catalog, self.server.cluster.gc_ttl(), &mut known).await {
+                Ok(()) => recorded = Some(catalog.version()),
+                Err(error) => tracing::debug!(%error, "the families with a change log could not be recorded"),
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The parts of a read request and of its response.
 
 use bytes::Bytes;
-use meridian_types::{ChangePosition, ChangesPage, Key, KeyValues, Span, Timestamp, VersionsPage};
+use meridian_types::{ChangePosition, ChangesPage, Key, KeyValues, Labels, Span, Timestamp, VersionsPage};
 
 use super::TxnRef;
 
@@ -99,6 +99,8 @@ pub enum ReadOp {
         end: ChangePosition,
         /// Size limit of the reply. A single change may exceed it.
         max_bytes: usize,
+        /// The reply leaves out the changes that these do not want. Earlier releases send all.
+        labels: Labels,
     },
     /// A page of the versions of a span's shared keys, up to the read's timestamp. Needs `Gate::Standby`.
     Versions {

@@ -124,7 +124,8 @@ impl From<ReadOp> for proto::ReadOp {
             ReadOp::Changed { span, since } => {
                 K::Changed(Changed { span: Some(span.into()), since: since.as_nanos() })
             }
-            ReadOp::Changes { span, after, end, max_bytes } => K::Changes(Changes {
+            ReadOp::Changes { span, after, end, max_bytes, labels } => K::Changes(Changes {
+ labels: labels.into_vec(),
                 span: Some(span.into()),
                 after: Some(after.into()),
                 end: Some(end.into()),
@@ -168,6 +169,7 @@ impl TryFrom<proto::ReadOp> for ReadOp {
                 after: need(c.after, "changes.after")?.into(),
                 end: need(c.end, "changes.end")?.into(),
                 max_bytes: size(c.max_bytes, "changes.max_bytes")?,
+                labels: c.labels.into_iter().collect(),
             },
         })
     }
