@@ -122,7 +122,8 @@ impl Minute {
 
 /// The key of a transaction's head in the directory with this prefix.
 pub fn head_in(directory: &[u8], time: Timestamp, txn: TxnId) -> Key {
-    let mut key = KeyBuilder::from_prefix(family::section(directory, Minute::of(time).member()).start.as_bytes());
+    let mut key =
+        KeyBuilder::from_prefix(family::section(directory, Minute::of(time).member()).start.as_bytes());
     key.push_raw(apart_at(time, txn).as_bytes());
     key.finish()
 }

@@ -70,7 +70,13 @@ impl Core {
         loop {
             let route = self.route(&span.start, &mut tries).await?;
             let (part, end) = (span.intersect(&route.span), ChangePosition::end_of(until));
-            let op = ReadOp::Changes { span: part.clone(), after: after.clone(), end, max_bytes, labels: labels.clone() };
+            let op = ReadOp::Changes {
+                span: part.clone(),
+                after: after.clone(),
+                end,
+                max_bytes,
+                labels: labels.clone(),
+            };
             match self.changes_of(route.shard, ReadMode::at(until, safe), vec![op]).await {
                 Ok(mut found) => {
                     let (page, left) = found.remove(0);

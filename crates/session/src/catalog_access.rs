@@ -384,7 +384,8 @@ impl Session {
         // The place of the log depends on the catalog, so it is chosen after the last carry.
         if let Some(log) = self.txn.attempt.deferred.log() {
             let (t, shared) = (&self.txn, &self.client.shared);
-            let catalog = t.attempt.lease.as_ref().filter(|_| !t.has_draft()).map(|lease| &**lease.committed());
+            let catalog =
+                t.attempt.lease.as_ref().filter(|_| !t.has_draft()).map(|lease| &**lease.committed());
             let seal = log.seal(&*shared.kv, kv, shared.server.cluster.gc_ttl(), catalog);
             written = Box::pin(self.client.cancel.guard(seal)).await.and_then(|sealed| sealed);
         }

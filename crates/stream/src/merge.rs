@@ -139,7 +139,10 @@ impl Merge {
         let max_bytes = (self.piece_bytes_max / asking.max(1)).max(1);
         let request = |(number, source): (usize, &Source)| {
             let (span, after) = (source.span.clone(), source.seen.clone());
-            (number, ChangesRequest { span, after, until: self.until, max_bytes, labels: self.labels.clone() })
+            (
+                number,
+                ChangesRequest { span, after, until: self.until, max_bytes, labels: self.labels.clone() },
+            )
         };
         self.sources.iter().enumerate().filter(needs).map(request).collect()
     }

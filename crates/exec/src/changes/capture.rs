@@ -107,7 +107,10 @@ impl Statement {
             }
         }
         let Some(log) = &writer.log else { return Ok(()) };
-        Box::pin(self.log_steps(log, Some(&writer.primary), rows.steps(writer), &|route| rows.is_sent_by(route))).await
+        Box::pin(
+            self.log_steps(log, Some(&writer.primary), rows.steps(writer), &|route| rows.is_sent_by(route)),
+        )
+        .await
     }
 
     /// With the table's `primary` index, the log may lie in the directory of a row.
@@ -126,7 +129,8 @@ impl Statement {
                     log.describe(table);
                     log.label(table.labels(Some(&row)));
                     if table.is_in_family && log.seeks_directory() {
-                        let key = primary.zip(new.or(old)).map(|(primary, row)| primary.key(row)).transpose()?;
+                        let key =
+                            primary.zip(new.or(old)).map(|(primary, row)| primary.key(row)).transpose()?;
                         log.directory = key.and_then(|key| Directory::of_row(table.id, &key));
                     }
                     let (kv, txn, mut writes) = (&*self.kv, &*self.txn, Vec::new());

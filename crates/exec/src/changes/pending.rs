@@ -258,7 +258,13 @@ impl PendingLog {
     ///
     /// # Errors
     /// 72000 where the first chunks would be trimmed before subscribers have had time to read them.
-    pub async fn seal(self: Arc<Self>, kv: &dyn Kv, txn: &dyn KvTxn, retention: Duration, catalog: Option<&CatalogSnapshot>) -> Result<()> {
+    pub async fn seal(
+        self: Arc<Self>,
+        kv: &dyn Kv,
+        txn: &dyn KvTxn,
+        retention: Duration,
+        catalog: Option<&CatalogSnapshot>,
+    ) -> Result<()> {
         let longest = COMMIT_WINDOW + Duration::from_nanos(retention.as_nanos() / 2);
         if let Some(first) = self.chunks_at.iter().chain(&self.apart_at).map(|(time, _)| *time).min()
             && kv.now().map_err(sql_error)?.earliest().since(first) > longest

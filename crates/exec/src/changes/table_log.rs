@@ -97,7 +97,8 @@ impl TableLog {
         };
         let mut stored = record::Table { id: table.id.0, ..record::Table::default() };
         for (publication, published) in &publications {
-            let shape = log.add_route(catalog, table, (&publication.head.name, published), &mut stored.columns)?;
+            let shape =
+                log.add_route(catalog, table, (&publication.head.name, published), &mut stored.columns)?;
             let at = stored.shapes.iter().position(|known| *known == shape).unwrap_or_else(|| {
                 stored.shapes.push(shape);
                 stored.shapes.len() - 1

@@ -41,8 +41,7 @@ impl<'a> Versions<'a> {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
         let (since, until) = self.between;
         let Some((span, after)) = self.pieces.pop() else { return Ok(None) };
-        let request =
-            ChangesRequest::new(span.clone(), after.clone(), until, self.max_bytes);
+        let request = ChangesRequest::new(span.clone(), after.clone(), until, self.max_bytes);
         let (mut page, rest) = self.kv.changes_of_first_keys(request).await.map_err(sql_error)?;
         if page.seen < ChangePosition::end_of(until) || rest.is_some() {
             PIECE_BYTES.note_crossing();

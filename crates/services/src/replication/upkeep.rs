@@ -79,7 +79,8 @@ impl Services {
             if recorded == Some(catalog.version()) || !self.kv.site_role().writes() {
                 continue;
             }
-            match record_logging_families(&*self.kv, &catalog, self.server.cluster.gc_ttl(), &mut known).await {
+            match record_logging_families(&*self.kv, &catalog, self.server.cluster.gc_ttl(), &mut known).await
+            {
                 Ok(()) => recorded = Some(catalog.version()),
                 Err(error) => tracing::debug!(%error, "the families with a change log could not be recorded"),
             }

@@ -215,7 +215,11 @@ async fn only_published_changes_take_room_and_only_until_the_horizon() {
     kv.advance(hour);
     run(&mut client, "DELETE FROM t WHERE id = 1").await;
     let catalog = world.factory.services().catalog.latest();
-    assert_eq!(trim_change_log(kv, &catalog, hour).await.unwrap(), 2, "the head and the chunks of the insert");
+    assert_eq!(
+        trim_change_log(kv, &catalog, hour).await.unwrap(),
+        2,
+        "the head and the chunks of the insert"
+    );
     assert_eq!(trim_change_log(kv, &catalog, hour).await.unwrap(), 0, "the next trim is not due");
     let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
     read(&mut replica, &mut subscriber).await;

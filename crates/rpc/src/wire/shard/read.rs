@@ -125,7 +125,7 @@ impl From<ReadOp> for proto::ReadOp {
                 K::Changed(Changed { span: Some(span.into()), since: since.as_nanos() })
             }
             ReadOp::Changes { span, after, end, max_bytes, labels } => K::Changes(Changes {
- labels: labels.into_vec(),
+                labels: labels.into_vec(),
                 span: Some(span.into()),
                 after: Some(after.into()),
                 end: Some(end.into()),

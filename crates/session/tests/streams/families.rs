@@ -29,7 +29,8 @@ fn in_lanes(world: &World) -> usize {
 async fn heads(world: &World, after: Timestamp, labels: &[u32]) -> usize {
     let until = world.kv.now().unwrap().latest();
     let all = ChangesRequest::new(Span::ALL, ChangePosition::end_of(after), until, usize::MAX);
-    let page = world.kv.changes(ChangesRequest { labels: labels.iter().copied().collect(), ..all }).await.unwrap();
+    let page =
+        world.kv.changes(ChangesRequest { labels: labels.iter().copied().collect(), ..all }).await.unwrap();
     page.changes.iter().filter(|change| change_log::contains(change.key.as_bytes())).count()
 }
 
@@ -61,7 +62,11 @@ async fn commits_keep_their_order_across_tenants_lanes_pauses_and_layouts() {
         run(&mut client, &format!("INSERT INTO sales VALUES ({shop}, {id})")).await;
         run(&mut client, &format!("INSERT INTO notes VALUES ({id})")).await;
         run(&mut client, &format!("INSERT INTO shops VALUES ({shop})")).await;
-        expected.extend([format!("I sales N:{shop},{id}"), format!("I notes N:{id}"), format!("I shops N:{shop}")]);
+        expected.extend([
+            format!("I sales N:{shop},{id}"),
+            format!("I notes N:{id}"),
+            format!("I shops N:{shop}"),
+        ]);
         run(&mut client, sql).await;
         world.kv.advance(Duration::from_secs(seconds));
     }
@@ -85,8 +90,10 @@ async fn a_long_or_prepared_transaction_takes_a_lane() {
 
 #[tokio::test]
 async fn a_replica_sends_only_the_heads_of_the_readers_publications() {
-    let publications =
-        ["CREATE PUBLICATION a FOR TABLE sales WHERE (shop < 5)", "CREATE PUBLICATION p FOR TABLE sales WHERE (shop > 3)"];
+    let publications = [
+        "CREATE PUBLICATION a FOR TABLE sales WHERE (shop < 5)",
+        "CREATE PUBLICATION p FOR TABLE sales WHERE (shop > 3)",
+    ];
     let (world, mut client, replica) = shops(Gate::Sql6, &publications).await;
     let before = world.kv.now().unwrap().latest();
     for shop in 3..=6 {
@@ -94,7 +101,11 @@ async fn a_replica_sends_only_the_heads_of_the_readers_publications() {
     }
     let label_of_a = 0xe40c_292c;
     assert_eq!((heads(&world, before, &[]).await, heads(&world, before, &[label_of_a]).await), (4, 2));
-    let later = ["UPDATE sales SET shop = 1 WHERE shop = 6", "SELECT pg_logical_emit_message(true, 'x', 'y')", "TRUNCATE sales"];
+    let later = [
+        "UPDATE sales SET shop = 1 WHERE shop = 6",
+        "SELECT pg_logical_emit_message(true, 'x', 'y')",
+        "TRUNCATE sales",
+    ];
     let expected =
         ["I sales N:4,1", "I sales N:5,1", "I sales N:6,1", "D sales K:6,1", "MESSAGE x y", "TRUNCATE sales"];
     assert_eq!(changes((world, client, replica), &later).await, expected);

@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_value_is_left_out_only_if_both_sides_have_labels_and_share_none() {
-        let value = |labels: std::ops::Range<u32>| [Labels::from_iter(labels).prefix(), vec![0x0a, 0]].concat();
+        let value =
+            |labels: std::ops::Range<u32>| [Labels::from_iter(labels).prefix(), vec![0x0a, 0]].concat();
         assert_eq!(value(1..3), b"\x7a\x08\0\0\0\x01\0\0\0\x02\x0a\0");
         let reader = Labels::from_iter([40, 2]);
         let wanted = [1..3, 3..34, 3..35, 0..0].map(|labels| reader.want(Some(&value(labels))));

@@ -25,13 +25,19 @@ pub(super) fn logging_family(catalog: &CatalogSnapshot, table: &TableDesc) -> Op
 }
 
 /// The families in which the transactions of one database, or of any, may log. They ascend.
-pub(crate) fn logging_families(catalog: &CatalogSnapshot, database: Option<DatabaseId>) -> Vec<keys::TableId> {
+pub(crate) fn logging_families(
+    catalog: &CatalogSnapshot,
+    database: Option<DatabaseId>,
+) -> Vec<keys::TableId> {
     let all: BTreeSet<TableId> = catalog.families().map(|family| family.id).collect();
     let is_here = |table: &TableDesc| {
         database.is_none_or(|id| catalog.schema_by_id(table.schema).is_some_and(|own| own.database == id))
     };
     let logging = |id| {
-        catalog.family_tables(id).filter(|table| is_here(table)).find_map(|table| logging_family(catalog, table))
+        catalog
+            .family_tables(id)
+            .filter(|table| is_here(table))
+            .find_map(|table| logging_family(catalog, table))
     };
     all.into_iter().filter_map(logging).collect()
 }
@@ -79,7 +85,8 @@ impl FollowedFamilies {
         let database = Some(stream.wanted.database);
         if self.catalog_version.is_none() {
             let catalog = stream.catalog_after(stream.seen).await?;
-            (self.ids, self.catalog_version) = (logging_families(&catalog, database), Some(catalog.version()));
+            (self.ids, self.catalog_version) =
+                (logging_families(&catalog, database), Some(catalog.version()));
         }
         let last = Some(stream.catalog_after(until).await?.version());
         if last != self.catalog_version {
