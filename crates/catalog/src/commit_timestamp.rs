@@ -21,7 +21,7 @@ impl TableDesc {
             let mut excluding = self.indexes.iter().filter(|i| i.excluded.is_some()).flat_map(|i| &i.columns);
             let nested = self.interleave.map(|i| i.shared_columns);
             let shared = nested
-                .or(self.parent_key().map(|key| key.columns.len()))
+                .or(self.declared_parent_key().map(|key| key.columns.len()))
                 .or(self.family().map(|family| family.tenant_columns));
             let mut shared = self.primary.columns.iter().take(shared.unwrap_or(0));
             let mut partition_keys = self.partitioning.iter().flat_map(|partitioning| &partitioning.keys);

@@ -76,9 +76,14 @@ fn may_merge(left: &Measured, right: &Measured, limits: Limits, policies: &Polic
         && matches!(policies.look(&both), Found::One(_))
 }
 
-/// True for a key of a table that the catalog does not have.
+/// True for a key of a table that the catalog does not have. It may be a member of a family, or a nested table.
 fn is_of_no_table(key: &Key, tables: &BTreeSet<u64>) -> bool {
-    IndexKey::parse(key.as_bytes()).is_ok_and(|parsed| !tables.contains(&parsed.table.get()))
+    let Ok(IndexKey { table, mut columns, .. }) = IndexKey::parse(key.as_bytes()) else { return false };
+    let within = std::iter::from_fn(|| {
+        columns.skip_to_child().ok()?;
+        columns.read_child().ok()?.map(|(storage, _)| storage)
+    });
+    std::iter::once(table).chain(within).any(|storage| !tables.contains(&storage.get()))
 }
 
 /// The numbers under which tables and families have their keys.
@@ -135,6 +140,23 @@ mod tests {
         assert_eq!(due(small, &all, 61), [3], "a pair that was tried waits again");
         assert!(due(small, &all, 62).is_empty());
         assert_eq!([200, 300, 400].map(|at| due(small, &all, at)), [[2], [3], [2]], "they take turns");
+    }
+
+    #[test]
+    fn a_border_within_a_tenant_ends_with_its_own_table() {
+        use meridian_keys::{Direction, IndexId, KeyBuilder, family};
+        let mut key = KeyBuilder::index(TableId::new(100), family::INDEX);
+        key.push_int(7, Direction::Ascending);
+        let directory = Key::copy_from(key.as_bytes());
+        key.push_child(TableId::new(101), IndexId::PRIMARY);
+        key.push_int(3, Direction::Ascending);
+        let within = key.finish();
+        let are_gone = |tables: &[u64]| {
+            [&directory, &within].map(|key| is_of_no_table(key, &tables.iter().copied().collect()))
+        };
+        assert_eq!(are_gone(&[100, 101]), [false, false]);
+        assert_eq!(are_gone(&[100, 102]), [false, true]);
+        assert_eq!(are_gone(&[]), [true, true]);
     }
 
     #[test]

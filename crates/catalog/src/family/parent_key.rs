@@ -1,6 +1,9 @@
 //! `INTERLEAVE IN PARENT` as a foreign key.
 
-use crate::{ForeignKeyDesc, Interleave, KeyAction, Matching, TableDesc, Timing, interleave_name};
+use crate::{
+    CatalogSnapshot, ForeignKeyDesc, Interleave, KeyAction, Matching, ObjectId, Part, TableDesc, TableId,
+    Timing, interleave_name,
+};
 
 impl Interleave {
     /// The foreign key that asks the same of the rows of `table` and `parent`.
@@ -30,9 +33,27 @@ impl Interleave {
     }
 }
 
+impl CatalogSnapshot {
+    /// The foreign key that makes a table a child of its parent: it was created `IN PARENT`, and both still lie in one
+    /// family. Once either has left, the key is an ordinary one.
+    pub fn parent_key<'t>(&self, table: &'t TableDesc) -> Option<&'t ForeignKeyDesc> {
+        let family = table.family()?;
+        table
+            .declared_parent_key()
+            .filter(|key| self.table(key.parent).is_some_and(|p| p.family() == Some(family)))
+    }
+
+    /// The part that an object loses if something is dropped that its `part` needs. A child goes with its parent.
+    pub fn part_lost(&self, (id, part): (ObjectId, Part)) -> Part {
+        let key = self.table(TableId(id.0)).and_then(|table| self.parent_key(table));
+        if key.is_some_and(|key| part == Part::Constraint(key.oid)) { Part::Whole } else { part }
+    }
+}
+
 impl TableDesc {
-    /// The foreign key of the clause `INTERLEAVE IN PARENT` with which a family's table was created.
-    pub fn parent_key(&self) -> Option<&ForeignKeyDesc> {
+    /// The foreign key of the clause `INTERLEAVE IN PARENT` with which a family's table was created. Its parent may have
+    /// left the family since: see [`CatalogSnapshot::parent_key`].
+    pub fn declared_parent_key(&self) -> Option<&ForeignKeyDesc> {
         self.foreign_keys.iter().find(|key| key.interleaves)
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use meridian_catalog::{Direction, TableDesc, TableId, permission_denied, quote_ident};
+use meridian_catalog::{Direction, TableDesc, TableId, extension_of_type, permission_denied, quote_ident};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, read_key, to_text};
 use meridian_keys::IndexKey;
 use meridian_plan::planned::AsOf;
@@ -46,8 +46,17 @@ fn border(table: &TableDesc, prefix: &Prefix, key: &Key) -> Vec<Datum> {
     values
 }
 
+/// The name of a built-in type or of an extension's, which means the same under any search path.
+fn type_name(stmt: &Statement, ty: &DataType) -> String {
+    let schema = extension_of_type(ty)
+        .and_then(|extension| stmt.catalog.extension_schema(stmt.session.database(), extension))
+        .and_then(|schema| stmt.catalog.schema_by_id(schema));
+    let qualifier = schema.map(|schema| quote_ident(&schema.name) + ".").unwrap_or_default();
+    qualifier + &ty.name_in_cast()
+}
+
 /// A literal that means the same under all settings.
-fn literal(value: &Datum, ty: &DataType) -> String {
+fn literal(stmt: &Statement, value: &Datum, ty: &DataType) -> String {
     if let (Datum::Int(value), true) = (value, ty.is_integer()) {
         return value.to_string();
     }
@@ -58,16 +67,16 @@ fn literal(value: &Datum, ty: &DataType) -> String {
     if matches!(ty, DataType::Text | DataType::Varchar(_) | DataType::Char(_)) {
         quoted + " COLLATE \"C\""
     } else if matches!(ty, DataType::Plain(_)) && ty.is_collatable() {
-        format!("{quoted}::{} COLLATE \"C\"", ty.stored_name())
+        format!("{quoted}::{} COLLATE \"C\"", type_name(stmt, ty))
     } else {
         quoted
     }
 }
 
-fn comparison(table: &TableDesc, operator: &str, values: &[Datum]) -> Option<String> {
+fn comparison(stmt: &Statement, table: &TableDesc, operator: &str, values: &[Datum]) -> Option<String> {
     let pair = |(ordinal, value): (usize, &Datum)| {
         let column = &table.columns[ordinal];
-        (quote_ident(&column.name), literal(value, &column.ty.base()))
+        (quote_ident(&column.name), literal(stmt, value, &column.ty.base()))
     };
     let (names, values): (Vec<String>, Vec<String>) =
         table.key_ordinals().into_iter().zip(values).map(pair).unzip();
@@ -78,11 +87,13 @@ fn comparison(table: &TableDesc, operator: &str, values: &[Datum]) -> Option<Str
     }
 }
 
-fn condition(table: &TableDesc, start: &[Datum], end: &[Datum]) -> String {
+fn condition(stmt: &Statement, table: &TableDesc, start: &[Datum], end: &[Datum]) -> String {
     let (from, before) =
         if table.primary.columns[0].direction == Direction::Ascending { (">=", "<") } else { ("<=", ">") };
-    let bounds: Vec<String> =
-        comparison(table, from, start).into_iter().chain(comparison(table, before, end)).collect();
+    let bounds: Vec<String> = comparison(stmt, table, from, start)
+        .into_iter()
+        .chain(comparison(stmt, table, before, end))
+        .collect();
     if bounds.is_empty() { "true".to_owned() } else { bounds.join(" AND ") }
 }
 
@@ -141,7 +152,7 @@ pub(super) async fn rows(stmt: &Statement, relation: &Datum) -> Result<Vec<Vec<D
         let ranges = ranges(stmt, table).await?;
         for (number, range) in ranges.iter().enumerate() {
             let condition =
-                condition(table, &range.start, ranges.get(number + 1).map_or(&[], |next| &next.start));
+                condition(stmt, table, &range.start, ranges.get(number + 1).map_or(&[], |next| &next.start));
             let node = range.nodes.iter().copied().min_by_key(|node| load.get(node).copied());
             let node = node.unwrap_or(stmt.cluster.local_node());
             *load.entry(node).or_default() += 1;

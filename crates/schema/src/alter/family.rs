@@ -52,9 +52,22 @@ impl Alteration {
                 // The new version conflicts with a change of the family's placement that misses this table.
                 self.related
                     .push(CatalogChange::ReplaceTable(Box::new(member.next_with(member.notes.clone()))));
+                self.release_former_children(catalog);
                 Some(family_to_join(catalog, &self.table, member)?)
             }
         })
+    }
+
+    /// Clears the marks of the children that the table has left behind, which would count again if it rejoined them.
+    fn release_former_children(&mut self, catalog: &CatalogSnapshot) {
+        for (child, key) in catalog.keys_to(self.table.id) {
+            if key.interleaves && catalog.parent_key(child).is_none() {
+                let mut next = child.next_with(child.notes.clone());
+                next.foreign_keys.iter_mut().for_each(|key| key.interleaves = false);
+                self.related.retain(|c| !matches!(c, CatalogChange::ReplaceTable(t) if t.id == child.id));
+                self.related.push(CatalogChange::ReplaceTable(Box::new(next)));
+            }
+        }
     }
 
     /// Takes a nested table out of its parent. It keeps its place, and a foreign key that its rows already meet.

@@ -161,10 +161,14 @@ async fn read(services: &DdlServices, watch: &Watch, reading: &Arc<Reading>) -> 
         workers.spawn(Arc::clone(reading).work(worker * reading.spans.len() / WORKERS));
     }
     let unthrottled = (Duration::from(services.session.retention()) / RETENTION_PART).clamp(AGE_MIN, AGE_MAX);
-    let (mut runs, begun) = (Vec::new(), Instant::now());
+    let (mut runs, begun, mut rows) = (Vec::new(), Instant::now(), 0);
     while !workers.is_empty() {
         if let Ok(Some(ended)) = tokio::time::timeout(LOOK, workers.join_next()).await {
             runs.extend(outcome(ended)?);
+        }
+        let read = reading.rows.load(Ordering::Relaxed);
+        if read != std::mem::replace(&mut rows, read) {
+            watch.step();
         }
         if watch.orders().directive == Directive::Cancel {
             return Ok(None);
@@ -191,6 +195,7 @@ async fn write(services: &DdlServices, watch: &Watch, at: Timestamp, mut entries
         {
             written = outcome(ended);
         }
+        watch.step();
         let (kv, until) = (services.kv.clone(), watch.lease());
         writes.spawn(async move { kv.fill(at, until, vec![next]).await.map_err(sql_error) });
         services.pace.rest().await;

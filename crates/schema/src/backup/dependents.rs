@@ -79,7 +79,7 @@ impl Dependents<'_> {
         let (mut parts, mut next) = (Vec::new(), 0);
         while let Some(&id) = gone.get(next) {
             next += 1;
-            for (user, part) in then.users(id).iter().map(|reference| reference.from) {
+            for (user, part) in then.users(id).iter().map(|user| (user.from.0, then.part_lost(user.from))) {
                 match part {
                     Part::Whole if !gone.contains(&user) => gone.push(user),
                     // The restore has a notice of its own for publications.
@@ -174,10 +174,14 @@ impl Dependents<'_> {
             Part::Constraint(oid) => {
                 let Some(key) = old.foreign_keys.iter().find(|key| key.oid == oid) else { return Ok(None) };
                 let definition = self.print(CatalogFunction::GetConstraintdef, &[Datum::Int(oid.into())])?;
-                let statement =
-                    format!("ALTER TABLE {name} ADD CONSTRAINT {} {definition}", quote_ident(&key.name));
-                unvalidated = key.validated.then(|| format!("{statement} NOT VALID"));
-                statement
+                let own = quote_ident(&key.name);
+                let add = format!("ALTER TABLE {name} ADD CONSTRAINT {own} {definition}");
+                let index = match key.is_unindexed {
+                    true => format!(", ALTER CONSTRAINT {own} SET (index = off)"),
+                    false => String::new(),
+                };
+                unvalidated = key.validated.then(|| format!("{add} NOT VALID{index}"));
+                add + &index
             }
             Part::Default(id) => {
                 let column = table.columns.iter().find(|c| c.id == id && c.default.is_none());

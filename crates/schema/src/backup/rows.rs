@@ -172,6 +172,7 @@ impl Loading {
         let mut loaded = Loaded::default();
         while !watch.is_stopped() {
             let page = pages.next().await.transpose()?;
+            watch.step();
             let is_over = page.is_none();
             if let Some(page) = page {
                 if page.has_large && !services.catalog.latest().has(Gate::Catalog3) {

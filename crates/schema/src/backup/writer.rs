@@ -179,6 +179,7 @@ impl Reading<'_> {
                 }
                 read => read?,
             };
+            self.watch.step();
             let is_cut = rest.is_some();
             self.receipt.to = part.at(rest.map_or(part.end.clone(), Key::into_bytes));
             if is_cut || self.is_enough() {

@@ -247,10 +247,7 @@ impl DdlBinder<'_> {
                 Err(no_constraint(table, name))
             }
             TableAction::SetKeyIndex { name, is_on, position } => {
-                out.push(
-                    super::foreign_key::set_key_index(table, name, *is_on).map_err(|e| e.at(*position))?,
-                );
-                Ok(())
+                super::foreign_key::set_key_index(table, name, *is_on, out).map_err(|e| e.at(*position))
             }
             TableAction::AlterConstraint { name, timing: None, enforced: None, .. } => {
                 let message = format!(

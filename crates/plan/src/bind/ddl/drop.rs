@@ -251,16 +251,11 @@ impl DdlBinder<'_> {
         while let Some(&object) = gone.get(next) {
             next += 1;
             for user in snapshot.users(object) {
-                let (id, mut part) = user.from;
+                let (id, mut part) = (user.from.0, snapshot.part_lost(user.from));
                 // A table can't do without a column of its partition key.
                 if let (Part::Column(column), Some(table)) = (part, snapshot.table(TableId(id.0)))
                     && super::partition::is_in_key(table, column)
                 {
-                    part = Part::Whole;
-                }
-                // A table that was created IN PARENT goes with its parent.
-                let parent_key = snapshot.table(TableId(id.0)).and_then(|table| table.parent_key());
-                if parent_key.is_some_and(|key| part == Part::Constraint(key.oid)) {
                     part = Part::Whole;
                 }
                 // An extension's objects exist in all databases, but only dependents in this one count.
@@ -478,7 +473,8 @@ pub(super) const CASCADE_HINT: &str = "Use DROP ... CASCADE to drop the dependen
 
 /// `true` if the dependency is that of a table interleaved in `parent`.
 fn is_interleaved(table: Option<&TableRef>, parent: ObjectId, part: Part) -> bool {
-    let own = table.and_then(|t| t.interleave.map(|i| i.parent).or(t.parent_key().map(|key| key.parent)));
+    let own =
+        table.and_then(|t| t.interleave.map(|i| i.parent).or(t.declared_parent_key().map(|key| key.parent)));
     part == Part::Whole && own.map(ObjectId::from) == Some(parent)
 }
 

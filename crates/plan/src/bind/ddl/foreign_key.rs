@@ -415,17 +415,32 @@ fn set_columns(key: &ForeignKey, columns: &[usize], d: &Definition) -> Result<Ve
     Ok(ordinals)
 }
 
-/// `ALTER CONSTRAINT name SET (index = ...)`
-pub(super) fn set_key_index(table: &TableRef, name: &str, is_on: bool) -> Result<AlterAction> {
-    let Some(key) = table.foreign_keys.iter().find(|key| key.name == name) else {
+/// `ALTER CONSTRAINT name SET (index = ...)`. A key that the same statement adds never gets the index that is turned off.
+pub(super) fn set_key_index(
+    table: &TableRef,
+    name: &str,
+    is_on: bool,
+    out: &mut Vec<AlterAction>,
+) -> Result<()> {
+    let added = out.iter_mut().find_map(|action| match action {
+        AlterAction::AddForeignKey(key) if key.name == name => Some(key),
+        _ => None,
+    });
+    let existing = table.foreign_keys.iter().find(|key| key.name == name);
+    let Some(has_period) = added.as_ref().map(|key| key.has_period).or(existing.map(|key| key.has_period))
+    else {
         let message =
             format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", table.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-            .with_hint("Only an existing foreign key can do without its index."));
+            .with_hint("Only a foreign key can do without its index."));
     };
-    if key.has_period && !is_on {
+    if has_period && !is_on {
         return Err(SqlError::unsupported("index = off for a foreign key with PERIOD")
             .with_hint("Leave the index on: the key compares its periods there."));
     }
-    Ok(AlterAction::SetKeyIndex { name: name.to_owned(), is_on })
+    match added {
+        Some(key) => key.is_unindexed = !is_on,
+        None => out.push(AlterAction::SetKeyIndex { name: name.to_owned(), is_on }),
+    }
+    Ok(())
 }

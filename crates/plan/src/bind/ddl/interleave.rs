@@ -264,8 +264,9 @@ impl DdlBinder<'_> {
 
     /// Checks the right to move a table, and so its whole family. The owner of a parent may move its children.
     pub(super) fn may_move_family(&self, table: TableId) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
         let mut tables =
-            self.ctx.snapshot.placed_with(table).into_iter().filter(|one| one.parent_key().is_none());
+            snapshot.placed_with(table).into_iter().filter(|one| snapshot.parent_key(one).is_none());
         tables.try_for_each(|one| self.owner_of(one.id.into()))
     }
 }

@@ -63,7 +63,7 @@ impl DdlBinder<'_> {
                 if all.iter().any(|t| t.id == child.id) {
                     continue;
                 }
-                if !cascade && key.interleaves {
+                if !cascade && self.ctx.snapshot.parent_key(child).is_some_and(|own| own.oid == key.oid) {
                     return Err(has_children(&parent, child));
                 }
                 if !cascade {

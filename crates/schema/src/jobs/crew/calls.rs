@@ -12,7 +12,7 @@ use meridian_types::{NodeId, Timestamp};
 use prost::Message;
 use tokio::time::timeout;
 
-use super::{Orders, Watch, decode};
+use super::{Orders, Watch, decode, outwait};
 use crate::DdlServices;
 use crate::jobs::{Directive, LEASE};
 
@@ -94,6 +94,9 @@ pub(super) struct Answer {
     pub(super) result: Option<Bytes>,
     #[prost(string, optional, tag = "4")]
     pub(super) error: Option<String>,
+    /// Grows while the task gets on. Earlier releases send none.
+    #[prost(uint64, optional, tag = "5")]
+    pub(super) steps: Option<u64>,
 }
 
 /// A task on another node.
@@ -118,13 +121,10 @@ impl Remote {
         if self.watch.is_stopped() {
             return Ok(None);
         }
-        let result = self.follow(task, false).await;
+        let watch = self.watch.clone();
+        let result = watch.guard(self.follow(task, false)).await;
         if result.is_err() && writes_rows {
-            // The worker may still run, and a late row of a restore would cover a user's update.
-            let lease_end = Timestamp::from_nanos(self.request.lease_end);
-            while self.services.wait_until(lease_end).await.is_err() {
-                tokio::time::sleep(super::TICK).await;
-            }
+            outwait(&self.services, Timestamp::from_nanos(self.request.lease_end)).await;
         }
         result
     }
@@ -139,6 +139,11 @@ impl Remote {
             let answer = timeout(LEASE.into(), call).await.map_err(|_| silent())?;
             let answer: Answer = decode(answer.map_err(sql_error)?)?;
             self.watch.rows.fetch_max(answer.rows, Ordering::Relaxed);
+            match answer.steps {
+                Some(steps) if !is_trial => self.watch.steps.store(steps, Ordering::Relaxed),
+                // A trial has a limit of its own. A worker of an earlier release counts as getting on.
+                _ => self.watch.step(),
+            }
             if answer.is_over || (is_trial && self.watch.is_stopped()) {
                 return answer.error.map_or(Ok(answer.result), |message| Err(SqlError::internal(message)));
             }

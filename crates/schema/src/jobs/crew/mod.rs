@@ -5,21 +5,23 @@
 //!                              └── any failure: the task goes to another node, and at last to the runner's own
 //! ```
 //! Only the runner writes the job's record. A *worker* holds no state that outlasts its task, and writes rows only within
-//! the lease that the runner has passed on. Only an error at the runner's own node fails the job.
+//! the lease that the runner has passed on. Only an error at the runner's own node fails the job. A task that makes no
+//! progress is given up on any node, as long as another can take it.
 //!
 //! Invariant: once [`Crew::next`] has returned `None` or an error, no other node can write a row for this crew.
 
 mod calls;
+mod stall;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{Result, SqlError, SqlState};
 use meridian_kv_api::LeaseEnd;
 use meridian_tuning::tunable;
 use meridian_types::{Gate, NodeId, Timestamp};
@@ -30,8 +32,10 @@ use tokio::time::Instant;
 
 use self::calls::Remote;
 pub use self::calls::TaskRequest;
+use self::stall::Stall;
 pub(crate) use self::worker::Worker;
 use super::{Directive, Running};
+use crate::DdlServices;
 
 /// How often tasks get the lease and the user's request.
 const TICK: Duration = Duration::from_millis(50);
@@ -62,11 +66,16 @@ pub(crate) struct Orders {
 pub(crate) struct Watch {
     orders: Arc<Mutex<Orders>>,
     rows: AtomicU64,
+    /// Grows while the task gets on.
+    steps: AtomicU64,
+    /// The runner no longer waits for the task, and no longer changes its orders.
+    is_given_up: AtomicBool,
 }
 
 impl Watch {
     fn new(orders: Orders) -> Arc<Watch> {
-        Arc::new(Watch { orders: Arc::new(Mutex::new(orders)), rows: AtomicU64::new(0) })
+        let (rows, steps, is_given_up) = Default::default();
+        Arc::new(Watch { orders: Arc::new(Mutex::new(orders)), rows, steps, is_given_up })
     }
 
     pub(crate) fn orders(&self) -> Orders {
@@ -86,6 +95,30 @@ impl Watch {
     /// Adds to the job's finished rows. They are taken off again if the task has no result.
     pub(crate) fn count(&self, rows: u64) {
         self.rows.fetch_add(rows, Ordering::Relaxed);
+        self.step();
+    }
+
+    /// Shows progress that has finished no row yet.
+    pub(crate) fn step(&self) {
+        self.steps.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn is_given_up(&self) -> bool {
+        self.is_given_up.load(Ordering::Relaxed)
+    }
+
+    /// Runs a task unless the runner gives it up first.
+    async fn guard(&self, task: impl Future<Output = Result<Option<Bytes>>>) -> Result<Option<Bytes>> {
+        let given_up = async {
+            while !self.is_given_up() {
+                tokio::time::sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = task => result,
+            () = given_up => Err(SqlError::new(SqlState::IO_ERROR, "the task has made no progress")),
+        }
     }
 }
 
@@ -109,6 +142,7 @@ struct Active<T> {
     watch: Arc<Watch>,
     /// Its rows that the job has counted.
     counted: u64,
+    stall: Stall,
 }
 
 /// The tasks of one attempt of a runner. Dropping it ends the local ones; the others end with the lease.
@@ -125,6 +159,8 @@ pub(crate) struct Crew<'a, T> {
     /// The nodes that have finished a task, and so can do this job's.
     proven: BTreeSet<NodeId>,
     excluded: BTreeMap<NodeId, Instant>,
+    /// The number of tasks that were given up.
+    stalls: u32,
     last_number: u64,
     directive: Directive,
     error: Option<SqlError>,
@@ -151,6 +187,7 @@ impl<'a, T: Message> Crew<'a, T> {
             loads: BTreeMap::new(),
             proven: BTreeSet::new(),
             excluded: BTreeMap::new(),
+            stalls: 0,
             last_number: 0,
             directive: Directive::Go,
             error: None,
@@ -182,6 +219,7 @@ impl<'a, T: Message> Crew<'a, T> {
                 (_, stopped) => self.directive = stopped,
             }
             self.exchange_news();
+            self.give_up_stalled();
             let Ok(ended) = tokio::time::timeout(TICK, self.results.join_next()).await else { continue };
             match ended {
                 None => return self.error.take().map_or(Ok(None), Err),
@@ -208,7 +246,8 @@ impl<'a, T: Message> Crew<'a, T> {
         result: Result<Option<Bytes>>,
     ) -> Option<(Assignment<T>, R)> {
         self.exchange_news();
-        let Active { assignment, node, counted, .. } = self.active.remove(&number).expect("a task ends once");
+        let Active { assignment, node, counted, watch, .. } =
+            self.active.remove(&number).expect("a task ends once");
         self.loads.entry(node).or_default().0 -= 1;
         match result.and_then(|result| result.map(decode).transpose()) {
             Ok(Some(result)) => {
@@ -216,7 +255,9 @@ impl<'a, T: Message> Crew<'a, T> {
                 return Some((assignment, result));
             }
             Ok(None) => {}
-            Err(error) if node == self.running.services.cluster.local_node() => self.fail(error),
+            Err(error) if node == self.running.services.cluster.local_node() && !watch.is_given_up() => {
+                self.fail(error)
+            }
             Err(error) => {
                 let job = self.running.id().get();
                 tracing::warn!(%error, job, node = node.get(), "a node has not done its part of a job: others do it");
@@ -234,9 +275,29 @@ impl<'a, T: Message> Crew<'a, T> {
         let (lease_end, all) = (self.running.lease_end(), self.active.len() as u32);
         for active in self.active.values_mut() {
             let tasks = (all, self.loads[&active.node].0);
-            *active.watch.orders.lock() = Orders { directive: self.directive, lease_end, tasks };
+            if !active.watch.is_given_up() {
+                *active.watch.orders.lock() = Orders { directive: self.directive, lease_end, tasks };
+            }
             let rows = active.watch.rows.load(Ordering::Relaxed);
             self.running.count(rows - std::mem::replace(&mut active.counted, rows));
+        }
+    }
+
+    /// Gives up the tasks that have stood still for too long. Their nodes get no further ones.
+    fn give_up_stalled(&mut self) {
+        let (local, now) = (self.running.services.cluster.local_node(), Instant::now());
+        let (is_stopping, stalls) = (self.directive != Directive::Go, self.stalls);
+        for active in self.active.values_mut().filter(|active| !active.watch.is_given_up()) {
+            let stood = active.stall.note(active.watch.steps.load(Ordering::Relaxed), now);
+            let is_other = |node: &NodeId| *node != local && !self.excluded.contains_key(node);
+            // The runner's own node is the last resort.
+            if stood >= stall::limit(stalls, is_stopping)
+                && (is_stopping || active.node != local || active.assignment.nodes.iter().any(is_other))
+            {
+                active.watch.is_given_up.store(true, Ordering::Relaxed);
+                self.excluded.insert(active.node, now);
+                self.stalls = stalls + 1;
+            }
         }
     }
 
@@ -264,18 +325,32 @@ impl<'a, T: Message> Crew<'a, T> {
         let watch =
             Watch::new(Orders { directive: Directive::Go, lease_end: self.running.lease_end(), tasks });
         let (number, task) = (self.last_number, Bytes::from(assignment.task.encode_to_vec()));
-        self.active.insert(number, Active { assignment, node, watch: watch.clone(), counted: 0 });
-        let services = &self.running.services;
+        let stall = Stall::new(Instant::now());
+        self.active.insert(number, Active { assignment, node, watch: watch.clone(), counted: 0, stall });
+        let (services, writes_rows) = (&self.running.services, self.terms.writes_rows);
         if node == services.cluster.local_node() {
-            let work = self.work.clone();
-            self.results.spawn(async move { (number, work.run(number, task, &watch).await) });
+            let (work, services) = (self.work.clone(), services.clone());
+            self.results.spawn(async move {
+                let result = watch.guard(work.run(number, task, &watch)).await;
+                if watch.is_given_up() && result.is_err() && writes_rows {
+                    outwait(&services, watch.orders().lease_end).await;
+                }
+                (number, result)
+            });
             return;
         }
         let request =
             TaskRequest::new(&self.running.state.lock().job, self.begun, number, self.terms.setup.clone());
         let remote = Remote { services: services.clone(), node, request, watch };
-        let (is_proven, writes_rows) = (self.proven.contains(&node), self.terms.writes_rows);
+        let is_proven = self.proven.contains(&node);
         self.results.spawn(async move { (number, remote.run(task, is_proven, writes_rows).await) });
+    }
+}
+
+/// Waits for the end of a failed task's lease. Until then a late row of it could cover a user's update.
+async fn outwait(services: &DdlServices, lease_end: Timestamp) {
+    while services.wait_until(lease_end).await.is_err() {
+        tokio::time::sleep(TICK).await;
     }
 }
 

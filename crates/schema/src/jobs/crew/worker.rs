@@ -75,7 +75,9 @@ impl DdlServices {
             Ok(answer) => answer.map_err(|_| unknown())?.clone(),
             Err(_) => Answer::default(),
         };
-        Ok(Answer { rows: task.watch.rows.load(Ordering::Relaxed), ..answer }.encode_to_vec())
+        let (rows, steps) =
+            (task.watch.rows.load(Ordering::Relaxed), task.watch.steps.load(Ordering::Relaxed));
+        Ok(Answer { rows, steps: Some(steps), ..answer }.encode_to_vec())
     }
 
     fn start_task(&self, request: TaskRequest, input: Bytes, prepared: Arc<Prepared>) -> Weak<Task> {
@@ -93,7 +95,12 @@ impl DdlServices {
                     true => error.message.to_string(),
                     false => format!("its task has failed with SQLSTATE {}", error.state.code()),
                 });
-                sender.send_replace(Answer { rows: 0, is_over: true, result: ran.ok().flatten(), error });
+                sender.send_replace(Answer {
+                    is_over: true,
+                    result: ran.ok().flatten(),
+                    error,
+                    ..Answer::default()
+                });
                 std::future::pending::<()>().await;
             };
             let forsaken = async { while timeout(LEASE.into(), task.called.notified()).await.is_ok() {} };
