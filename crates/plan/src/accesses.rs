@@ -1,6 +1,7 @@
 //! The indexes that a plan reads, and the rows that it inserts.
 
 use meridian_catalog::{IndexId, TableRef, TriggerTime};
+use meridian_kv_api::Locking;
 
 use crate::expr::Expr;
 use crate::modify::{InsertSource, Modify, ModifyAction};
@@ -23,6 +24,8 @@ pub struct IndexRead<'p> {
 pub struct Accesses<'p> {
     /// The reads.
     pub reads: Vec<IndexRead<'p>>,
+    /// The tables whose rows are read under locks.
+    pub locks: Vec<(&'p TableRef, Locking)>,
     inserts: Vec<&'p Modify>,
     /// The operators, each before its inputs.
     pub(crate) operators: Vec<&'p Plan>,
@@ -36,7 +39,10 @@ impl<'p> Accesses<'p> {
         let mut found = Accesses::default();
         match &planned.plan {
             StatementPlan::Query(plan) => found.open.push(plan),
-            StatementPlan::PointSelect(point) => found.read(&point.table, IndexId::PRIMARY, true),
+            StatementPlan::PointSelect(point) => {
+                found.read(&point.table, IndexId::PRIMARY, true);
+                found.lock(&point.table, point.locking);
+            }
             StatementPlan::PointUpdate(point) => found.read(&point.table, IndexId::PRIMARY, true),
             StatementPlan::PointDelete(point) => found.read(&point.table, IndexId::PRIMARY, true),
             StatementPlan::PointInsert(insert) => found.write(insert),
@@ -87,18 +93,27 @@ impl<'p> Accesses<'p> {
         self.reads.push(IndexRead { table, index, is_narrowed });
     }
 
+    fn lock(&mut self, table: &'p TableRef, locking: Locking) {
+        if locking != Locking::PLAIN {
+            self.locks.push((table, locking));
+        }
+    }
+
     fn visit(&mut self, plan: &'p Plan) {
         match &plan.op {
             Operator::Scan(scan) => {
                 self.read(&scan.table, scan.index, !matches!(scan.spans, Spans::All));
+                self.lock(&scan.table, scan.locking);
                 self.below([], &scan.filter);
             }
             Operator::InvertedScan(scan) => self.read(&scan.whole.table, scan.index, true),
             Operator::LookupJoin(join) => {
                 self.read(&join.table, join.index, true);
+                self.lock(&join.table, join.locking);
                 self.below([&join.input], &join.on);
             }
             Operator::IndexJoin(join) => {
+                self.lock(&join.table, join.locking);
                 self.open.extend(join.intersection.iter().flat_map(|others| &others.scans));
                 self.below([&join.input], &join.filter);
             }
@@ -119,7 +134,12 @@ impl<'p> Accesses<'p> {
                     aggregate.aggregates.iter().flat_map(|call| call.args.iter().chain(&call.filter));
                 self.below([&aggregate.input], aggregate.group_by.iter().chain(of_calls));
             }
-            Operator::LockRows(lock) => self.open.push(&lock.input),
+            Operator::LockRows(lock) => {
+                for mark in &lock.marks {
+                    lock.tables.iter().for_each(|table| self.lock(table, mark.locking));
+                }
+                self.open.push(&lock.input);
+            }
             Operator::Window(window) => self.open.push(&window.input),
             Operator::SetOp { left, right, .. } => self.below([&**left, &**right], None),
             Operator::RecursiveUnion(union) => self.below([&union.base, &union.step], None),

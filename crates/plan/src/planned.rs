@@ -52,6 +52,8 @@ pub struct PlannedStatement {
     pub writes_apart: bool,
     /// The tables whose commit timestamp columns it reads. They must have no pending values.
     pub commit_timestamps_read: Vec<meridian_catalog::TableId>,
+    /// The tables whose primary keys let it name columns that it does not group by.
+    pub grouping_keys: Vec<meridian_catalog::TableId>,
     /// It has a clause such as FOR UPDATE.
     pub locks_rows: bool,
     /// Relations that a schema change [guards](Self::guarded_tables) by its syntax, even if its plan leaves them alone.
@@ -193,6 +195,7 @@ impl PlannedStatement {
             single_operation: false,
             writes_apart: false,
             commit_timestamps_read: Vec::new(),
+            grouping_keys: Vec::new(),
             locks_rows: false,
             guarded: Vec::new(),
             has_effects: false,

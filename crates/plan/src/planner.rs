@@ -402,6 +402,7 @@ fn query_statement(
         single_operation,
         writes_apart,
         commit_timestamps_read: Vec::new(),
+        grouping_keys: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,
@@ -459,6 +460,7 @@ fn finish(
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
+    planned.grouping_keys = effects.grouping_keys;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
     planned.cursors = effects.cursors;
@@ -488,6 +490,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         commit_timestamps_read: Vec::new(),
+        grouping_keys: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,

@@ -508,6 +508,7 @@ fn placeholder() -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         commit_timestamps_read: Vec::new(),
+        grouping_keys: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,

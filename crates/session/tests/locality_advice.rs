@@ -126,6 +126,71 @@ async fn a_lookup_table_is_no_tenant_and_is_shared_only_if_rarely_written() {
     assert_eq!(advised(&busy).await.2, [""; 0]);
 }
 
+const BOARDS: &str = "
+    create table accounts_user (id int primary key);
+    create table app_workspace (id int primary key);
+    create table app_board (id int primary key, workspace_id int not null references app_workspace,
+        owner_id int not null references accounts_user, title text);
+    create table app_card (id serial primary key, workspace_id int not null references app_workspace,
+        owner_id int not null references accounts_user, board_id int not null references app_board)";
+
+#[tokio::test]
+async fn users_do_not_outvote_a_tenant_behind_a_prefix() {
+    let own = (0..9).map(|n| {
+        format!("; create table token{n} (id int primary key, u int not null references accounts_user)")
+    });
+    let (_world, mut session, steps) = advised(&(BOARDS.to_owned() + &own.collect::<String>())).await;
+    assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_workspace"]);
+    assert!(!steps.iter().any(|step| step.ends_with("GLOBAL")), "{steps:#?}");
+}
+
+#[tokio::test]
+async fn close_candidates_are_left_to_the_user() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    for statement in BOARDS.replace("workspace", "clinic").split(';') {
+        run(&mut session, statement).await;
+    }
+    let mut questions = run(&mut session, ADVICE).await;
+    questions.sort();
+    let root = |name| format!("-- ALTER TABLE public.{name} SET INTERLEAVE IN public.{name}");
+    assert_eq!(questions, ["accounts_user", "app_clinic"].map(root));
+    run(&mut session, &questions[1][3..]).await;
+    for step in run(&mut session, ADVICE).await {
+        run(&mut session, &step).await;
+    }
+    assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_clinic"]);
+}
+
+#[tokio::test]
+async fn known_statements_and_routines_keep_their_keys_and_queues() {
+    for (habit, expected) in [
+        ("select title from app_board group by id", "app_card app_workspace"),
+        ("select title from app_board group by id, title", "app_board app_card app_workspace"),
+        ("select id from app_card order by id limit 1 for update skip locked", "app_board app_workspace"),
+        (
+            "create function titles() returns setof text language sql as 'select title from app_board group by id'",
+            "app_card app_workspace",
+        ),
+    ] {
+        assert_eq!(families(&format!("{BOARDS}; {habit}")).await, [expected], "{habit}");
+    }
+}
+
+#[tokio::test]
+async fn a_table_whose_rows_are_locked_is_not_shared() {
+    let steps = advised(&format!("{RAILS}; select * from units where id = 1 for update")).await.2;
+    assert!(!steps.iter().any(|step| step.contains("units") || step.contains("unit_fkey")), "{steps:#?}");
+}
+
+#[tokio::test]
+async fn a_published_table_keeps_its_replica_identity() {
+    let schema = format!("{BOARDS}; create publication titles for table app_board (id, title)");
+    let (_world, mut session, _) = advised(&schema).await;
+    assert_eq!(run(&mut session, FAMILIES).await, ["app_board app_card app_workspace"]);
+    run(&mut session, "update app_board set title = 'new'").await;
+}
+
 #[tokio::test]
 async fn a_role_gets_advice_for_its_own_tables() {
     let schema = format!(

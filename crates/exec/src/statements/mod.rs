@@ -15,7 +15,7 @@ use prost::Message;
 pub(crate) use extension::extension_rows;
 pub use plans::PlanRecord;
 pub(crate) use plans::plan_rows;
-pub(crate) use rehearsal::broken_rows;
+pub(crate) use rehearsal::{broken_rows, plan_known_statements};
 pub use sample::{SAMPLE_BYTES_MAX, Sample, stable_hash};
 
 use crate::context::Statement;

@@ -12,7 +12,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::{Accesses, EnabledMethods, PlanContext, PlanMethod, PlannedStatement, plan_statement};
 
 use super::sample::{Sample, UsedIndex, definition};
-use super::{StatementSource, count, of_cluster};
+use super::{StatementRecord, StatementSource, count, of_cluster};
 use crate::context::Statement;
 use crate::run_context::{RunClock, RunContext, RunProfile};
 
@@ -59,9 +59,7 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
         ));
     };
     let mut records = of_cluster(stmt).await?;
-    // A statement that has never worked is not broken by a migration.
-    records
-        .retain(|r| r.last_seen >= stmt.eval.statement_timestamp - LAST_DAY && r.executions() > r.failures());
+    records.retain(|r| r.last_seen >= stmt.eval.statement_timestamp - LAST_DAY && has_worked(r));
     records.sort_by(|a, b| (b.executions(), &a.statement).cmp(&(a.executions(), &b.statement)));
     let committed = stmt.session.committed_catalog().unwrap_or_else(|| stmt.catalog.clone());
     let (mut rows, mut unknown, mut with_code) = (Vec::new(), Vec::new(), Vec::new());
@@ -102,6 +100,34 @@ pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> R
         }
     }
     Ok(rows)
+}
+
+/// A statement that has never worked is not broken by a migration.
+fn has_worked(record: &StatementRecord) -> bool {
+    record.executions() > record.failures()
+}
+
+/// Plans the known statements of the session's database whose texts `is_wanted` picks, and shows each plan to `visit`.
+pub(crate) async fn plan_known_statements(
+    stmt: &Statement,
+    is_wanted: fn(&str) -> bool,
+    visit: &mut (dyn FnMut(&PlannedStatement) + Send),
+) -> Result<()> {
+    let name = stmt.session.database();
+    let Some(database) = stmt.catalog.database(name) else { return Ok(()) };
+    for record in &of_cluster(stmt).await? {
+        let source = record.source.as_ref().filter(|source| source.database_id == database.id.0);
+        let Some((source, sample)) = source.zip(record.sample.as_ref()) else { continue };
+        if !has_worked(record) || !is_wanted(&sample.text) {
+            continue;
+        }
+        let rehearsal = Rehearsal { source, sample, clock: RunClock::of(&stmt.eval) };
+        rehearsal.plan((&stmt.catalog, name)).iter().for_each(&mut *visit);
+        // A cancelled planning must not pass for a statement that cannot be planned.
+        stmt.cancel.check()?;
+        stmt.checkpoint().await?;
+    }
+    Ok(())
 }
 
 /// The objects that statements name in literals or in CALL, neither of which a sample has.

@@ -18,6 +18,8 @@ pub(crate) struct Effects {
     pub(crate) commit_timestamps_read: Vec<meridian_catalog::TableId>,
     /// A table of the statement has such a column.
     pub(crate) has_commit_timestamps: bool,
+    /// The tables whose primary keys let the statement name columns that it does not group by.
+    pub(crate) grouping_keys: Vec<meridian_catalog::TableId>,
     /// Required privileges other than those that follow from `accesses`.
     pub(super) needs: Vec<Need>,
     /// NOTICE messages for the client.
@@ -85,6 +87,7 @@ impl Effects {
         self.accesses.absorb(inner.accesses);
         self.needs.extend(inner.needs);
         self.commit_timestamps_read.extend(inner.commit_timestamps_read);
+        self.grouping_keys.extend(inner.grouping_keys);
         self.has_commit_timestamps |= inner.has_commit_timestamps;
         self.is_costly |= inner.is_costly;
         self.reads_clock |= inner.reads_clock;

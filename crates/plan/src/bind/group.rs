@@ -292,9 +292,10 @@ impl Binder<'_> {
         joined_tables(&rel, &mut tables);
         for (table, cols) in tables {
             let more = dependent_keys(&table, &cols, (&keys[..], sets.as_deref().unwrap_or_default()), &used);
-            if let Some(findings) = &mut self.findings {
-                let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
-                if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys))) {
+            let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
+            if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys))) {
+                self.effects.grouping_keys.push(table.id);
+                if let Some(findings) = &mut self.findings {
                     findings.keys.insert(table.id);
                 }
             }

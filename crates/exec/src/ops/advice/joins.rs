@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::{
-    Direction, IndexColumn, Part, Privileges, Sql, TableDesc, TableId, choose_name, family_obstacle,
-    quote_ident,
+    Direction, IndexColumn, IndexDesc, IndexState, Part, Privileges, ReplicaIdentity, TableDesc, TableId,
+    Timing, choose_name, family_obstacle, quote_ident,
 };
 
 use super::tenants::{Holder, Layout};
@@ -17,9 +17,8 @@ fn collation(survey: &Survey<'_>, holder: &Holder<'_>, position: usize) -> u32 {
 
 fn can_take_new_key(survey: &Survey<'_>, holder: &Holder<'_>, anchor: &Holder<'_>) -> bool {
     let (catalog, table) = (survey.catalog, holder.table);
-    let has_grouping_view = catalog.users(table.id.into()).iter().any(|user| user.to.1 == Sql::PRIMARY_KEY);
     !holder.may_be_null()
-        && !has_grouping_view
+        && !survey.habits.needs_key(catalog, table)
         && !survey.is_nested_or_parent(table)
         && !catalog.has_heirs(table.id)
         && table.notes.lineage.parents.is_empty()
@@ -79,6 +78,15 @@ pub(super) fn can_model_root(survey: &Survey<'_>, holder: &Holder<'_>) -> bool {
         && can_join(survey, holder, holder)
 }
 
+/// `true` for a unique index by which subscribers can know the rows as they do by the primary key.
+fn can_be_identity(table: &TableDesc, index: &IndexDesc) -> bool {
+    index.unique
+        && index.state == IndexState::Public
+        && index.predicate.is_none()
+        && index.timing() == Timing::Immediate
+        && index.columns.iter().map(|part| part.column).eq(key_of(table))
+}
+
 struct Script<'s> {
     survey: &'s Survey<'s>,
     steps: Vec<Step>,
@@ -102,19 +110,44 @@ impl Script<'_> {
         }
     }
 
+    /// The name that a unique constraint on the columns of the table's key would get.
+    fn free_index_name(&self, table: &TableDesc) -> String {
+        let columns: Vec<String> = table.key_ordinals().into_iter().map(|at| table.part_name(at)).collect();
+        choose_name(&table.name, &columns, "key", &|name| {
+            self.survey.catalog.relation_in(table.schema, name).is_some()
+        })
+    }
+
     fn change_key(&mut self, holder: &Holder<'_>) {
         let (table, key) = (holder.table, key_of(holder.table));
         let (old, new) = (column_list(table, &key), column_list(table, &tenant_first(&holder.tenant, &key)));
-        if !table.has_twin_of_key() {
+        let keeps_identity = self.survey.catalog.is_published(table)
+            && matches!(table.replica_identity(), ReplicaIdentity::Index(index) if index.id == table.primary.id);
+        let twin =
+            table.indexes.iter().find(|index| can_be_identity(table, index)).map(|index| index.name.clone());
+        let twin_name = twin.clone().unwrap_or_else(|| self.free_index_name(table));
+        if !table.has_twin_of_key() || keeps_identity && twin.is_none() {
+            let named = if keeps_identity {
+                format!("CONSTRAINT {} ", quote_ident(&twin_name))
+            } else {
+                String::new()
+            };
             let reason =
                 format!("Foreign keys and lookups by ({old}) need an index once the primary key changes.");
             let price = "The index lies outside of the family, so each insert writes one more shard.";
-            self.steps.push(self.survey.alter(table, &format!("ADD UNIQUE ({old})"), &reason, price));
+            self.steps.push(self.survey.alter(table, &format!("ADD {named}UNIQUE ({old})"), &reason, price));
+        }
+        if keeps_identity {
+            let action = format!("REPLICA IDENTITY USING INDEX {}", quote_ident(&twin_name));
+            let reason = format!(
+                "Subscribers go on knowing rows by ({old}), which publications with column lists need."
+            );
+            self.steps.push(self.survey.alter(table, &action, &reason, "None."));
         }
         let name = quote_ident(&table.primary.name);
         let action = format!("DROP CONSTRAINT {name}, ADD CONSTRAINT {name} PRIMARY KEY ({new})");
         let price = format!(
-            "{} Can break ORMs that expect the key ({old}), and GROUP BY {old}. \
+            "{} Can break ORMs that expect the key ({old}), and new statements with GROUP BY {old}. \
              A lookup without the tenant reads two shards.",
             self.rewrite(table)
         );
@@ -180,4 +213,21 @@ pub(super) fn steps(survey: &Survey<'_>, layout: &Layout<'_>) -> Vec<Step> {
         joining.iter().for_each(|holder| script.join(holder, &root));
     }
     script.steps
+}
+
+/// Asks which of several tables is the tenant. The statements are comments, so a script of them changes nothing.
+pub(super) fn questions(survey: &Survey<'_>, rivals: &[&TableDesc]) -> Vec<Step> {
+    let names: Vec<String> = rivals.iter().map(|table| quote_ident(&table.name)).collect();
+    let reason = format!(
+        "The tenant may be any of {}. Run this statement only for the right one, and ask for advice again.",
+        names.join(", ")
+    );
+    let question = |table: &&TableDesc| {
+        let root = survey.name(table);
+        let statement = format!("ALTER TABLE {root} SET INTERLEAVE IN {root}");
+        let price = format!("Rewrites about {} rows, online.", survey.rows(table));
+        // A name may hold the end of a line.
+        Step::new(&table.name, format!("-- {}", statement.replace(['\n', '\r'], "\n-- ")), &reason, &price)
+    };
+    rivals.iter().map(question).collect()
 }

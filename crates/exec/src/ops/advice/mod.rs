@@ -1,10 +1,12 @@
 //! `meridian.locality_advice`: the statements after which a tenant's transaction writes one shard.
 //!
 //! `tenants` finds the families that a schema suggests, by its foreign keys and its `names`. `joins` has the statements
-//! that form them, and `shared` those for the rows and sequences that all tenants use.
+//! that form them, and `shared` those for the rows and sequences that all tenants use. `habits` has what the
+//! application's statements rely on, which no step may take away.
 //!
 //! Invariant: the role can run the statements in their order. While the tables' counts stay, none is listed afterwards.
 
+mod habits;
 mod joins;
 mod names;
 mod shared;
@@ -16,6 +18,7 @@ use meridian_catalog::{
 use meridian_datum::{Datum, Result};
 use meridian_types::Gate;
 
+use self::habits::Habits;
 use super::cluster::{int, text};
 use crate::context::Statement;
 use crate::monitors::Sums;
@@ -33,6 +36,7 @@ struct Survey<'a> {
     catalog: &'a CatalogSnapshot,
     who: Authority,
     sums: &'a Sums,
+    habits: Habits,
     /// In order of id.
     tables: Vec<&'a TableDesc>,
 }
@@ -102,11 +106,14 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let mut tables: Vec<&TableDesc> = catalog.database_tables(database.id).map(|table| &**table).collect();
     tables.retain(|table| !table.id.is_temporary() && table.materialized.is_none());
     tables.sort_by_key(|table| table.id);
-    let survey = Survey { stmt, catalog, who: stmt.authority(), sums, tables };
+    let habits = Habits::of(stmt, database.id, &tables).await?;
+    let survey = Survey { stmt, catalog, who: stmt.authority(), sums, habits, tables };
     let layout = tenants::find(&survey)?;
-    // The cheap steps come first, and spare the rewrites some indexes.
-    let mut steps = shared::steps(&survey, &layout);
-    steps.extend(joins::steps(&survey, &layout));
+    let steps = match layout.rivals.is_empty() {
+        // The cheap steps come first, and spare the rewrites some indexes.
+        true => shared::steps(&survey, &layout).into_iter().chain(joins::steps(&survey, &layout)).collect(),
+        false => joins::questions(&survey, &layout.rivals),
+    };
     let row = |(number, step): (u64, Step)| {
         vec![int(number), text(step.table), text(step.statement), text(step.reason), text(step.price)]
     };

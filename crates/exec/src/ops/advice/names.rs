@@ -55,6 +55,26 @@ pub(super) fn means_tenant(name: &str) -> bool {
     singulars(name).iter().any(|one| TENANT_WORDS.contains(&one.strip_suffix("id").unwrap_or(one)))
 }
 
+/// `true` if a name is one of `words`, also in the plural or behind a prefix.
+fn ends_in(name: &str, words: &[&str]) -> bool {
+    endings(name).flat_map(|ending| singulars(&ending)).any(|one| words.contains(&one.as_str()))
+}
+
+/// `true` for the usual names of a tenant's table, also behind the prefix of a module: `core_organization`.
+pub(super) fn means_tenants(table: &str) -> bool {
+    ends_in(table, &TENANT_WORDS)
+}
+
+/// `true` for the usual names of a table of users.
+pub(super) fn means_users(table: &str) -> bool {
+    ends_in(table, &["user", "customuser", "person", "people", "login"])
+}
+
+/// `true` for the usual names of a table that is polled.
+pub(super) fn means_queue(table: &str) -> bool {
+    table.split('_').any(|word| ends_in(word, &["queue", "outbox"]))
+}
+
 /// `true` for the usual names of lookup tables, also behind a prefix.
 pub(super) fn means_lookup(table: &str) -> bool {
     singulars(table).iter().any(|one| LOOKUP_WORDS.iter().any(|word| one.ends_with(*word)))

@@ -6,7 +6,7 @@ use meridian_catalog::{
 use meridian_datum::DataType;
 
 use super::tenants::{Holder, Layout};
-use super::{Step, Survey, column_list, tenant_first};
+use super::{Step, Survey, column_list, names, tenant_first};
 
 /// Every node stores a shared table.
 const SHARED_BYTES_MAX: i64 = 32 << 20;
@@ -32,7 +32,12 @@ pub(super) fn suits(survey: &Survey<'_>, table: &TableDesc, users: &[&TableDesc]
         && matches!(table.notes.locality, None | Some(Locality::Global));
     let (row_bytes, entry_bytes) = meridian_introspection::bytes_per_row(table, survey.catalog);
     let uses = users.iter().map(|user| survey.count(user, &["n_tup_ins", "n_tup_upd"])).max().unwrap_or(0);
+    // The counts begin anew at a restart, and then every table looks rarely written.
+    let is_observed = uses >= MANY || users.iter().all(|user| survey.rows(user) < MANY);
+    // Each login writes its user.
+    let is_read_plainly = !survey.habits.locks(table) && !names::means_users(&table.name);
     is_able
+        && (is_observed && is_read_plainly || table.notes.locality.is_some())
         && survey.rows(table).saturating_mul(row_bytes + entry_bytes) <= SHARED_BYTES_MAX
         && survey.count(table, &["n_tup_upd", "n_tup_del"]) <= FEW.max(uses / MANY)
         // The counts do not tell a table's first load from later inserts.
@@ -62,6 +67,9 @@ fn cache(survey: &Survey<'_>, layout: &Layout<'_>, sequence: &SequenceDesc) -> O
     let mut tables = owner.into_iter().chain(users).filter_map(|id| catalog.table(id));
     let table = tables
         .find(|table| layout.of_tenants.contains(&table.id) || survey.count(table, &["n_tup_ins"]) > MANY)?;
+    if survey.habits.is_queue(table) {
+        return None;
+    }
     let values = if sequence.ty == DataType::Int8 { 1000 } else { 100 };
     Some(Step::new(
         &table.name,
@@ -98,7 +106,7 @@ fn key_index(
     if let Some(member) = member.filter(|member| member.tenant.iter().all(|id| key.columns.contains(id))) {
         return Some(vec![reorder_index(survey, member, key, &reason).filter(|_| index.is_internal)?]);
     }
-    let parent = survey.catalog.table(key.parent)?;
+    let parent = survey.catalog.table(key.parent).filter(|parent| !survey.habits.locks(parent))?;
     let is_shared = layout.shared.contains(&parent.id) || parent.is_on_every_node();
     let scans = survey.sums.of_index(survey.stmt, index.oid, "idx_scan")?.as_int()?;
     let is_idle = scans == 0 && survey.count(table, &["n_tup_ins"]) >= MANY;

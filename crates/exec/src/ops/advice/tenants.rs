@@ -1,7 +1,8 @@
 //! Finds the families that a schema suggests.
 //!
 //! Every table's key is a candidate for a tenant, and so is a column that several tables have in common. A candidate
-//! reaches other tables along foreign keys and by names. The one that gathers most tables takes them first.
+//! reaches other tables along foreign keys and by names. The one that gathers most tables takes them first. If
+//! another has about as good a claim to them, the user must choose.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,8 @@ pub(super) struct Layout<'a> {
     pub(super) of_tenants: BTreeSet<TableId>,
     /// The tables that are to get a replica on every node.
     pub(super) shared: BTreeSet<TableId>,
+    /// The tables among which the user must choose the root. The rest of the layout is then empty.
+    pub(super) rivals: Vec<&'a TableDesc>,
 }
 
 /// Columns by their schema and folded name. A column with a foreign key of its own is left to that.
@@ -140,9 +143,15 @@ impl<'a> Candidate<'a> {
     }
 
     fn is_named_tenant(&self) -> bool {
-        let Holder { table, tenant } = &self.anchor;
-        !self.lacks_root && names::means_tenant(&table.name)
-            || names::means_tenant(&table.part_name(table.ordinal(tenant[0])))
+        let is_named =
+            |own: &Holder<'a>| names::means_tenant(&own.table.part_name(own.table.ordinal(own.tenant[0])));
+        !self.lacks_root && names::means_tenants(&self.anchor.table.name)
+            || is_named(&self.anchor)
+            || 2 * self.others().filter(|own| is_named(own)).count() > self.others().count()
+    }
+
+    fn is_of_users(&self) -> bool {
+        !self.lacks_root && names::means_users(&self.anchor.table.name) && !self.is_named_tenant()
     }
 
     /// The tables that refer to the anchor.
@@ -165,12 +174,26 @@ impl<'a> Candidate<'a> {
     fn joining(&self, survey: &Survey<'a>, layout: &Layout<'a>) -> Vec<Holder<'a>> {
         let is_able = |own: &&Holder<'a>| match own.table.family() {
             Some(family) => Some(family) == self.anchor.table.family(),
-            None => layout.is_free(own.table) && joins::can_join(survey, own, &self.anchor),
+            None => {
+                layout.is_free(own.table)
+                    && !survey.habits.is_queue(own.table)
+                    && joins::can_join(survey, own, &self.anchor)
+            }
         };
         let mut able: Vec<Holder<'a>> = self.others().filter(is_able).cloned().collect();
         let takes_new_keys = self.merits_new_keys(&able);
         able.retain(|own| own.table.family().is_none() && (own.leads_key() || takes_new_keys));
         able
+    }
+
+    fn holds(&self, table: &TableDesc) -> bool {
+        self.holders.contains_key(&table.id)
+    }
+
+    /// `true` if it holds most of the tables that would join `other`.
+    fn competes_with(&self, survey: &Survey<'a>, other: &Candidate<'a>) -> bool {
+        let theirs = other.joining(survey, &Layout::default());
+        2 * theirs.iter().filter(|own| self.holds(own.table)).count() > theirs.len()
     }
 
     /// Families that exist come first. A table that keeps its key counts double, and so does a tenant's usual name.
@@ -220,8 +243,8 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// The candidates, best first.
-fn candidates<'a>(survey: &Survey<'a>) -> Result<Vec<Candidate<'a>>> {
+/// The candidates with their scores, best first.
+fn candidates<'a>(survey: &Survey<'a>) -> Result<Vec<(usize, Candidate<'a>)>> {
     let (named, mut tables) = (named_columns(survey), survey.tables.clone());
     // A family is met at its root, which has the shortest key.
     tables.sort_by_key(|table| table.primary.columns.len());
@@ -235,12 +258,50 @@ fn candidates<'a>(survey: &Survey<'a>) -> Result<Vec<Candidate<'a>>> {
     }
     // A tenant gathers more than its own tables do. So in a tie, the table that the other refers to is a lookup table.
     scored.sort_by_key(|(score, candidate)| Reverse((*score, candidate.anchor.table.foreign_keys.len())));
-    Ok(scored.into_iter().map(|(_, candidate)| candidate).collect())
+    let mut all: Vec<_> = scored.into_iter().map(|((_, score), candidate)| (score, candidate)).collect();
+    // Many tables name their author, and a framework's own tables name nothing else. Users do not outvote a tenant.
+    let is_outvoted = |(_, other): &(usize, Candidate<'a>)| {
+        other.is_named_tenant() && other.joining(survey, &Layout::default()).len() > 1
+    };
+    if all.first().is_some_and(|(_, best)| best.is_of_users() && !best.exists())
+        && let Some(at) =
+            all.iter().position(is_outvoted).filter(|at| all[0].1.competes_with(survey, &all[*at].1))
+    {
+        all[..=at].rotate_right(1);
+    }
+    Ok(all)
+}
+
+/// The best candidate and those that are about as likely to be the tenant; empty if it has no such rival.
+fn rivals<'a>(survey: &Survey<'a>, all: &[(usize, Candidate<'a>)]) -> Vec<&'a TableDesc> {
+    let Some(((score, best), rest)) = all.split_first() else { return Vec::new() };
+    // Keys that begin with the tenant leave no doubt.
+    let changes_keys = best.joining(survey, &Layout::default()).iter().any(|own| !own.leads_key());
+    if best.exists() || best.lacks_root || !changes_keys {
+        return Vec::new();
+    }
+    let is_rival = |(own, other): &&(usize, Candidate<'a>)| {
+        let is_close = match (best.is_named_tenant(), other.is_named_tenant()) {
+            (true, false) => false,
+            (false, true) => 2 * own > *score,
+            _ => 4 * own > 3 * score,
+        };
+        // A tenant's projects are no rivals of the tenant, nor is a table that it refers to.
+        let is_related = best.holds(other.anchor.table) || other.holds(best.anchor.table);
+        is_close && !is_related && !other.lacks_root && best.competes_with(survey, other)
+    };
+    let others: Vec<&'a TableDesc> =
+        rest.iter().filter(is_rival).map(|(_, other)| other.anchor.table).collect();
+    if others.is_empty() { others } else { [vec![best.anchor.table], others].concat() }
 }
 
 pub(super) fn find<'a>(survey: &Survey<'a>) -> Result<Layout<'a>> {
-    let (mut layout, mut rest) = (Layout::default(), Vec::new());
-    for candidate in candidates(survey)? {
+    let all = candidates(survey)?;
+    let (mut layout, mut rest) = (Layout { rivals: rivals(survey, &all), ..Layout::default() }, Vec::new());
+    if !layout.rivals.is_empty() {
+        return Ok(layout);
+    }
+    for (_, candidate) in all {
         survey.stmt.cancel.check()?;
         // A lookup table with children of its own, such as translations, serves the tenants better as a shared one.
         layout.share(survey, &candidate, true);

@@ -18,6 +18,10 @@ fn wrong_definition(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
+fn adds_constraint(action: &TableAction, name: &str) -> bool {
+    matches!(action, TableAction::AddConstraint { constraint, .. } if constraint.name.as_deref() == Some(name))
+}
+
 impl DdlBinder<'_> {
     /// `ALTER TABLE` of a partitioned table or of a partition.
     pub(in crate::bind::ddl) fn alter_partitioned(
@@ -279,6 +283,11 @@ impl DdlBinder<'_> {
                     let name = name.as_str();
                     partition.checks.iter().any(|c| c.name == name)
                         || partition.foreign_keys.iter().any(|k| k.name == name)
+                }
+                TableAction::SetKeyIndex { name, .. }
+                    if out.iter().any(|earlier| adds_constraint(earlier, name)) =>
+                {
+                    true
                 }
                 TableAction::AlterConstraint { name, .. } | TableAction::SetKeyIndex { name, .. } => {
                     own_key(root, partition, name).map(|own| *name = own).is_some()

@@ -1,0 +1,123 @@
+//! What the application's statements rely on, as far as the cluster has seen them or stores them.
+
+use std::collections::BTreeSet;
+
+use meridian_catalog::{CatalogSnapshot, ColumnId, DatabaseId, Object, Sql, TableDesc, TableId};
+use meridian_datum::Result;
+use meridian_kv_api::LockWait;
+use meridian_plan::{Accesses, PlannedStatement};
+
+use super::names;
+use crate::context::Statement;
+use crate::statements::plan_known_statements;
+
+const GROUPS: &[&str] = &["group", "by"];
+const SKIPS: &[&str] = &["skip", "locked"];
+const LOCKS: [&[&str]; 4] =
+    [&["for", "update"], &["for", "share"], &["for", "no", "key"], &["for", "key", "share"]];
+
+#[derive(Default)]
+pub(super) struct Habits {
+    /// The tables whose primary keys stand for their other columns in a GROUP BY.
+    grouped: BTreeSet<TableId>,
+    /// The tables whose rows are locked by FOR UPDATE and its kin.
+    locked: BTreeSet<TableId>,
+    /// The tables that are read with SKIP LOCKED, and not within one value of their keys' first column.
+    polled: BTreeSet<TableId>,
+}
+
+/// The words of a text, in lower case.
+fn words(text: &str) -> Vec<String> {
+    let all = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    all.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
+}
+
+fn says(words: &[String], phrase: &[&str]) -> bool {
+    words.windows(phrase.len()).any(|window| window == phrase)
+}
+
+fn may_matter(text: &str) -> bool {
+    let words = words(text);
+    says(&words, GROUPS) || LOCKS.iter().any(|lock| says(&words, lock))
+}
+
+impl Habits {
+    pub(super) async fn of(stmt: &Statement, database: DatabaseId, tables: &[&TableDesc]) -> Result<Habits> {
+        let mut habits = Habits::default();
+        plan_known_statements(stmt, may_matter, &mut |planned| habits.note_plan(planned)).await?;
+        let bodies = stmt.catalog.database_objects(database).filter_map(|object| match object {
+            Object::Routine(routine) => Some(routine.body.as_str()),
+            _ => None,
+        });
+        let policies = tables.iter().flat_map(|table| &table.notes.security.policies);
+        let conditions = policies.flat_map(|policy| policy.using.iter().chain(&policy.check));
+        for text in bodies.chain(conditions.map(|sql| &*sql.text)) {
+            stmt.cancel.check()?;
+            text.split(';').filter(|part| may_matter(part)).for_each(|part| habits.note_text(part, tables));
+        }
+        Ok(habits)
+    }
+
+    fn note_plan(&mut self, planned: &PlannedStatement) {
+        self.grouped.extend(&planned.grouping_keys);
+        if planned.locks_rows {
+            let accesses = Accesses::of(planned);
+            for (table, locking) in &accesses.locks {
+                let is_of_one_owner = accesses.reads.iter().any(|read| {
+                    let index = table.all_indexes().find(|index| index.id == read.index);
+                    let first = index.and_then(|index| index.columns.first()).map(|part| part.column);
+                    read.table.id == table.id
+                        && read.is_narrowed
+                        && first.is_some()
+                        && first == owner_of(table)
+                });
+                self.locked.insert(table.id);
+                self.polled
+                    .extend((locking.wait == LockWait::SkipLocked && !is_of_one_owner).then_some(table.id));
+            }
+        }
+    }
+
+    /// The statements of routines have no samples, so each counts for all the tables that it names.
+    fn note_text(&mut self, text: &str, tables: &[&TableDesc]) {
+        let words = words(text);
+        let named = tables.iter().filter(|table| words.contains(&table.name.to_lowercase()));
+        let locks = LOCKS.iter().any(|lock| says(&words, lock));
+        for table in named {
+            self.grouped.extend(may_group_by_key(&words, table).then_some(table.id));
+            self.locked.extend(locks.then_some(table.id));
+            let owner = owner_of(table).map(|column| table.part_name(table.ordinal(column)).to_lowercase());
+            let is_of_one_owner = owner.is_some_and(|name| words.contains(&name));
+            self.polled.extend((says(&words, SKIPS) && !is_of_one_owner).then_some(table.id));
+        }
+    }
+
+    /// `true` if a statement or a view would fail under a longer primary key.
+    pub(super) fn needs_key(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> bool {
+        self.grouped.contains(&table.id)
+            || catalog.users(table.id.into()).iter().any(|user| user.to.1 == Sql::PRIMARY_KEY)
+    }
+
+    pub(super) fn locks(&self, table: &TableDesc) -> bool {
+        self.locked.contains(&table.id)
+    }
+
+    /// `true` for a table that is polled across all tenants, in the order of its ids.
+    pub(super) fn is_queue(&self, table: &TableDesc) -> bool {
+        self.polled.contains(&table.id) || names::means_queue(&table.name)
+    }
+}
+
+/// The first column of a key of several, which may be a tenant.
+fn owner_of(table: &TableDesc) -> Option<ColumnId> {
+    table.primary.columns.first().filter(|_| table.primary.columns.len() > 1).map(|part| part.column)
+}
+
+/// `true` if the columns of the table's key follow a GROUP BY.
+fn may_group_by_key(words: &[String], table: &TableDesc) -> bool {
+    let Some(at) = words.windows(GROUPS.len()).position(|window| window == GROUPS) else { return false };
+    table
+        .key_ordinals()
+        .into_iter()
+        .all(|ordinal| words[at..].contains(&table.part_name(ordinal).to_lowercase()))
+}
