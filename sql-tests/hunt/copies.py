@@ -100,19 +100,28 @@ def check_restored_table(world: World, moment: Moment, table: str, source: str) 
         world.ask("DROP TABLE IF EXISTS saved CASCADE")
 
 
-def check_dump(world: World) -> None:
-    """PostgreSQL loads the dump. It lacks the facts that only Meridian has, and refreshes materialized views."""
-    port = world.oracle.info.port
-    world.oracle.execute("CREATE DATABASE dumped")
-    with world.cluster.connect() as source, connect(port, database="dumped") as target:
+def load_dump(world: World, target: Database) -> None:
+    with world.cluster.connect() as source:
         dump = subprocess.run(["pg_dump", source.info.dsn], capture_output=True)
-        psql = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", target.info.dsn]
-        load = subprocess.run(psql, input=dump.stdout, capture_output=True)
-        if dump.returncode or load.returncode:
-            raise Fault("dump fails", (dump.stderr + load.stderr).decode())
-        own = [f"facts of {name}" for name, feature in world.features.items() if isinstance(feature.facts, Sql)]
-        own += lines(target, "SELECT matviewname FROM pg_matviews")
-        expect_equal("dump", world.moments[-1].state, read(world, target, is_postgres=True), but=own)
+    psql = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", target.info.dsn]
+    load = subprocess.run(psql, input=dump.stdout, capture_output=True)
+    if dump.returncode or load.returncode:
+        raise Fault("dump fails", (dump.stderr + load.stderr).decode())
+
+
+def check_by_definitions(world: World, check: str, target: Database) -> None:
+    """A copy that is made of SQL lacks the facts that only Meridian has, and refreshes materialized views."""
+    own = [f"facts of {name}" for name, feature in world.features.items() if isinstance(feature.facts, Sql)]
+    own += lines(target, "SELECT matviewname FROM pg_matviews")
+    expect_equal(check, world.moments[-1].state, read(world, target, is_postgres=True), but=own)
+
+
+def check_dump(world: World) -> None:
+    """PostgreSQL loads the dump."""
+    world.oracle.execute("CREATE DATABASE dumped")
+    with connect(world.oracle.info.port, database="dumped") as target:
+        load_dump(world, target)
+        check_by_definitions(world, "dump", target)
 
 
 def check_standby(world: World) -> None:

@@ -59,6 +59,8 @@ class Feature:
     # Statements about the rows of `@tenant`, which no other writer touches.
     writes: Sequence[str] = ()
     changes: Sequence[Change] = ()
+    # They compare further copies after each round, while no client writes.
+    checks: Sequence[Callable[["World"], None]] = ()
     # A query whose answer must be equal in all copies.
     facts: str | Sql | None = None
 

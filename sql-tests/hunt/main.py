@@ -84,7 +84,7 @@ def main() -> int:
         print(*plans, sep="\n")
         return 0
     with Postgres() as postgres:
-        postgres.start(options.port + POSTGRES, "fsync=off", "shared_buffers=64MB")
+        postgres.start(options.port + POSTGRES, "fsync=off", "shared_buffers=64MB", "wal_level=logical")
         results = [hunt(plan, options.port, not options.no_shrinking) for plan in plans]
     problems = gaps(results) if len(plans) >= LONG_RUN and not options.wanted else []
     for plan, result in zip(plans, results, strict=True):

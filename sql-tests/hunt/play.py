@@ -18,7 +18,7 @@ from plan import Pair, Plan, pairs_of
 from replay import replay
 from rounds import Deck, Round
 from shop import BOOKS, CREATE, INDEX, ROOT, TABLES
-from stream import PUBLICATION, Stream
+from stream import PUBLICATION, WHOLE, Stream
 from world import Moment, World
 
 # The standby's ports begin so far behind the primary's.
@@ -65,7 +65,6 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
 class Play:
     def __init__(self, world: World, result: Result) -> None:
         self.world, self.result = world, result
-        self.stream: Stream | None = None
         seed = world.plan.seed
         self.decks = {name: Deck(each.changes, Random(f"{seed} {name}")) for name, each in world.features.items()}
 
@@ -116,11 +115,14 @@ class Play:
             copies.back_up(world)
         world.moments.append(Moment(world.now(), state))
         copies.back_up(world)
-        if self.stream:
-            self.stream.check()
+        if WHOLE in world.streams:
+            world.streams[WHOLE].check()
         elif world.plan.has_stream:
-            self.stream = Stream(world)
+            world.streams[WHOLE] = Stream(world)
         copies.check_standby(world)
+        for feature in world.features.values():
+            for check in feature.checks:
+                check(world)
 
     def play_round(self, number: int, feature: str, event: Event) -> None:
         world = self.world
@@ -133,7 +135,7 @@ class Play:
         turn = Round(world, feature, self.decks[feature])
         event.play(turn, world)
         if turn.has_lost_the_past:
-            world.moments, self.stream = [], None
+            world.moments, world.streams = [], {}
         self.compare(turn.given_up)
 
     def run(self) -> None:

@@ -10,9 +10,10 @@ from pairs.pair import until
 from shop import ROOT, TABLES
 from world import World
 
-PUBLICATION = "CREATE PUBLICATION everything FOR ALL TABLES WITH (publish_via_partition_root)"
+WHOLE = "everything"
+PUBLICATION = f"CREATE PUBLICATION {WHOLE} FOR ALL TABLES WITH (publish_via_partition_root)"
 PEEK = """SELECT lsn::text, data FROM pg_logical_slot_peek_binary_changes(
-    'copy', NULL, NULL, 'proto_version', '1', 'publication_names', 'everything')"""
+    '{0}', NULL, NULL, 'proto_version', '1', 'publication_names', '{0}')"""
 # A stream has no values that a schema change computes, so only these columns are compared.
 COLUMNS = ["tenant", "id", "v", "body"]
 
@@ -44,17 +45,19 @@ def key_of(table: str, row: Row) -> tuple[str | None, ...]:
 class Stream:
     """Its methods are called while no client writes, and after the replay."""
 
-    def __init__(self, world: World) -> None:
-        self.world = world
+    def __init__(self, world: World, name: str = WHOLE, condition: str = "true") -> None:
+        """The slot has the name of its publication, whose row filter is `condition`."""
+        self.world, self.name, self.condition = world, name, condition
         self.relations: dict[int, tuple[str, list[str]]] = {}
         # The names in the ledger that have arrived. One of them marks the end of each round.
         self.marks: set[str | None] = set()
-        world.ask("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
-        world.ask("SELECT pg_create_logical_replication_slot('copy', 'pgoutput')", "42710")
+        world.ask(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{name}'")
+        world.ask(f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')", "42710")
         self.tables = {table: self.expected(table) for table in TABLES}
 
     def expected(self, table: str) -> dict[tuple[str | None, ...], Row]:
-        texts = self.world.oracle.execute(f"SELECT {', '.join(f'{name}::text' for name in COLUMNS)} FROM {table}")
+        columns = ", ".join(f"{name}::text" for name in COLUMNS)
+        texts = self.world.oracle.execute(f"SELECT {columns} FROM {table} WHERE {self.condition}")
         return {key_of(table, row): row for row in (dict(zip(COLUMNS, values, strict=True)) for values in texts)}
 
     def check(self) -> None:
@@ -73,11 +76,11 @@ class Stream:
         expect_equal("stream", as_state(expected), as_state(self.tables))
 
     def follow(self) -> None:
-        messages = self.world.ask(PEEK)
+        messages = self.world.ask(PEEK.format(self.name))
         for _, data in messages:
             self.apply(Message(data))
         if messages:
-            self.world.ask(f"SELECT pg_replication_slot_advance('copy', '{messages[-1][0]}')")
+            self.world.ask(f"SELECT pg_replication_slot_advance('{self.name}', '{messages[-1][0]}')")
 
     def apply(self, message: Message) -> None:
         kind = message.read(1)

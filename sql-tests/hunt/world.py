@@ -16,6 +16,7 @@ from shop import TABLES, Shop
 
 if TYPE_CHECKING:
     from plan import Plan
+    from stream import Stream
 
 T = TypeVar("T")
 # A schedule never ends, and a cleanup may wait for `gc.ttl`.
@@ -42,6 +43,8 @@ class World:
         self.backups = f"'file://{cluster.folder}/backups'"
         # The chain of backups covers them all.
         self.moments: list[Moment] = []
+        # By the names of their slots.
+        self.streams: dict[str, Stream] = {}
         self.log: list[str] = []
         # Changes that Meridian has refused as unsupported.
         self.declined = 0

@@ -38,6 +38,7 @@ mod sides;
 mod sql;
 mod start;
 mod tables;
+mod undumped;
 mod views;
 mod witness;
 

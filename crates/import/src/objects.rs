@@ -30,19 +30,8 @@ const UNSUPPORTED: [(&str, &str); 14] = [
     ),
 ];
 
-/// The system tables of the objects that a superuser can create in `pg_catalog`, each with its column of the schema.
-const IN_SCHEMAS: [(&str, &str); 4] = [
-    ("pg_proc", "pronamespace"),
-    ("pg_operator", "oprnamespace"),
-    ("pg_ts_config", "cfgnamespace"),
-    ("pg_ts_dict", "dictnamespace"),
-];
-
-/// Each built-in text search configuration has one dictionary for so many types of tokens.
-const MAPPED_TOKEN_TYPES: u32 = 19;
-
 /// PostgreSQL gives smaller oids to its own objects.
-const FIRST_USER_OID: u32 = 16_384;
+pub(crate) const FIRST_USER_OID: u32 = 16_384;
 
 /// Describes each object in a line that is the same on both sides. Objects that partitions inherit are left out,
 /// because each server names them by itself.
@@ -115,49 +104,9 @@ pub(crate) async fn check(sides: &mut Sides, findings: &mut Findings) -> Result<
     if source.is_true("EXISTS (SELECT FROM pg_namespace WHERE nspname = 'meridian')").await? {
         findings.obstacle("the name of schema meridian is reserved: rename it on the source".to_owned());
     }
-    check_undumped(source, findings).await?;
+    crate::undumped::check(source, findings).await?;
     check_columns(source, target, findings).await?;
     note_differences(source, findings).await
-}
-
-/// Finds what users have made or changed, and what no dump has. The two sides' dumps would agree without it.
-async fn check_undumped(source: &mut Server, findings: &mut Findings) -> Result<()> {
-    // initdb creates these two after the built-in configurations and dictionaries.
-    let is_changed = "o.xmin::text::bigint > (SELECT min(xmin::text::bigint) FROM (
-        SELECT xmin FROM pg_namespace WHERE nspname = 'information_schema'
-        UNION ALL SELECT xmin FROM pg_language WHERE lanname = 'plpgsql') last)";
-    let mut queries = vec![
-        format!(
-            "SELECT format('the changes of the built-in text search configuration %I', c.cfgname)
-             FROM pg_ts_config c LEFT JOIN pg_ts_config_map o ON o.mapcfg = c.oid WHERE c.oid < {FIRST_USER_OID}
-             GROUP BY c.cfgname HAVING count(*) <> {MAPPED_TOKEN_TYPES} OR bool_or({is_changed})"
-        ),
-        format!(
-            "SELECT format('the changes of the built-in text search dictionary %I', o.dictname)
-             FROM pg_ts_dict o WHERE o.oid < {FIRST_USER_OID} AND {is_changed}"
-        ),
-        "SELECT DISTINCT format('the disabled triggers of constraint %I on table %s', conname, tgrelid::regclass)
-         FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE contype <> 't' AND tgenabled <> 'O'"
-            .to_owned(),
-    ];
-    for (catalog, schema) in IN_SCHEMAS {
-        queries.push(format!(
-            "SELECT pg_describe_object('{catalog}'::regclass, o.oid, 0) || ', which lies in pg_catalog' FROM {catalog} o
-             WHERE o.oid >= {FIRST_USER_OID} AND o.{schema} = 'pg_catalog'::regnamespace AND {}",
-            outside_extensions(catalog)
-        ));
-    }
-    if source.major() >= 15 {
-        queries.push(
-            "SELECT format('the privileges on parameter %I', parname) FROM pg_parameter_acl".to_owned(),
-        );
-    }
-    for sql in queries {
-        for subject in source.column(&format!("{sql} ORDER BY 1")).await? {
-            findings.omission(format!("no dump has {subject}"));
-        }
-    }
-    Ok(())
 }
 
 /// Finds built-in types and collations that the target lacks. A table with such a column can't be created.

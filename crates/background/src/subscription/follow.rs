@@ -122,9 +122,12 @@ async fn follow(
         // A policy must refuse a change, and not hide its row.
         setting("row_security", "off"),
     ];
-    // Generated columns and defaults are computed in the time zone of the database's clients, as in PostgreSQL.
+    // Generated columns and defaults are computed under these settings of the database's clients, as in PostgreSQL.
+    let is_computed_by = |name: &str| {
+        ["timezone", "default_text_search_config"].iter().any(|own| name.eq_ignore_ascii_case(own))
+    };
     let own = catalog.database_by_id(subscription.database).map(|d| settings_in(&d.notes.hints));
-    settings.extend(own.into_iter().flatten().filter(|(name, _)| name.eq_ignore_ascii_case("timezone")));
+    settings.extend(own.into_iter().flatten().filter(|(name, _)| is_computed_by(name)));
     if import::is_import(subscription, &catalog) {
         settings.extend(import::SETTINGS.map(|(name, value)| setting(name, value)));
     }

@@ -1,0 +1,104 @@
+//! What users have made or changed, and what no dump has. The two sides' dumps would agree without it.
+
+use crate::error::Result;
+use crate::findings::Findings;
+use crate::objects::FIRST_USER_OID;
+use crate::server::Server;
+use crate::sql::outside_extensions;
+
+/// A system table, its column of the schema, and a condition on its row `o` that leaves out the parts of other objects.
+type Catalog = (&'static str, &'static str, &'static str);
+
+/// Collations are missing, because operators add those of their system to `pg_catalog`.
+const CATALOGS: [Catalog; 6] = [
+    ("pg_proc", "pronamespace", "true"),
+    ("pg_operator", "oprnamespace", "true"),
+    ("pg_ts_config", "cfgnamespace", "true"),
+    ("pg_ts_dict", "dictnamespace", "true"),
+    ("pg_type", "typnamespace", "o.typrelid = 0 AND o.typcategory <> 'A'"),
+    ("pg_class", "relnamespace", "o.relkind NOT IN ('i', 'I')"),
+];
+
+/// The system tables whose rows only a change of a definition replaces, each with a condition that excepts those whose
+/// privileges were changed. A dump has the privileges. The functions of `information_schema` are newer than its own row.
+const DEFINITIONS: [(&str, &str); 4] = [
+    (
+        "pg_proc",
+        "o.proacl IS NOT DISTINCT FROM (SELECT initprivs FROM pg_init_privs
+                                        WHERE classoid = o.tableoid AND objoid = o.oid)
+         AND o.pronamespace IS DISTINCT FROM to_regnamespace('information_schema')",
+    ),
+    ("pg_operator", "true"),
+    ("pg_cast", "true"),
+    ("pg_ts_dict", "true"),
+];
+
+/// Each built-in text search configuration has one dictionary for so many types of tokens.
+const MAPPED_TOKEN_TYPES: u32 = 19;
+
+/// True for a row `o` that is newer than initdb, which creates these two after its other objects.
+const IS_CHANGED: &str = "o.xmin::text::bigint > (SELECT min(xmin::text::bigint) FROM (
+    SELECT xmin FROM pg_namespace WHERE nspname = 'information_schema'
+    UNION ALL SELECT xmin FROM pg_language WHERE lanname = 'plpgsql') last)";
+
+/// Each member `d` of an extension `e`.
+const MEMBERS: &str = "pg_depend d JOIN pg_extension e
+    ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND d.deptype = 'e'";
+
+fn queries(major: u32) -> Vec<String> {
+    let mut queries = vec![
+        format!(
+            "SELECT format('the changes of the built-in text search configuration %I', c.cfgname)
+             FROM pg_ts_config c LEFT JOIN pg_ts_config_map o ON o.mapcfg = c.oid WHERE c.oid < {FIRST_USER_OID}
+             GROUP BY c.cfgname HAVING count(*) <> {MAPPED_TOKEN_TYPES} OR bool_or({IS_CHANGED})"
+        ),
+        "SELECT DISTINCT format('the disabled triggers of constraint %I on table %s', conname, tgrelid::regclass)
+         FROM pg_trigger JOIN pg_constraint c ON c.oid = tgconstraint WHERE contype <> 't' AND tgenabled <> 'O'"
+            .to_owned(),
+        // A failed concurrent build can leave one.
+        "SELECT format('the invalid index %s, which refuses duplicates', indexrelid::regclass)
+         FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+         WHERE indisunique AND indisready AND NOT indisvalid AND c.relkind = 'i'"
+            .to_owned(),
+        format!(
+            "SELECT format('%s, which was added to extension %I', pg_describe_object(d.classid, d.objid, 0), e.extname)
+             FROM {MEMBERS} WHERE d.xmin::text::bigint > e.xmin::text::bigint"
+        ),
+    ];
+    for (catalog, is_definition) in DEFINITIONS {
+        let subject = format!("pg_describe_object('{catalog}'::regclass, o.oid, 0)");
+        queries.push(format!(
+            "SELECT 'the changes of the built-in ' || {subject} FROM {catalog} o
+             WHERE o.oid < {FIRST_USER_OID} AND {IS_CHANGED} AND {is_definition} AND {}",
+            outside_extensions(catalog)
+        ));
+        queries.push(format!(
+            "SELECT format('the changes of %s of extension %I', {subject}, e.extname)
+             FROM {MEMBERS} JOIN {catalog} o ON d.classid = o.tableoid AND d.objid = o.oid
+             WHERE o.xmin::text::bigint > greatest(d.xmin::text::bigint, e.xmin::text::bigint) AND {is_definition}"
+        ));
+    }
+    for (catalog, schema, is_whole) in CATALOGS {
+        queries.push(format!(
+            "SELECT format('%s, which lies in %I', pg_describe_object('{catalog}'::regclass, o.oid, 0), n.nspname)
+             FROM {catalog} o JOIN pg_namespace n ON n.oid = o.{schema}
+             WHERE o.oid >= {FIRST_USER_OID} AND n.nspname IN ('pg_catalog', 'information_schema') AND {is_whole} AND {}",
+            outside_extensions(catalog)
+        ));
+    }
+    if major >= 15 {
+        queries.push(
+            "SELECT format('the privileges on parameter %I', parname) FROM pg_parameter_acl".to_owned(),
+        );
+    }
+    queries
+}
+
+pub(crate) async fn check(source: &mut Server, findings: &mut Findings) -> Result<()> {
+    for sql in queries(source.major()) {
+        for subject in source.column(&format!("{sql} ORDER BY 1")).await? {
+            findings.omission(format!("no dump has {subject}"));
+        }
+    }
+    Ok(())
+}
