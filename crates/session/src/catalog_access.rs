@@ -386,6 +386,9 @@ impl Session {
             let (t, shared) = (&self.txn, &self.client.shared);
             let catalog =
                 t.attempt.lease.as_ref().filter(|_| !t.has_draft()).map(|lease| &**lease.committed());
+            // Nodes below version 6 would send another id than this node.
+            let told = id.filter(|_| shared.server.cluster.has(meridian_types::Gate::Sql6));
+            let log = log.with_transaction(told.map(|id| id.shown_number()));
             let seal = log.seal(&*shared.kv, kv, shared.server.cluster.gc_ttl(), catalog);
             written = Box::pin(self.client.cancel.guard(seal)).await.and_then(|sealed| sealed);
         }

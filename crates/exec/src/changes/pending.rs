@@ -61,6 +61,8 @@ pub struct PendingLog {
     pub(super) directory: Option<Directory>,
     /// Those of all records.
     labels: Labels,
+    /// See [`Head::transaction`].
+    transaction: Option<u32>,
 }
 
 impl PendingLog {
@@ -77,6 +79,7 @@ impl PendingLog {
             records: 0,
             apart_at: None,
             apart: 0,
+            transaction: None,
             directory: None,
             labels: Labels::default(),
         }
@@ -94,6 +97,18 @@ impl PendingLog {
     /// `true` if the log has no directory, and could still lie in one.
     pub(super) fn seeks_directory(&self) -> bool {
         self.directory.is_none() && self.is_short()
+    }
+
+    /// The log with the id that subscribers are told.
+    pub fn with_transaction(mut self: Arc<Self>, id: Option<i64>) -> Arc<Self> {
+        if let Some(id) = id {
+            Arc::make_mut(&mut self).set_transaction(id);
+        }
+        self
+    }
+
+    pub(crate) fn set_transaction(&mut self, id: i64) {
+        self.transaction = Some(id as u32);
     }
 
     pub(super) fn push(&mut self, record: Record) {
@@ -239,7 +254,7 @@ impl PendingLog {
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
         let apart_at = self.apart_at.map(|(_, common)| common.into_bytes()).unwrap_or_default();
         let (chunks, records) = (self.written, self.records);
-        let head = Head { chunks_at, chunks, tail, records, apart_at };
+        let head = Head { chunks_at, chunks, tail, records, apart_at, transaction: self.transaction };
         let mut value = catalog.map(|_| self.labels.prefix()).unwrap_or_default();
         value.reserve_exact(head.encoded_len());
         head.encode(&mut value).expect("the buffer grows");
