@@ -330,7 +330,7 @@ impl Committer {
         if let Some(log) = reconciler.deferred().log() {
             id = shared.transaction_ids.open_dense(self.copy.database).await?;
             let log = log.with_transaction(id.as_ref().map(|id| id.shown_number()));
-            log.seal(&*shared.kv, txn, shared.server.cluster.gc_ttl()).await?;
+            log.seal(&*shared.kv, txn, shared.server.cluster.gc_ttl(), None).await?;
         }
         txn.send_ahead().await.map_err(sql_error)?;
         let mut used: Vec<ObjectId> =
