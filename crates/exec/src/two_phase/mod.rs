@@ -348,7 +348,7 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>
                     log.set_transaction(id);
                 }
                 rows.extend(log.reattach_apart(apart, kv, txn).map_err(sql_error)?);
-                log.write(kv, txn).await.map_err(sql_error)?;
+                log.write(kv, txn, None).await.map_err(sql_error)?;
             }
             rows
         }
