@@ -45,6 +45,16 @@ impl<'a> Census<'a> {
         ];
         reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
     }
+
+    /// Why the stop of a node would take the time away. The keepers follow the system shard's voters seconds later.
+    fn time_at_stake(&self, node: NodeId) -> Option<String> {
+        let keeping = |node: &NodeId| self.statuses.get(node)?.clock.keeping.as_ref();
+        let keepers = &keeping(&node)?.keepers;
+        let answers = |other: &&NodeId| **other != node && keeping(other).is_some_and(|k| k.silence.is_empty());
+        let left = keepers.iter().filter(answers).count();
+        (keepers.len() >= VOTERS && keepers.contains(&node) && 2 * left <= keepers.len())
+            .then(|| format!("without this node only {left} of {} keepers of time answer", keepers.len()))
+    }
 }
 
 impl Survey<'_> {
@@ -65,7 +75,7 @@ impl Survey<'_> {
                 absent.extend(missing);
             }
         }
-        let first = groups.first()?.get();
+        let Some(first) = groups.first().map(|group| group.get()) else { return census.time_at_stake(node) };
         let reasons: Vec<String> = absent.iter().map(|(node, why)| format!("node {node} {why}")).collect();
         Some(format!(
             "without this node {} shards, such as shard {first}, have no quorum: {}",
@@ -80,7 +90,15 @@ impl Survey<'_> {
         if !self.shards.contains_key(&SYSTEM_GROUP) {
             return Some("no replica of the system shard answers".to_owned());
         }
-        self.lag(mine).or_else(|| self.vacancy(mine, gets_replicas))
+        self.lag(mine).or_else(|| self.vacancy(mine, gets_replicas)).or_else(|| self.time_unkept(mine))
+    }
+
+    /// A new voter of the system shard becomes a keeper of time within seconds.
+    fn time_unkept(&self, mine: &NodeStatus) -> Option<String> {
+        let (keepers, me) = (&mine.clock.keeping.as_ref()?.keepers, mine.node.node);
+        let is_voter = voters(self.shards.get(&SYSTEM_GROUP)?).contains(&me);
+        let is_awaited = is_voter && !keepers.is_empty() && !keepers.contains(&me);
+        is_awaited.then(|| "this node is not a keeper of time yet".to_owned())
     }
 
     /// A shard without a leader has nothing to catch up with.
@@ -132,6 +150,7 @@ impl Survey<'_> {
 
 #[cfg(test)]
 mod tests {
+    use meridian_rpc::admin::KeepingStatus;
     use meridian_types::Slot;
 
     use super::super::Seen;
@@ -182,6 +201,18 @@ mod tests {
             assert!(at_stake(&nodes, 3).contains("node 2 "));
             assert_eq!(at_stake(&nodes, 2), "");
         }
+    }
+
+    #[test]
+    fn the_keepers_of_time_count_while_they_trail_the_voters() {
+        let mut nodes = cluster(4, &[1, 2, 4], &[3]);
+        for node in [1, 2, 4] {
+            let keepers = [1, 2, 3].map(NodeId::new).to_vec();
+            status(&mut nodes, node).clock.keeping = Some(KeepingStatus { keepers, ..KeepingStatus::default() });
+        }
+        assert!(at_stake(&nodes, 1).ends_with("only 1 of 3 keepers of time answer"));
+        assert_eq!(at_stake(&nodes, 4), "");
+        assert!(missing(&nodes, 4).ends_with("not a keeper of time yet"));
     }
 
     #[test]

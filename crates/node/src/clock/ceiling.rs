@@ -2,8 +2,8 @@
 //! does not stop the time.
 //!
 //! Writes alternate between two blocks, so a torn one leaves the record before it. A record has big-endian words: a
-//! checksum, a sequence number, the folder's id, the total of its time shifts, the clock, the ceiling, and a refused step
-//! with the time that it showed.
+//! checksum, a sequence number, the folder's id, the total of its time shifts, the clock, the ceiling, a refused step
+//! with the time that it showed, and 1 after a stop that left no promise.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use meridian_types::{Duration, FolderId, Timestamp};
 
 const NAME: &str = "clock";
 const BLOCK: usize = 4_096;
-const WORDS: usize = 9;
+const WORDS: usize = 10;
 
 /// The place of a keeper's record. The file is created at the first write.
 #[derive(Debug)]
@@ -51,14 +51,14 @@ impl CeilingFile {
             let words = words.first_chunk::<WORDS>()?.map(u64::from_be_bytes);
             (words[0] == checksum(&words[1..]) && words[2..4] == self.folder_words()).then_some(words)
         };
-        let [_, sequence, _, _, made, clock, ceiling, by, shown] =
+        let [_, sequence, _, _, made, clock, ceiling, by, shown, quiet] =
             bytes.chunks(BLOCK).filter_map(record).max_by_key(|words| words[1])?;
         self.sequence = sequence;
         let since = shift.saturating_sub(Duration::from_nanos(made));
         let time = |nanos| Timestamp::from_nanos(nanos).saturating_sub(since);
         let refused = RefusedStep { by: Duration::from_nanos(by), shown: time(shown) };
         let refused = (by > 0 && since == Duration::ZERO).then_some(refused);
-        Some(KeeperMemory { clock: time(clock), ceiling: time(ceiling), refused })
+        Some(KeeperMemory { clock: time(clock), ceiling: time(ceiling), refused, is_quiet: quiet == 1 })
     }
 
     /// Returns when the record is durable.
@@ -67,7 +67,8 @@ impl CeilingFile {
         let (sequence, [high, low]) = (self.sequence + 1, self.folder_words());
         let (by, shown) = memory.refused.map_or((0, 0), |step| (step.by.as_nanos(), step.shown.as_nanos()));
         let (clock, ceiling) = (memory.clock.as_nanos(), memory.ceiling.as_nanos());
-        let mut words = [0, sequence, high, low, self.shift.as_nanos(), clock, ceiling, by, shown];
+        let (shift, quiet) = (self.shift.as_nanos(), u64::from(memory.is_quiet));
+        let mut words = [0, sequence, high, low, shift, clock, ceiling, by, shown, quiet];
         words[0] = checksum(&words[1..]);
         file.write_all_at(words.map(u64::to_be_bytes).as_flattened(), sequence % 2 * BLOCK as u64)?;
         file.sync_data()?;
@@ -99,12 +100,13 @@ mod tests {
             clock: Timestamp::from_nanos(clock),
             ceiling: Timestamp::from_nanos(clock + 10),
             refused: None,
+            is_quiet: clock == 300,
         };
         let mut file = open(7);
         assert_eq!(file.load(Duration::ZERO), None);
         [100, 200, 300].into_iter().for_each(|clock| file.store(memory(clock)).unwrap());
         assert_eq!(open(7).load(Duration::ZERO), Some(memory(300)));
-        assert_eq!(open(7).load(Duration::from_nanos(40)), Some(memory(260)), "after a time shift");
+        assert_eq!(open(7).load(Duration::from_nanos(40)), Some(KeeperMemory { is_quiet: true, ..memory(260) }), "after a time shift");
         assert_eq!(open(8).load(Duration::ZERO), None);
         file.open().unwrap().write_all_at(&[0xff], BLOCK as u64 + 40).unwrap();
         assert_eq!(open(7).load(Duration::ZERO), Some(memory(200)), "after a torn write");

@@ -65,7 +65,7 @@ impl NodeClock {
             tracing::warn!(
                 "the file `clock` is missing or damaged: this keeper goes on from its stored past"
             );
-            memory = Some(KeeperMemory { clock: past, ceiling: past + CEILING_LEAD, refused: None });
+            memory = Some(KeeperMemory { clock: past, ceiling: past + CEILING_LEAD, refused: None, is_quiet: false });
         }
         self.with_clock(|clock, mono| clock.join(node, salt, set, memory, mono));
         Ok(())
@@ -157,7 +157,7 @@ impl NodeClock {
     pub(crate) fn stop_keeping(&self) {
         // A write that hangs must not hold up the stop.
         if self.sources().has_keepers() && !self.ceiling.is_locked() {
-            self.with_cluster(|cluster, _| cluster.stop());
+            self.with_cluster(|cluster, moment| cluster.stop(moment.mono));
             self.store_ceiling();
         }
     }

@@ -37,6 +37,8 @@ pub struct KeeperMemory {
     /// No promise reaches beyond it. Zero if the keeper has made none.
     pub ceiling: Timestamp,
     pub refused: Option<RefusedStep>,
+    /// It has stopped cleanly while no other node had a promise of it, so its next start need not wait.
+    pub is_quiet: bool,
 }
 
 /// Why a keeper promises nothing.
@@ -96,6 +98,10 @@ pub(super) struct Keeper {
     silence: Option<Silence>,
     /// No reading uses its promises after this.
     quiet_from: Mono,
+    /// The same for the readings of other nodes.
+    others_quiet_from: Mono,
+    /// See [`KeeperMemory::is_quiet`].
+    has_stopped_alone: bool,
     /// It answers again only from this time on.
     floor: Timestamp,
     /// The floor is from a reading, or there were no promises.
@@ -115,12 +121,16 @@ impl Keeper {
     pub(super) fn new(memory: Option<KeeperMemory>, system: Timestamp, mono: Mono, bugs: Bugs) -> Keeper {
         let ceiling = memory.map_or(Timestamp::ZERO, |memory| memory.ceiling);
         let is_new = ceiling == Timestamp::ZERO;
+        let is_quiet = is_new || memory.is_some_and(|memory| memory.is_quiet);
+        let quiet_from = if is_quiet { mono } else { promise_end(mono) };
         Keeper {
             at: mono,
             time: memory.filter(|_| !is_new).map_or(system, |memory| memory.clock),
             slew_ppm: 0,
             silence: Some(Silence::Waiting),
-            quiet_from: if is_new { mono } else { promise_end(mono) },
+            quiet_from,
+            others_quiet_from: quiet_from,
+            has_stopped_alone: false,
             floor: if bugs.has(Bug::NoCeiling) && !is_new { Timestamp::ZERO.next() } else { ceiling },
             may_go_back: is_new,
             ceiling,
@@ -164,6 +174,17 @@ impl Keeper {
             (self.quiet_from, self.floor, self.may_go_back) = (promise_end(mono), clock + PROMISE, false);
         }
         Telling { clock, is_promise, system: self.steps.refused.is_none().then_some(system) }
+    }
+
+    /// Notes that an answer goes to another node.
+    pub(super) fn note_asker(&mut self, mono: Mono) {
+        self.others_quiet_from = promise_end(mono);
+    }
+
+    /// Falls silent for good. This node reads its clock no more.
+    pub(super) fn stop(&mut self, mono: Mono) {
+        self.has_stopped_alone = self.silence.is_none() && mono > self.others_quiet_from;
+        self.fall_silent();
     }
 
     pub(super) fn fall_silent(&mut self) {
@@ -239,7 +260,8 @@ impl Keeper {
     fn memory(&self, mono: Mono) -> KeeperMemory {
         let clock = self.clock(mono);
         let lead = if self.silence.is_none() { clock + CEILING_LEAD } else { Timestamp::ZERO };
-        KeeperMemory { clock, ceiling: self.floor.max(lead), refused: self.steps.refused }
+        let ceiling = if self.has_stopped_alone { clock } else { self.floor.max(lead) };
+        KeeperMemory { clock, ceiling, refused: self.steps.refused, is_quiet: self.has_stopped_alone }
     }
 
     /// True if the record has aged, lacks a refusal, or holds up the promises.

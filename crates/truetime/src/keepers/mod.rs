@@ -238,7 +238,9 @@ impl ClusterTime {
         let (TimeMessage { set, token, answer }, mono) = (message, moment.mono);
         self.adopt(set, moment);
         let Some(answer) = answer else {
-            return Some(TimeMessage { answer: Some(self.answer(moment)), set: self.set.clone(), token });
+            let answer = Some(self.answer(moment));
+            self.keeper.iter_mut().for_each(|keeper| keeper.note_asker(mono));
+            return Some(TimeMessage { answer, set: self.set.clone(), token });
         };
         let sent = Mono::from_nanos(token.wrapping_sub(self.config.salt));
         if !(self.unbroken_since..=mono).contains(&sent) || mono.since(sent) >= PROMISE {
@@ -292,9 +294,10 @@ impl ClusterTime {
     }
 
     /// Ends the promises before a clean stop, so that the last record has no ceiling beyond them.
-    pub fn stop(&mut self) {
+    pub fn stop(&mut self, mono: Mono) {
         self.is_stopped = true;
-        self.keeper.iter_mut().for_each(Keeper::fall_silent);
+        self.forget_answers(mono);
+        self.keeper.iter_mut().for_each(|keeper| keeper.stop(mono));
     }
 
     /// The set, if it has to be stored. [`ClusterTime::set_stored`] follows the write.

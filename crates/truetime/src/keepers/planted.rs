@@ -22,6 +22,7 @@ pub(super) enum Bug {
     /// A joint set ends before the new keepers have passed the old time.
     NoWaitForTime,
     /// A start forgets the stored set.
+    #[cfg(test)]
     SetForgotten,
     /// A reading replaces the floor while the keeper's own promises last.
     FloorReadEarly,

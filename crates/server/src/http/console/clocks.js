@@ -23,7 +23,7 @@ function axis(clock, reach) {
   const step = stride(reach);
   const marks = [];
   for (let at = -Math.floor(reach / step) * step; at <= reach; at += step) marks.push(at);
-  const label = `n${clock.node}: ${clock.sources.filter(source => source.accepted).length} of ${clock.sources.length} time masters agree`;
+  const label = `n${clock.node}: ${clock.sources.filter(source => source.accepted).length} of ${clock.sources.length} sources agree`;
   return s('svg', { viewBox: `0 0 ${WIDTH} ${height}`, role: 'img', 'aria-label': label },
     marks.map(at => [
       s('line', { x1: x(at), x2: x(at), y1: 6, y2: height - 22, class: 'axis' }),

@@ -174,7 +174,13 @@ fn minority_fails(world: &mut World) -> Outcome {
 
 fn loss_of_power(world: &mut World) -> Outcome {
     set_systems(world, -HOUR);
-    keepers(world).into_iter().for_each(|at| world.start(at));
+    let is_clean = world.rng.chance(1, 3);
+    for at in keepers(world) {
+        if is_clean {
+            world.stop_cleanly(at);
+        }
+        world.start(at);
+    }
     world.run(8 * SECOND)
 }
 

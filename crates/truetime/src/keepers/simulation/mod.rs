@@ -103,3 +103,14 @@ fn time_returns_within_eleven_seconds_of_a_loss_of_power() {
     world.all().into_iter().for_each(|at| world.start(at));
     assert!(world.run_until(11 * SECOND, |world| world.reading(0).is_some()).unwrap());
 }
+
+#[test]
+fn a_lone_node_has_its_time_soon_after_a_clean_stop() {
+    let mut world = World::new(1, 1, 1, None);
+    world.start(0);
+    heal(&mut world).unwrap();
+    set_systems(&mut world, -(3_600 * SECOND as i64));
+    world.stop_cleanly(0);
+    world.start(0);
+    assert!(world.run_until(SECOND, |world| world.reading(0).is_some()).unwrap());
+}

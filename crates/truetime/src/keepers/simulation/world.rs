@@ -163,7 +163,7 @@ impl World {
     pub(super) fn stop_cleanly(&mut self, at: usize) {
         let (mono, machine) = (self.moment(at).mono, &mut self.machines[at]);
         if let Some(time) = &mut machine.time {
-            time.stop();
+            time.stop(mono);
             machine.memory = time.begin_store(mono).or(machine.memory);
         }
         self.crash(at);
