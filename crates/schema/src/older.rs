@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 use meridian_catalog::{CatalogSnapshot, Claims, TableId};
 use meridian_datum::Result;
-use meridian_exec::{is_retry, sql_error};
-use meridian_kv_api::{LockWait, ReadWriteOptions, SessionStatus};
+use meridian_exec::{is_retry, sql_error, transact_sql};
+use meridian_kv_api::{Attempts, LockWait, ReadWriteOptions, SessionStatus};
 use meridian_plan::ddl::Ddl;
 use meridian_types::Gate;
 use tokio::time::Instant;
@@ -55,11 +55,12 @@ impl DdlServices {
     }
 
     async fn await_prepared_writers(&self, tables: &[TableId], timeout: Option<Duration>) -> Result<()> {
-        let txn = self.kv.begin(ReadWriteOptions::default());
-        txn.set_lock_timeout(timeout);
-        let locked = self.lock_claims(&*txn, &Claims::awaiting_rows(tables)).await;
-        txn.rollback().await;
-        locked
+        let claims = &Claims::awaiting_rows(tables);
+        transact_sql(&*self.kv, Attempts::ONCE, |txn| async move {
+            txn.set_lock_timeout(timeout);
+            self.lock_claims(&*txn, claims).await
+        })
+        .await
     }
 
     /// Ends a committed change that has added triggers or defaults to these tables. If the wait is cancelled or exceeds

@@ -9,6 +9,7 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::client::Client;
 use crate::run::portal::Portal;
+use crate::run::portals::Portals;
 use crate::session::Session;
 use crate::txn::Txn;
 
@@ -28,7 +29,7 @@ pub(crate) fn enter(
     let account = session.client.memory.supervisor.account();
     if !account.begin_statement()
         || session.txn.is_failed()
-        || planned.is_some_and(|p| only_delimits(session, p))
+        || planned.is_some_and(|p| only_delimits(&session.portals, p))
     {
         return None;
     }
@@ -67,12 +68,12 @@ fn holds_locks(client: &Client, txn: &Txn) -> bool {
 
 /// `true` for a statement that begins or ends a transaction, and computes nothing. After a refused BEGIN, a script would
 /// commit each of its statements alone.
-fn only_delimits(session: &Session, planned: &PlannedStatement) -> bool {
+fn only_delimits(portals: &Portals, planned: &PlannedStatement) -> bool {
     use SessionStatement as S;
     let StatementPlan::Session(statement) = &planned.plan else { return false };
     match **statement {
         // It computes the rows of cursors WITH HOLD.
-        S::Commit { .. } | S::Batch(_) => !session.portals.any(Portal::has_pending_reads),
+        S::Commit { .. } | S::Batch(_) => !portals.any(Portal::has_pending_reads),
         S::Begin(_)
         | S::Rollback { .. }
         | S::RollbackTo(_)

@@ -55,23 +55,28 @@ impl Session {
     /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always
     /// run.
     pub(crate) fn check_room(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
-        let keeps_more = match &planned.plan {
-            StatementPlan::Ddl(_) => return Ok(()),
-            StatementPlan::Session(command) => match command.as_ref() {
-                SessionStatement::Declare { .. }
-                | SessionStatement::Prepare { .. }
-                | SessionStatement::Copy(_) => true,
-                SessionStatement::Set { .. }
-                | SessionStatement::Savepoint { .. }
-                | SessionStatement::Do { .. }
-                | SessionStatement::Call { .. } => false,
-                _ => return Ok(()),
-            },
-            _ => !planned.is_read_only,
-        };
+        let Some(keeps_more) = keeps_more(planned) else { return Ok(()) };
         if keeps_more {
             self.check_held()?;
         }
         self.client.memory.supervisor.check_session()
     }
+}
+
+/// `true` if the session may hold more memory after the statement; `None` if the statement always runs.
+fn keeps_more(planned: &PlannedStatement) -> Option<bool> {
+    Some(match &planned.plan {
+        StatementPlan::Ddl(_) => return None,
+        StatementPlan::Session(command) => match command.as_ref() {
+            SessionStatement::Declare { .. }
+            | SessionStatement::Prepare { .. }
+            | SessionStatement::Copy(_) => true,
+            SessionStatement::Set { .. }
+            | SessionStatement::Savepoint { .. }
+            | SessionStatement::Do { .. }
+            | SessionStatement::Call { .. } => false,
+            _ => return None,
+        },
+        _ => !planned.is_read_only,
+    })
 }

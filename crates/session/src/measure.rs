@@ -133,7 +133,7 @@ impl Session {
         if !sink.is_full() {
             return Ok(());
         }
-        Box::pin(crate::carry::before_lasting_effect(self)).await?;
+        Box::pin(crate::carry::before_lasting_effect(&mut self.client, &mut self.txn)).await?;
         self.client.stop_late_locks(&mut self.txn).await?;
         let begun = Instant::now();
         self.client.info.lock().awaits = Awaited::Client;

@@ -71,26 +71,23 @@ pub(crate) fn check() -> Result<(), SqlError> {
 
 /// Like [`check`], at the end of a statement. Takes back its answer, which begins at `start`.
 pub(crate) fn check_statement<T>(
-    session: &mut Session,
+    client: &mut Client,
+    txn: &Txn,
     plan: &CachedPlan,
     result: Result<T, SqlError>,
     start: u64,
     sink: &mut dyn ResultSink,
 ) -> Result<T, SqlError> {
-    // A COPY is checked when its data has ended.
-    if session.copy.is_some() {
-        return result;
-    }
     let Err(error) = check() else { return result };
     // These may have taken effect already.
     let is_exempt = matches!(plan.planned.plan, StatementPlan::Ddl(_))
         || plan.planned.changes_cluster()
-        || crate::walk::applies(&session.client, &session.txn, plan);
+        || crate::walk::applies(client, txn, plan);
     if is_exempt || result.is_err() {
         return result;
     }
     if !sink.rewind(start) {
-        session.client.withdraw_tag(sink);
+        client.withdraw_tag(sink);
     }
     Err(error)
 }

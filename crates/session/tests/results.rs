@@ -117,6 +117,22 @@ async fn each_answer_is_that_of_its_timestamp() {
 }
 
 #[tokio::test]
+async fn a_read_only_block_at_read_committed_gets_results_of_each_statements_snapshot() {
+    let world = node(None).await;
+    let (mut reader, mut writer) = (world.session().await, world.session().await);
+    ok(&mut reader, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY").await;
+    for expected in ["78", "79"] {
+        let hits = count(&world, "hits");
+        for _ in 0..4 {
+            assert_eq!(value(&mut reader, QUERIES[0]).await, expected);
+        }
+        assert!(count(&world, "hits") > hits);
+        ok(&mut writer, "UPDATE t SET v = v + 1 WHERE k = 1").await;
+    }
+    ok(&mut reader, "COMMIT").await;
+}
+
+#[tokio::test]
 async fn planted_bugs_are_found() {
     'bugs: for bug in [
         Bug::MissingKeyIsNotNoted,

@@ -138,3 +138,38 @@ async fn a_statement_that_meets_a_newer_row_takes_all_of_its_effects_back() {
         "[n | runs]\n1 | x\nSELECT 1\n"
     );
 }
+
+/// The client has read a row after its first write, and the rival changes that row. So no replay could succeed.
+#[tokio::test(start_paused = true)]
+async fn a_statement_that_has_written_runs_again_within_its_transaction() {
+    let objects =
+        "insert into t (n) values (0); create table log (n bigint); create table item (n bigint primary key);
+        create function bump() returns void language plpgsql
+            as 'begin insert into log values (1); update t set n = n + 1 where n >= 0; end';
+        create function tally() returns trigger language plpgsql as 'begin perform bump(); return new; end';
+        create trigger tally after insert on item for each row execute function tally()";
+    let works = [
+        "select bump()",
+        "insert into item values (1)",
+        "with first as (insert into log values (1) returning n) update t set n = t.n + first.n from first where t.n >= 0",
+        "with kept as (insert into own values (1) returning n) insert into log select 0 * length(bump()::text) from kept",
+    ];
+    for (work, logged) in works.into_iter().zip([1, 1, 1, 2]) {
+        let world = World::new().await;
+        let (mut session, mut rival) = (world.session().await, world.session().await);
+        run(&mut session, &format!("{SCHEMA}; {objects}")).await;
+        run(&mut session, "create temp table own (n bigint primary key)").await;
+        run(&mut rival, "begin; update t set n = 10").await;
+        for sql in ["begin isolation level read committed", "insert into log values (0)", "select n from t"] {
+            run(&mut session, sql).await;
+        }
+        let ends = async {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            run(&mut rival, "commit").await;
+        };
+        tokio::join!(run(&mut session, work), ends);
+        run(&mut session, "commit").await;
+        let state = run(&mut session, "select n, (select count(*) - 1 from log) from t").await;
+        assert!(state.contains(&format!("11 | {logged}")), "{work}: {state}");
+    }
+}

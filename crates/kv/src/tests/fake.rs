@@ -409,7 +409,8 @@ impl State {
                     }
                 };
                 let answered = ops.into_iter().take(self.results_max.unwrap_or(usize::MAX));
-                let results = answered.map(|op| self.read_op(op, at)).collect();
+                let own = self.shown_hidden(g, mode);
+                let results = answered.map(|op| under(&own, &op, self.read_op(op.clone(), at))).collect();
                 Ok(Response::Read { results, read_ts, registration, was_queued: false })
             }
             Request::Stage { txn, writes, .. } => {
@@ -620,6 +621,14 @@ impl State {
     fn name(&mut self, id: TxnId) -> String {
         let next = self.names.len() + 1;
         format!("t{}", self.names.entry(id).or_insert(next))
+    }
+
+    /// The hidden writes that a read shows.
+    fn shown_hidden(&self, g: GroupId, mode: ReadMode) -> BTreeMap<Key, Option<Bytes>> {
+        let ReadMode::Locking { txn, below_layer, .. } = mode else { return BTreeMap::new() };
+        let layers = self.hidden.get(&(g, txn.id)).into_iter().flatten();
+        let shown = layers.filter(|(layer, _)| below_layer.is_none_or(|end| **layer < end));
+        shown.flat_map(|(_, writes)| writes).map(|write| (write.key.clone(), write.value.clone())).collect()
     }
 
     fn render(&mut self, request: &Request) -> String {
@@ -841,4 +850,20 @@ fn render_writes(writes: &[Write], staged: u32) -> String {
 
 fn render_bound(max_ts: Timestamp) -> String {
     if max_ts == Timestamp::MAX { String::new() } else { format!(" max {}", max_ts.as_nanos()) }
+}
+
+/// The result of a read under some writes.
+fn under(writes: &BTreeMap<Key, Option<Bytes>>, op: &ReadOp, stored: ReadResult) -> ReadResult {
+    match (op, stored) {
+        (ReadOp::Get(key), ReadResult::Value(value)) => {
+            ReadResult::Value(writes.get(key).cloned().unwrap_or(value))
+        }
+        (ReadOp::Scan { span, reverse, limit_rows, .. }, ReadResult::Rows { rows, resume }) => {
+            let changes = |covered: &Span| covered.entries(writes).map(|(key, value)| (key, value.as_ref()));
+            let page =
+                meridian_kv_api::ScanPage { rows, resume }.overlaid(span, *reverse, *limit_rows, changes);
+            ReadResult::Rows { rows: page.rows, resume: page.resume }
+        }
+        (_, stored) => stored,
+    }
 }

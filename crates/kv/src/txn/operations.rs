@@ -388,7 +388,10 @@ impl KvTxn for Txn {
         (state.late.is_allowed, state.late.may_assume) = (batching.locks, batching.checks);
         state.far.mode = batching.far;
         state.is_last_attempt |= batching.is_last_attempt;
-        if batching.stamps_again && state.touched.is_empty() && !self.records_locks.swap(true, Ordering::Relaxed) {
+        if batching.stamps_again
+            && state.touched.is_empty()
+            && !self.records_locks.swap(true, Ordering::Relaxed)
+        {
             state.locked_reads = Some(Box::default());
         }
     }

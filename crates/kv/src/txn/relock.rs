@@ -49,8 +49,10 @@ impl LockedReads {
             }
             (ReadOp::Scan { span, reverse, .. }, ReadResult::Rows { rows, resume }) => {
                 self.bytes += size_of::<Span>() + rows.bytes();
-                let mut rows: Rows =
-                    rows.iter().map(|(key, value)| (Key::copy_from(key), Bytes::copy_from_slice(value))).collect();
+                let mut rows: Rows = rows
+                    .iter()
+                    .map(|(key, value)| (Key::copy_from(key), Bytes::copy_from_slice(value)))
+                    .collect();
                 rows.sort_by(|a, b| a.0.cmp(&b.0));
                 self.spans.push((lock, covered(span, resume.as_ref(), *reverse), rows));
             }
@@ -87,8 +89,12 @@ impl Txn {
         for lock in [ReadLock::Exclusive, ReadLock::NoKeyExclusive, ReadLock::Shared, ReadLock::KeyShare] {
             let locking = Locking { lock, ..Locking::PLAIN };
             let reader = LockingReader::new(self, locking);
-            let (keys, values): (Vec<Key>, Vec<Option<Bytes>>) =
-                reads.keys.iter().filter(|read| read.0 == lock).map(|(_, k, v)| (k.clone(), v.clone())).unzip();
+            let (keys, values): (Vec<Key>, Vec<Option<Bytes>>) = reads
+                .keys
+                .iter()
+                .filter(|read| read.0 == lock)
+                .map(|(_, k, v)| (k.clone(), v.clone()))
+                .unzip();
             let found = read::points(&reader, &keys).await?;
             if !values.iter().zip(&found).all(|(before, now)| is_same(lock, before.as_ref(), now.as_ref())) {
                 return Err(CHANGED);
@@ -103,7 +109,10 @@ impl Txn {
                     rest = page.resume;
                 }
                 let holds = found.len() == rows.len()
-                    && rows.iter().zip(&found).all(|(a, b)| a.0 == b.0 && is_same(lock, Some(&a.1), Some(&b.1)));
+                    && rows
+                        .iter()
+                        .zip(&found)
+                        .all(|(a, b)| a.0 == b.0 && is_same(lock, Some(&a.1), Some(&b.1)));
                 if !holds {
                     return Err(CHANGED);
                 }

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::future::join_all;
-use meridian_kv_api::{Geography, KvError, KvTxn, KvWrite, ReadWriteOptions, RetryReason, Stamped, Stamper, whole_microsecond};
+use meridian_kv_api::{
+    Geography, KvError, KvTxn, KvWrite, ReadWriteOptions, RetryReason, Stamped, Stamper, whole_microsecond,
+};
 use meridian_shard::{Expectation, ReadSet};
 use meridian_tuning::tunable;
 use meridian_types::{Duration, GroupId, Key, Span, Timestamp};
@@ -82,11 +84,14 @@ impl Txn {
             if result != Err(MISSED) || self.core.latest() >= unstamped.bounds.max {
                 break;
             }
-            let options = ReadWriteOptions { retry_of: self.id(), priority: self.live.priority, ..Default::default() };
+            let options =
+                ReadWriteOptions { retry_of: self.id(), priority: self.live.priority, ..Default::default() };
             // This transaction has passed the site's gate, and its bounds keep the successor within the site's lease.
             let successor = Txn::begin(Arc::clone(&self.core), options, None);
             wait_limits.unless_stopped(Box::pin(successor.take_over(&unstamped))).await??;
-            result = Box::pin(successor.stamp_and_commit(&*stamper, reads.clone(), stamper.failures() + misses)).await;
+            result =
+                Box::pin(successor.stamp_and_commit(&*stamper, reads.clone(), stamper.failures() + misses))
+                    .await;
         }
         result
     }
@@ -95,7 +100,8 @@ impl Txn {
     fn unstamped(&self) -> Option<Unstamped> {
         let mut state = self.live.state.lock();
         let locked = state.locked_reads.take().filter(|_| !self.has_guessed_far.load(Relaxed))?;
-        let writes = state.buffer.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
+        let writes =
+            state.buffer.iter().map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() });
         Some(Unstamped { writes: writes.collect(), bounds: state.bounds, locked })
     }
 
@@ -139,7 +145,12 @@ impl Txn {
     }
 
     /// Leaves the stamped rows in the buffer, and their timestamp in the bounds.
-    async fn stamp(&self, stamper: &dyn Stamper, reads: &mut ReadSet, failures: u32) -> Result<Allowed<'_>, KvError> {
+    async fn stamp(
+        &self,
+        stamper: &dyn Stamper,
+        reads: &mut ReadSet,
+        failures: u32,
+    ) -> Result<Allowed<'_>, KvError> {
         let core = &self.core;
         let (way, is_local) = self.way_to_leaders(reads, failures > 0).await?;
         let (bounds, bytes) = self.open().map(|state| (state.bounds, state.buffered_bytes()))?;

@@ -212,7 +212,7 @@ pub(crate) async fn before_deferred_checks(session: &mut Session) -> Result<Opti
 /// Called before a routine runs a command that the statement's savepoint would not undo.
 pub(crate) async fn before_command(session: &mut Session) -> Result<()> {
     if session.txn.can_undo_statement() {
-        before_lasting_effect(session).await?;
+        before_lasting_effect(&mut session.client, &mut session.txn).await?;
     }
     session.txn.effects.add(Effect::RoutineCommand);
     Ok(())
@@ -222,8 +222,8 @@ pub(crate) async fn before_command(session: &mut Session) -> Result<()> {
 ///
 /// # Errors
 /// A conflict if a change has overtaken the statement. This is the last moment at which it can run again.
-pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
-    let Some(t) = session.txn.open_mut().filter(|t| t.attempt.kv.is_some() && t.can_rely()) else {
+pub(crate) async fn before_lasting_effect(client: &mut Client, txn: &mut Txn) -> Result<()> {
+    let Some(t) = txn.open_mut().filter(|t| t.attempt.kv.is_some() && t.can_rely()) else {
         return Ok(());
     };
     let is_query = t.attempt.carry.is_on
@@ -241,11 +241,11 @@ pub(crate) async fn before_lasting_effect(session: &mut Session) -> Result<()> {
         t.attempt.deferred.footprint(|footprint| footprint.note_unlisted_locks(&used));
     }
     let impact = t.attempt.carry.spoiled_by;
-    let reliance = rely(&mut session.client, &session.txn, impact, used).await?;
-    if is_past_limit(&session.client, &session.txn) {
-        Box::pin(refuse_if_overtaken(&mut session.client, &mut session.txn, &reliance)).await?;
+    let reliance = rely(client, txn, impact, used).await?;
+    if is_past_limit(client, txn) {
+        Box::pin(refuse_if_overtaken(client, txn, &reliance)).await?;
     }
-    let t = &mut session.txn;
+    let t = txn;
     if !t.is_block() && !t.has_more {
         // The commit follows at once.
         t.attempt.carry.locks.push(reliance.clone());

@@ -314,7 +314,8 @@ impl Host for TopLevel<'_> {
             crate::commands::routines::commands::send_ahead(&mut self.session.client, self.sink).await;
         }
         if self.sink.is_full() {
-            Box::pin(crate::carry::before_lasting_effect(self.session)).await?;
+            Box::pin(crate::carry::before_lasting_effect(&mut self.session.client, &mut self.session.txn))
+                .await?;
             self.session.client.stop_late_locks(&mut self.session.txn).await?;
         }
         crate::run::answer::drain(self.sink).await

@@ -110,7 +110,7 @@ impl Session {
         let (plan, more) = self.merge_following_indexes(plan, &left[1..]);
         let plan = Arc::new(plan);
         self.txn.has_more = left.len() > 1 + more;
-        let kind = self.kind(&plan);
+        let kind = self.txn.kind_of(&self.portals, &plan);
         let result = self.submit(Request::Run(Call::described(plan, Vec::new())), sink).await;
         let lasts = match kind {
             Kind::Step => false,

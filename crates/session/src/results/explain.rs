@@ -70,6 +70,7 @@ impl Session {
                 return Ok((statement, Box::new(move || line)));
             }
         };
+        let statement = self.txn.on_own_snapshot(statement);
         let known = self.client.describe_entry(&self.txn, &self.past, plan, &statement).await?;
         let (inputs, txn, notices) =
             (Arc::new(Inputs::default()), statement.txn.clone(), self.client.view.notices.clone());

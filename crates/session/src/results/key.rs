@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use meridian_datum::{Datum, Result, encode_values};
-use meridian_exec::{Statement, sql_error};
+use meridian_exec::{Statement, sql_error, statement_snapshot};
 use meridian_introspection::SessionInfo;
-use meridian_kv_api::ReadBound;
+use meridian_kv_api::{ReadBound, ReadOnlyOptions, Reads};
 use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::results::look::{AGE_MAX, AGE_UNNAMED, Freshness};
 use meridian_services::results::planted::Bug;
 use meridian_services::results::{Habits, Mode, Reason};
 use meridian_tuning::{shortcut, tunable};
-use meridian_types::Duration;
+use meridian_types::{Duration, Gate};
 
 use crate::api::{Format, RowDescription};
 use crate::cache::CachedPlan;
@@ -45,7 +45,8 @@ impl Session {
         let t = &self.txn;
         let refuse = |applies: bool, reason: Reason| if applies { Err(reason) } else { Ok(()) };
         refuse(!planned.is_read_only || planned.has_effects, Reason::Locks)?;
-        refuse(!t.attempt.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
+        let has_own_snapshot = t.reads_committed_only();
+        refuse(!(t.attempt.kv_read_only || has_own_snapshot) || t.calls.is_nested(), Reason::Transaction)?;
         let effective = self.client.settings.effective().into_owned();
         refuse(
             effective.result_cache == Mode::Off || self.client.shared.server.cluster.results_percent() == 0,
@@ -55,7 +56,11 @@ impl Session {
         refuse(!matches!(planned.plan, StatementPlan::Query(_)) && !self.txn.reads_stale(), Reason::Point)?;
         refuse(planned.uses.is_empty(), Reason::NoTable)?;
         refuse(self.private_catalog().is_some(), Reason::OwnCatalog)?;
-        refuse(!t.attempt.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
+        let knows_changes = match has_own_snapshot {
+            true => self.snapshot().has(Gate::Reads3),
+            false => t.attempt.kv.as_ref().is_some_and(|kv| kv.knows_changes()),
+        };
+        refuse(!knows_changes, Reason::Upgrade)?;
         refuse(plan.has_read_clock, Reason::Clock)?;
         refuse(!plan.is_planned_under(&effective.profile), Reason::Replan)?;
         refuse(!CACHED_RESULTS.is_allowed(), Reason::Off)?;
@@ -64,6 +69,32 @@ impl Session {
 }
 
 impl Txn {
+    /// `true` in a READ ONLY block at READ COMMITTED whose statements see nothing but their snapshots.
+    fn reads_committed_only(&self) -> bool {
+        let Some(kv) =
+            self.attempt.kv.as_ref().filter(|_| self.modes.read_only && !self.attempt.kv_read_only)
+        else {
+            return false;
+        };
+        kv.reads() == Reads::Statement
+            && kv.written_bytes() == 0
+            && !kv.is_large()
+            && !self.guards.has_table_locks
+    }
+
+    /// Lets a statement of such a block read its snapshot outside of the store's transaction, since only a read-only
+    /// one can tell whether a result still holds.
+    pub(super) fn on_own_snapshot(&self, statement: Statement) -> Statement {
+        if self.attempt.kv_read_only {
+            return statement;
+        }
+        statement.txn.take_snapshot();
+        // Without a bound on the clock there is no snapshot, and the read fails as any other.
+        let bound = statement_snapshot(&*statement.txn).map_or(ReadBound::Strong, ReadBound::At);
+        let snapshot = statement.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false });
+        statement.observed(snapshot.into(), None)
+    }
+
     /// `true` in a read-only transaction of bounded staleness. Only there can a cached point query save a message.
     pub(crate) fn reads_stale(&self) -> bool {
         self.open().is_some_and(|t| t.attempt.began_stale && t.attempt.kv_read_only)

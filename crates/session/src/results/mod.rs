@@ -67,6 +67,7 @@ impl Session {
             {
                 Ok(eagerness) => {
                     let query = Query { call, habits, rows, eagerness };
+                    let statement = statement.map(|statement| self.txn.on_own_snapshot(statement));
                     return Box::pin(self.answer_query(query, statement, sink)).await;
                 }
                 Err(reason) => {
@@ -160,7 +161,9 @@ impl Client {
             };
             match look::look(&entry, statement, freshness).await? {
                 Look::Holds(snapshot) => {
-                    txn.attempt.kv = Some(snapshot);
+                    if txn.attempt.kv_read_only {
+                        txn.attempt.kv = Some(snapshot);
+                    }
                     self.shared.results.note_hit(&entry, freshness);
                     return Ok(Found::Entry(entry, outcome));
                 }

@@ -14,8 +14,10 @@ use meridian_services::settings::staleness::Staleness;
 use meridian_services::unattended::write_placeholder;
 
 use crate::api::ResultSink;
+use crate::client::Client;
 use crate::run::portal::Portal;
 use crate::session::Session;
+use crate::txn::Attempt;
 use crate::txn::redo::Effect;
 use crate::volatile::Seed;
 
@@ -229,7 +231,7 @@ impl Session {
             txn = t.attempt.deferred.listing_locks(txn, &planned.uses);
         }
         t.attempt.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
-        let environment = self.environment_of(txn, catalog, (memory, eval), params);
+        let environment = self.client.environment_of(&self.txn.attempt, txn, catalog, (memory, eval), params);
         environment.note_needs(&planned.needs);
         Ok(environment)
     }
@@ -246,14 +248,18 @@ impl Session {
             client.shared.memory_limits(&client.settings.effective(), client.memory.supervisor.account());
         let context = (MemoryAccount::new(limits), self.client.eval_context(&self.txn));
         let txn = self.txn.attempt.kv.clone().expect("a transaction that has written has begun");
-        let environment = self.environment_of(txn, self.snapshot(), context, Vec::new());
+        let environment =
+            self.client.environment_of(&self.txn.attempt, txn, self.snapshot(), context, Vec::new());
         let statement = Statement::new(Arc::new(write_placeholder()), environment);
         self.txn.stamped_commits += 1;
         statement.stamp_at_commit(self.txn.stamped_commits - 1).await
     }
+}
 
+impl Client {
     fn environment_of(
         &self,
+        attempt: &Attempt,
         txn: Arc<dyn meridian_kv_api::KvTxn>,
         catalog: Arc<meridian_catalog::CatalogSnapshot>,
         (memory, eval): (MemoryAccount, meridian_datum::EvalContext),
@@ -261,15 +267,15 @@ impl Session {
     ) -> Environment {
         Environment {
             txn,
-            kv: self.client.shared.kv.clone(),
-            cluster: self.client.shared.cluster.clone(),
+            kv: self.shared.kv.clone(),
+            cluster: self.shared.cluster.clone(),
             catalog,
-            session: self.client.view.clone(),
-            cancel: self.client.cancel.clone(),
+            session: self.view.clone(),
+            cancel: self.cancel.clone(),
             memory,
             eval,
             params,
-            deferred: self.txn.attempt.deferred.clone(),
+            deferred: attempt.deferred.clone(),
         }
     }
 }

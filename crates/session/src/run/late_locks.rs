@@ -86,7 +86,9 @@ impl Txn {
             checks,
             far,
             is_last_attempt,
-            stamps_again: is_last_attempt || self.effects.has(Effect::Commit) || self.effects.has(Effect::Output),
+            stamps_again: is_last_attempt
+                || self.effects.has(Effect::Commit)
+                || self.effects.has(Effect::Output),
         }
     }
 

@@ -53,7 +53,11 @@ impl Session {
         start: u64,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
-        let result = trips::check_statement(self, &plan, result, start, sink);
+        let result = match self.copy {
+            // A COPY is checked when its data has ended.
+            Some(_) => result,
+            None => trips::check_statement(&mut self.client, &self.txn, &plan, result, start, sink),
+        };
         if let (Some(shape), Some(begun)) = (&plan.shape, begun) {
             let other =
                 self.client.shared.statistics.of_other_application(shape, &self.client.clock.application);

@@ -34,6 +34,7 @@ use crate::api::{Flow, ResultSink};
 use crate::carry::writers;
 use crate::client::Client;
 use crate::run::portal::Portal;
+use crate::run::portals::Portals;
 use crate::run::step_kind::{Kind, copies_in, restarts_alone};
 use crate::session::Session;
 use crate::txn::Txn;
@@ -67,7 +68,7 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let start = sink.position();
         let meter = self.start_meter(&request)?;
-        let part = self.part_of(&request, sink);
+        let part = self.client.part_of(&mut self.txn, &self.portals, &request, sink);
         if part == Part::Step {
             self.client.sequences.begin(Vec::new());
             if let Request::Run(call) = &request
@@ -162,41 +163,6 @@ impl Session {
         Ok(flow)
     }
 
-    /// Finds a request's part, and prepares the journal for it.
-    fn part_of(&mut self, request: &Request, sink: &dyn ResultSink) -> Part {
-        if !matches!(request, Request::Commit) {
-            self.promote_lone(sink);
-        }
-        let is_first = self.txn.is_implicit()
-            && !self.txn.attempt.has_run
-            && self.txn.journal.lost() == Some(Lost::NoBlock);
-        let kind = match request {
-            Request::Run(call) if is_first && restarts_alone(&call.plan.planned) => return Part::Lone,
-            Request::Run(call) if is_first && copies_in(&call.plan.planned) => {
-                // The client will not send its data twice.
-                self.txn.keep_journal();
-                Kind::Step
-            }
-            Request::Run(call) => self.kind(&call.plan),
-            Request::Fetch { portal, .. } => self.portals.get(portal).map_or(Kind::NoStep, Portal::kind),
-            Request::CopyData(_) | Request::CopyDone => Kind::Step,
-            Request::Script { begins: true, .. } | Request::Login => return Part::Whole,
-            Request::Script { .. } => Kind::NoStep,
-            Request::Commit => return Part::Unrecorded,
-        };
-        match kind {
-            Kind::Step if self.txn.is_journaled(self.client.settings.effective().transparent_retries) => {
-                Part::Step
-            }
-            Kind::Step => Part::Unrecorded,
-            Kind::NoStep => Part::Apart,
-            Kind::Once(why) => {
-                self.txn.journal.lose(why);
-                Part::Apart
-            }
-        }
-    }
-
     /// Gives a request that runs again the plan for its new attempt.
     #[boxed]
     async fn renew(&mut self, request: &mut Request, part: Part) -> Result<(), SqlError> {
@@ -246,27 +212,64 @@ impl Session {
             _ => {}
         }
     }
+}
+
+impl Client {
+    /// Finds a request's part, and prepares the journal for it.
+    fn part_of(
+        &mut self,
+        txn: &mut Txn,
+        portals: &Portals,
+        request: &Request,
+        sink: &dyn ResultSink,
+    ) -> Part {
+        if !matches!(request, Request::Commit) {
+            self.promote_lone(txn, portals, sink);
+        }
+        let is_first = txn.is_implicit() && !txn.attempt.has_run && txn.journal.lost() == Some(Lost::NoBlock);
+        let kind = match request {
+            Request::Run(call) if is_first && restarts_alone(&call.plan.planned) => return Part::Lone,
+            Request::Run(call) if is_first && copies_in(&call.plan.planned) => {
+                // The client will not send its data twice.
+                txn.keep_journal();
+                Kind::Step
+            }
+            Request::Run(call) => txn.kind_of(portals, &call.plan),
+            Request::Fetch { portal, .. } => portals.get(portal).map_or(Kind::NoStep, Portal::kind),
+            Request::CopyData(_) | Request::CopyDone => Kind::Step,
+            Request::Script { begins: true, .. } | Request::Login => return Part::Whole,
+            Request::Script { .. } => Kind::NoStep,
+            Request::Commit => return Part::Unrecorded,
+        };
+        match kind {
+            Kind::Step if txn.is_journaled(self.settings.effective().transparent_retries) => Part::Step,
+            Kind::Step => Part::Unrecorded,
+            Kind::NoStep => Part::Apart,
+            Kind::Once(why) => {
+                txn.journal.lose(why);
+                Part::Apart
+            }
+        }
+    }
 
     /// Makes a lone statement an ordinary step, because its answer can no longer be withdrawn.
     ///
     /// Pipelined statements arrive one by one, so each read gets its own snapshot until the first write. That write
     /// replays the reads under locks. If their answers are the same, the transaction is serializable.
-    fn promote_lone(&mut self, sink: &dyn ResultSink) {
-        let Some(output) = self.txn.journal.lone_output() else { return };
-        let Some(mut step) = self.txn.journal.take_lone() else { return };
+    fn promote_lone(&mut self, txn: &mut Txn, portals: &Portals, sink: &dyn ResultSink) {
+        let Some(output) = txn.journal.lone_output() else { return };
+        let Some(mut step) = txn.journal.take_lone() else { return };
         let buffered =
             || sink.appended(output.start)?.get(..(output.end - output.start) as usize).map(digest_of);
         step.answer = step.answer.or_else(buffered);
         // A schema change that has run online has left the transaction untouched.
-        let is_step = matches!(&step.request, Request::Run(call) if self.txn.attempt.has_run && self.kind(&call.plan) == Kind::Step);
-        if is_step && step.answer.is_some() && step.seed.is_some() && !self.txn.effects.has(Effect::Session) {
-            self.txn.journal = Journal::default();
-            self.client.push_step(&mut self.txn, step);
+        let is_step = matches!(&step.request, Request::Run(call) if txn.attempt.has_run && txn.kind_of(portals, &call.plan) == Kind::Step);
+        if is_step && step.answer.is_some() && step.seed.is_some() && !txn.effects.has(Effect::Session) {
+            txn.journal = Journal::default();
+            self.push_step(txn, step);
         }
     }
-}
 
-impl Client {
     /// The seed of an attempt that may have to be replayed. A lone statement keeps its `last` one.
     fn seed_for(&self, request: &Request, part: Part, last: Option<Seed>) -> Option<Seed> {
         let new = || self.volatile.new_seed(self.clock.started);

@@ -18,8 +18,11 @@ use super::Part;
 use super::meter::Meter;
 use crate::api::{Flow, ResultSink};
 use crate::cache::CachedPlan;
+use crate::client::Client;
 use crate::run::portal::{Portal, PortalState};
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::txn::Txn;
 use crate::txn::checkpoint::Undo;
 use crate::txn::digest::Digesting;
 use crate::txn::journal::{Ending, Lost, Request, Step};
@@ -64,6 +67,51 @@ impl Resume {
     }
 }
 
+impl Client {
+    /// Decides, and withdraws the output that will come again. Only the sink knows whether that has left.
+    fn withdraw_for(
+        &mut self,
+        txn: &mut Txn,
+        portals: &Portals,
+        resume: &Resume,
+        cause: Cause,
+        sink: &mut dyn ResultSink,
+    ) -> Decision {
+        let mut effects = txn.effects;
+        if self.view.outside_calls() > resume.statement.as_ref().map_or(0, |mark| mark.outside_calls) {
+            effects.add(Effect::Outside);
+        }
+        // The commit of a lone statement takes its answer along, unless those of other messages lie behind it.
+        if let (Cause::Conflict { .. }, Some(lone), false) =
+            (cause, txn.journal.lone_output(), resume.is_first)
+        {
+            let restarts = decide(cause, effects, Output::Buffered, None) == Decision::Restart;
+            if restarts && lone.end == sink.position() && sink.rewind(lone.start) {
+                return Decision::Restart;
+            }
+            self.promote_lone(txn, portals, sink);
+        }
+        // The steps of a query string lie after its start, so a replay does not lead there.
+        let lost = if resume.is_first { Some(Lost::NoBlock) } else { txn.journal.lost() };
+        let output = if resume.is_first && txn.is_implicit() { Output::Buffered } else { Output::Earlier };
+        match decide(cause, effects, output, lost) {
+            stays @ (Decision::Keep | Decision::Fail(_)) => stays,
+            // The conflict is that of an earlier statement's query, which this statement does not start again.
+            Decision::Statement | Decision::Carry if portals.any(Portal::has_met_conflict) => Decision::Keep,
+            Decision::Statement
+                if resume.statement.as_ref().is_some_and(|mark| mark.has_lost_guard(self, txn)) =>
+            {
+                Decision::Keep
+            }
+            Decision::Statement if !txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again()) => {
+                Decision::Keep
+            }
+            decision if resume.withdraw(sink) => decision,
+            _ => decide(cause, effects, Output::Sent, lost),
+        }
+    }
+}
+
 impl Session {
     /// Brings the transaction back to `resume`. Returns `false` if a statement's outcome stands.
     ///
@@ -93,7 +141,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<bool, SqlError> {
         loop {
-            let outcome = match self.withdraw_for(resume, cause, sink) {
+            let outcome = match self.client.withdraw_for(&mut self.txn, &self.portals, resume, cause, sink) {
                 Decision::Keep => return Ok(false),
                 Decision::Fail(Lost::NoBlock) => return Err(conflict),
                 Decision::Fail(why) => {
@@ -135,43 +183,6 @@ impl Session {
                     return Err(error);
                 }
             };
-        }
-    }
-
-    /// Decides, and withdraws the output that will come again. Only the sink knows whether that has left.
-    fn withdraw_for(&mut self, resume: &Resume, cause: Cause, sink: &mut dyn ResultSink) -> Decision {
-        let mut effects = self.txn.effects;
-        if self.client.view.outside_calls() > resume.statement.as_ref().map_or(0, |mark| mark.outside_calls) {
-            effects.add(Effect::Outside);
-        }
-        // The commit of a lone statement takes its answer along, unless those of other messages lie behind it.
-        if let (Cause::Conflict { .. }, Some(lone), false) =
-            (cause, self.txn.journal.lone_output(), resume.is_first)
-        {
-            let restarts = decide(cause, effects, Output::Buffered, None) == Decision::Restart;
-            if restarts && lone.end == sink.position() && sink.rewind(lone.start) {
-                return Decision::Restart;
-            }
-            self.promote_lone(sink);
-        }
-        // The steps of a query string lie after its start, so a replay does not lead there.
-        let lost = if resume.is_first { Some(Lost::NoBlock) } else { self.txn.journal.lost() };
-        let output =
-            if resume.is_first && self.txn.is_implicit() { Output::Buffered } else { Output::Earlier };
-        match decide(cause, effects, output, lost) {
-            stays @ (Decision::Keep | Decision::Fail(_)) => stays,
-            // The conflict is that of an earlier statement's query, which this statement does not start again.
-            Decision::Statement | Decision::Carry if self.portals.any(Portal::has_met_conflict) => {
-                Decision::Keep
-            }
-            Decision::Statement if resume.statement.as_ref().is_some_and(|mark| mark.has_lost_guard(&self.client, &self.txn)) => {
-                Decision::Keep
-            }
-            Decision::Statement if !self.txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again()) => {
-                Decision::Keep
-            }
-            decision if resume.withdraw(sink) => decision,
-            _ => decide(cause, effects, Output::Sent, lost),
         }
     }
 

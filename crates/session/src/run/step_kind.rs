@@ -7,7 +7,8 @@ use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
 use crate::cache::CachedPlan;
 use crate::commands::routines::is_routine;
 use crate::run::portal::Portal;
-use crate::session::Session;
+use crate::run::portals::Portals;
+use crate::txn::Txn;
 use crate::txn::journal::Lost;
 
 /// How the journal treats a statement.
@@ -88,35 +89,37 @@ impl Kind {
     }
 }
 
-impl Session {
+impl Txn {
     /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
-    pub(crate) fn kind(&self, plan: &CachedPlan) -> Kind {
-        let includes = |ddl| self.txn.open().is_some_and(|t| t.includes(ddl));
+    pub(crate) fn kind_of(&self, portals: &Portals, plan: &CachedPlan) -> Kind {
+        let includes = |ddl| self.open().is_some_and(|t| t.includes(ddl));
         match &plan.planned.plan {
             StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
             StatementPlan::Session(command) => match &**command {
                 // BEGIN in a block changes its modes.
-                SessionStatement::Begin(_) if self.txn.is_explicit() => Kind::Step,
+                SessionStatement::Begin(_) if self.is_explicit() => Kind::Step,
                 // In the client's own block, a batch is a savepoint.
-                SessionStatement::Batch(_) if self.txn.is_explicit() && !self.txn.is_batch => Kind::Step,
+                SessionStatement::Batch(_) if self.is_explicit() && !self.is_batch => Kind::Step,
                 SessionStatement::Fetch { name, .. } | SessionStatement::Close(Some(name))
-                    if self.portals.get(name).is_some_and(Portal::is_held_over) =>
+                    if portals.get(name).is_some_and(Portal::is_held_over) =>
                 {
-                    self.portals.get(name).map_or(Kind::NoStep, Portal::kind)
+                    portals.get(name).map_or(Kind::NoStep, Portal::kind)
                 }
                 _ => Kind::of(&plan.planned),
             },
             _ => Kind::of(&plan.planned),
         }
     }
+}
 
+impl Portals {
     /// `true` for a routine's command whose effect no retry takes back. The client's own commands of this kind are no
     /// steps, but a routine's would run again with the statement that has called it.
     pub(crate) fn is_irrevocable(&self, planned: &PlannedStatement) -> bool {
         let StatementPlan::Session(command) = &planned.plan else { return false };
         match &**command {
-            SessionStatement::Close(Some(name)) => self.portals.get(name).is_some_and(Portal::is_held_over),
-            SessionStatement::Close(None) => self.portals.any(Portal::is_held_over),
+            SessionStatement::Close(Some(name)) => self.get(name).is_some_and(Portal::is_held_over),
+            SessionStatement::Close(None) => self.any(Portal::is_held_over),
             // These only run other statements, or may happen twice.
             SessionStatement::Empty
             | SessionStatement::Execute { .. }

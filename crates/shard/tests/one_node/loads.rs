@@ -48,6 +48,22 @@ fn a_load_is_seen_by_itself_alone_until_it_commits_at_one_timestamp() {
 }
 
 #[test]
+fn a_load_reads_below_one_of_its_layers() {
+    let mut shard = Shard::new();
+    shard.commit(blind(1), vec![put("a", "old")]).unwrap();
+    let load = load(&mut shard, 10, vec![put("a", "first")]);
+    shard.call(hide(load, 1, 1, vec![put("a", "second")])).unwrap();
+    for (below_layer, expected) in
+        [(Some(0), "old"), (Some(1), "first"), (Some(2), "second"), (None, "second")]
+    {
+        let mode =
+            ReadMode::Locking { txn: load, mode: LockMode::Shared, wait: WaitPolicy::Wait, below_layer };
+        let read = shard.ask(Request::Read { mode, ops: get("a") });
+        assert_eq!(shard.locked(read).0, [ReadResult::Value(Some(Bytes::from(expected)))]);
+    }
+}
+
+#[test]
 fn a_late_copy_of_a_chunk_undoes_nothing() {
     let mut shard = Shard::new();
     let load = load(&mut shard, 10, vec![put("a", "1")]);

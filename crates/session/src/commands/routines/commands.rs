@@ -128,7 +128,9 @@ impl Session {
                     Ok(Outcome::default())
                 }
                 Command::LastingEffect => {
-                    crate::carry::before_lasting_effect(self).await.map(|()| Outcome::default())
+                    crate::carry::before_lasting_effect(&mut self.client, &mut self.txn)
+                        .await
+                        .map(|()| Outcome::default())
                 }
             };
             if let Some(txn) = self.txn.attempt.kv.clone() {
@@ -206,7 +208,7 @@ impl Session {
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
         calls.is_in_utility |= is_atomic || !is_routine(planned);
         let call = Call::new(plan.clone(), params, plan.rows.clone());
-        let is_irrevocable = self.is_irrevocable(planned);
+        let is_irrevocable = self.portals.is_irrevocable(planned);
         let done = meridian_exec::contained(self.run_nested(Task::Call(&call), &mut answer)).await;
         if let Some(t) = self.txn.open_mut() {
             (t.calls.is_in_utility, t.calls.params) = outer;

@@ -26,8 +26,9 @@ use meridian_tuning::Variant;
 
 use super::Part;
 use crate::api::{Field, Flow, ResultSink};
-use crate::client::Origin;
+use crate::client::{Client, Origin};
 use crate::session::Session;
+use crate::txn::Txn;
 use crate::txn::journal::{Request, Step};
 use crate::txn::redo::{Cause, Decision, Output, decide};
 use state::State;
@@ -82,8 +83,8 @@ impl Session {
     ) -> Result<Flow, SqlError> {
         let again = self.client.again.clone().expect("a session has the variant of its process");
         let meets_newer_row = match std::mem::replace(stage, Stage::Over) {
-            Stage::New if self.can_hide_loss(&again, request, part, sink) => {
-                if part != Part::Lone && self.has_work_to_lose() {
+            Stage::New if self.client.can_hide_loss(&self.txn, &again, request, part, sink) => {
+                if part != Part::Lone && self.txn.has_work_to_lose() {
                     *stage = Stage::Lost(Box::new(State::of(self)));
                     let conflict = sql_error(KvError::Retry { reason: RetryReason::LocksLost });
                     return Err(conflict.with_detail("The variant \"again\" has caused this conflict."));
@@ -101,20 +102,19 @@ impl Session {
         again.expects_newer_row.store(false, Relaxed);
         result
     }
+}
 
-    /// `true` if a real conflict could undo something now. A later write can make a block lose its earlier reads.
-    fn has_work_to_lose(&self) -> bool {
-        let t = &self.txn;
-        let Some(kv) = t.attempt.kv.as_ref().filter(|_| !t.attempt.kv_read_only) else { return false };
-        match t.journal.lone_output() {
-            Some(_) => kv.written_bytes() > 0 || kv.is_large() || t.has_draft(),
-            None => !t.journal.steps().is_empty(),
-        }
-    }
-
+impl Client {
     /// `true` if the request is due for a conflict, and no client could notice the retry.
-    fn can_hide_loss(&self, again: &Again, request: &Request, part: Part, sink: &dyn ResultSink) -> bool {
-        let (t, steps) = (&self.txn, self.txn.journal.steps().len());
+    fn can_hide_loss(
+        &self,
+        t: &Txn,
+        again: &Again,
+        request: &Request,
+        part: Part,
+        sink: &dyn ResultSink,
+    ) -> bool {
+        let steps = t.journal.steps().len();
         let is_due = match (request, part) {
             (Request::Commit, _) | (Request::Run(_), Part::Lone) => true,
             (Request::Run(_) | Request::Fetch { .. }, Part::Step) => {
@@ -122,13 +122,13 @@ impl Session {
             }
             _ => false,
         };
-        let is_hidden = self.client.settings.effective().transparent_retries;
+        let is_hidden = self.settings.effective().transparent_retries;
         let decision = |output, lost| decide(Cause::Conflict { is_hidden }, t.effects, output, lost);
-        let is_ordinary = matches!(self.client.origin, Origin::Client)
+        let is_ordinary = matches!(self.origin, Origin::Client)
             && !t.is_idle()
             && !t.is_failed()
             && !t.available.is_at_base()
-            && self.client.view.outside_calls() == 0;
+            && self.view.outside_calls() == 0;
         if !is_due || !is_ordinary {
             return false;
         }
@@ -146,22 +146,33 @@ impl Session {
             && again.last_reading.load(Relaxed) < t.started
             && !t.journal.steps().iter().any(explains)
             && !self.has_neighbour(|_| true)
-            && !self.shows_new_oids(request)
+            && !t.shows_new_oids(request)
     }
 
     /// `true` if the condition holds for another session of this node and database.
     fn has_neighbour(&self, condition: impl Fn(&SessionInfo) -> bool) -> bool {
-        let all: Vec<_> = self.client.shared.sessions.lock().values().cloned().collect();
-        all.iter().filter(|other| !Arc::ptr_eq(other, &self.client.info)).any(|other| {
+        let all: Vec<_> = self.shared.sessions.lock().values().cloned().collect();
+        all.iter().filter(|other| !Arc::ptr_eq(other, &self.info)).any(|other| {
             let other = other.lock();
-            other.database == *self.client.database && condition(&other)
+            other.database == *self.database && condition(&other)
         })
+    }
+}
+
+impl Txn {
+    /// `true` if a real conflict could undo something now. A later write can make a block lose its earlier reads.
+    fn has_work_to_lose(&self) -> bool {
+        let Some(kv) = self.attempt.kv.as_ref().filter(|_| !self.attempt.kv_read_only) else { return false };
+        match self.journal.lone_output() {
+            Some(_) => kv.written_bytes() > 0 || kv.is_large() || self.has_draft(),
+            None => !self.journal.steps().is_empty(),
+        }
     }
 
     /// `true` if a step or the request may have the oid of an object that the transaction has created. A retry gives that
     /// object another one.
     fn shows_new_oids(&self, request: &Request) -> bool {
-        let attempt = &self.txn.attempt;
+        let attempt = &self.attempt;
         let Some(lease) = attempt.lease.as_ref().filter(|_| attempt.changed_catalog.is_some()) else {
             return false;
         };
@@ -173,7 +184,7 @@ impl Session {
             is_new_type(&field.data_type)
                 || (field.table_oid != 0 && lease.base().table(TableId(field.table_oid)).is_none())
         };
-        let mut requests = self.txn.journal.steps().iter().map(|step| &step.request).chain([request]);
+        let mut requests = self.journal.steps().iter().map(|step| &step.request).chain([request]);
         requests.any(|request| {
             let Request::Run(call) = request else { return false };
             call.rows.iter().any(|rows| rows.fields.iter().any(is_new))

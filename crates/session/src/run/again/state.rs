@@ -6,7 +6,9 @@ use meridian_catalog::ObjectId;
 use meridian_datum::SqlError;
 
 use crate::run::portal::PortalState;
+use crate::run::portals::Portals;
 use crate::session::Session;
+use crate::txn::Txn;
 
 /// Each part with its name, as a text. Objects appear by name, because a retry gives new ones other oids.
 pub(in crate::run) struct State(Vec<(&'static str, String)>);
@@ -27,7 +29,7 @@ impl State {
             ("prepared statements", format!("{prepared:?}")),
             ("currval", current_values(session)),
             ("seed", format!("{:?}", draws.is_seeded().then(|| draws.begin()))),
-            ("cursors", cursors(session)),
+            ("cursors", cursors(&session.portals, txn)),
             ("advisory locks", format!("{:?}", client.locks.counts())),
             ("deferred work", format!("{:?}", deferred.counts())),
             ("notifications", format!("{notifications:?}")),
@@ -57,12 +59,12 @@ fn current_values(session: &Session) -> String {
 }
 
 /// The positions of the portals that have started, and the names of the cursors that functions have opened.
-fn cursors(session: &Session) -> String {
-    let started = session.portals.all().filter_map(|(name, portal)| match &portal.state {
+fn cursors(portals: &Portals, txn: &Txn) -> String {
+    let started = portals.all().filter_map(|(name, portal)| match &portal.state {
         PortalState::Running(running) => Some((name, running.position())),
         PortalState::New | PortalState::Done(_) | PortalState::Failed => None,
     });
-    let deferred = &session.txn.attempt.deferred;
+    let deferred = &txn.attempt.deferred;
     let of_functions: Vec<String> = match deferred.has_cursors() {
         true => deferred.cursors(|cursors| cursors.open.keys().cloned().collect()),
         false => Vec::new(),
