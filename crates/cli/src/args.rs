@@ -1,5 +1,7 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod addresses;
+mod cert;
 mod debug;
 mod import;
 mod key;
@@ -14,13 +16,14 @@ use clap::{Args, Parser, Subcommand};
 use meridian_history::Isolation;
 use meridian_server::{
     ClockSource, Collector, DEFAULT_CHRONYD, DemoOptions, Latency, MachineClock, MasterOptions,
-    MasterReference, ServerError, StartOptions, Target,
+    MasterReference, Network, ServerError, StartOptions, Target,
 };
 use meridian_sim::cluster::Faults;
 use meridian_workload::tpcc;
 
-use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use addresses::{Ports, node_address};
+use cert::CertArgs;
 use debug::DebugCommand;
 use import::ImportArgs;
 use key::{KeyArgs, KeyCommand};
@@ -41,6 +44,10 @@ pub(crate) struct Cli {
     /// Megabytes of memory that the process keeps within. The default is that of its machine or control group.
     #[arg(long, env = "MERIDIAN_MEMORY_MB", global = true, value_parser = clap::value_parser!(u32).range(256..))]
     pub(crate) memory_mb: Option<u32>,
+
+    /// The cores by which the process sizes its threads. The default is those of its machine or control group.
+    #[arg(long, env = "MERIDIAN_CORES", global = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) cores: Option<u16>,
 
     /// For tests: the variants under which the process runs, such as `small,checked`. A release refuses them.
     #[arg(long, env = "MERIDIAN_VARIANTS", global = true, hide = true)]
@@ -72,6 +79,8 @@ pub(crate) enum Command {
     /// Decide about a time that the nodes doubt.
     #[command(subcommand)]
     Clock(ClockCommand),
+    /// Make, renew and revoke the certificates of a cluster.
+    Cert(CertArgs),
     /// Make master keys, and rotate the keys of data at rest.
     #[command(subcommand)]
     Key(KeyCommand),
@@ -236,21 +245,25 @@ pub(crate) struct StartArgs {
     data: PathBuf,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Address for the other nodes.
+    /// Address for the other nodes. The default is 0.0.0.0:17000 with `--certs`, and else 127.0.0.1:17000.
     #[arg(long, env = "MERIDIAN_LISTEN")]
-    listen: SocketAddr,
-    /// Address for SQL clients.
+    listen: Option<SocketAddr>,
+    /// Address for SQL clients. The default is port 5432: at the address of `--listen` with `--certs`, and else at 127.0.0.1.
     #[arg(long, env = "MERIDIAN_PG")]
-    pg: SocketAddr,
-    /// Address for the console, metrics and health.
+    pg: Option<SocketAddr>,
+    /// Addresses or ranges of balancers that name their SQL clients by the PROXY protocol. They must do so.
+    #[arg(long, env = "MERIDIAN_PROXY_FROM", value_name = "RANGE", value_delimiter = ',')]
+    proxy_from: Vec<Network>,
+    /// Address for the console, metrics and health. The default is port 8080: at the address of `--listen` with
+    /// `--http-login`, and else at 127.0.0.1.
     #[arg(long, env = "MERIDIAN_HTTP")]
-    http: SocketAddr,
-    /// Addresses of the nodes of the cluster; for a new one, of all that shall form it.
-    #[arg(long, env = "MERIDIAN_JOIN", value_delimiter = ',', required = true)]
+    http: Option<SocketAddr>,
+    /// Addresses of the nodes of the cluster; for a new one, of all that shall form it. The default port is 17000.
+    #[arg(long, env = "MERIDIAN_JOIN", value_delimiter = ',', required = true, value_parser = node_address)]
     join: Vec<String>,
     /// The address that other nodes use for this one. Where it is not given, it is the one of `--join` that leads here, or
     /// else `--listen`.
-    #[arg(long, env = "MERIDIAN_ADVERTISE")]
+    #[arg(long, env = "MERIDIAN_ADVERTISE", value_parser = node_address)]
     advertise: Option<String>,
     /// This node's region.
     #[arg(long, env = "MERIDIAN_REGION", default_value = "default")]
@@ -264,8 +277,9 @@ pub(crate) struct StartArgs {
     /// Addresses of the time masters; those that begin with https:// are asked over TLS.
     #[arg(long, env = "MERIDIAN_TIME_MASTERS", value_delimiter = ',', conflicts_with = "clock")]
     time_masters: Vec<String>,
-    /// `system` takes this machine's own clock instead of time masters, as far as its error is known.
-    #[arg(long, env = "MERIDIAN_CLOCK", value_parser = ["system"])]
+    /// `system` takes this machine's own clock, as far as its error is known; `inherited` only in a cluster that is on UTC.
+    /// Without this flag and time masters, the cluster keeps its own time.
+    #[arg(long, env = "MERIDIAN_CLOCK", value_parser = ["system", "inherited"])]
     clock: Option<String>,
     /// With `--clock system`: what the clock's error never exceeds. Needed where the daemon that keeps it tells none.
     #[arg(long, env = "MERIDIAN_CLOCK_ERROR", value_parser = parse_span)]
@@ -282,6 +296,9 @@ pub(crate) struct StartArgs {
     /// No TLS, any password.
     #[arg(long, env = "MERIDIAN_INSECURE")]
     insecure: bool,
+    /// With `--certs`: SQL clients without TLS may log in by a role's password. Their statements travel in clear text.
+    #[arg(long, env = "MERIDIAN_ALLOW_UNENCRYPTED", conflicts_with = "insecure")]
+    allow_unencrypted: bool,
     /// A file of rules, as in PostgreSQL's pg_hba.conf, for which users may connect from where, and how they show who they
     /// are. It is read again when it changes, and at SIGHUP.
     #[arg(long, env = "MERIDIAN_HBA")]
@@ -324,28 +341,23 @@ impl TryFrom<StartArgs> for StartOptions {
             let detail = "--clock-error is about this machine's clock: it needs --clock system";
             return Err(ServerError::Usage { detail: detail.into() });
         }
-        let clock = match (args.clock, args.time_masters) {
-            (Some(_), _) => {
-                ClockSource::System(MachineClock { chronyd: args.chronyd, error: args.clock_error })
-            }
-            (None, masters) if masters.is_empty() => {
-                return Err(ServerError::Usage {
-                    detail: "a node needs --time-masters ADDR,... or --clock system".into(),
-                });
-            }
+        let machine = MachineClock { chronyd: args.chronyd, error: args.clock_error };
+        let clock = match (args.clock.as_deref(), args.time_masters) {
+            (Some("inherited"), _) => ClockSource::Inherited(machine),
+            (Some(_), _) => ClockSource::System(machine),
+            (None, masters) if masters.is_empty() => ClockSource::Cluster,
             (None, masters) => ClockSource::Masters(masters),
         };
-        let advertise = match args.advertise {
-            Some(address) => checked(address)?,
-            None => derive(args.listen, &args.join)?,
-        };
+        let ports = Ports { listen: args.listen, pg: args.pg, http: args.http };
+        let [listen, pg, http] = ports.complete(args.certs.is_some(), args.http_login);
         Ok(StartOptions {
             data: args.data,
             keys: args.keys.into(),
-            advertise,
-            listen: args.listen,
-            pg: args.pg,
-            http: args.http,
+            advertise: args.advertise,
+            listen,
+            pg,
+            proxies: args.proxy_from,
+            http,
             join: args.join,
             region: or_default(args.region),
             zone: or_default(args.zone),
@@ -356,6 +368,7 @@ impl TryFrom<StartArgs> for StartOptions {
             hba: args.hba,
             ident: args.ident,
             http_login: args.http_login,
+            allows_unencrypted: args.allow_unencrypted,
             shards_per_table: u32::from(args.shards_per_table),
             turns: args.turns,
             drain_on_stop: args.drain_on_stop,
@@ -379,8 +392,8 @@ fn or_default(place: String) -> String {
 
 #[derive(Args, Debug)]
 pub(crate) struct HostArgs {
-    /// A node's address (`--listen`).
-    #[arg(long, env = "MERIDIAN_HOST")]
+    /// A node's address (`--listen`). The default port is 17000.
+    #[arg(long, env = "MERIDIAN_HOST", value_parser = node_address)]
     host: String,
     /// Directory of ca.crt and the operator's client.root.crt and client.root.key (or the node's own), for a cluster with
     /// certificates.
@@ -390,7 +403,7 @@ pub(crate) struct HostArgs {
 
 impl From<HostArgs> for Target {
     fn from(args: HostArgs) -> Self {
-        Target { host: args.host, certs: args.certs }
+        Target::new(args.host, args.certs)
     }
 }
 
@@ -406,6 +419,17 @@ pub(crate) enum ClockCommand {
     Accept(ClockArgs),
     /// Bring back a cluster that has committed in the future, once its time sources are right. Gives up the past, and asks.
     ShiftBack(ClockArgs),
+    /// Show the cluster's source of time, or change it while the cluster serves.
+    Source(ClockSourceArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ClockSourceArgs {
+    /// `cluster` for a time that the nodes keep themselves, or `utc` for each node's --time-masters or --clock.
+    #[arg(value_parser = ["cluster", "utc"])]
+    pub(crate) source: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: HostArgs,
 }
 
 #[derive(Args, Debug)]
@@ -439,6 +463,9 @@ pub(crate) struct DrainArgs {
     /// First give pools this time to leave. Then refuse logins, and close each session between two transactions.
     #[arg(long, value_name = "TIME", value_parser = parse_span)]
     pub(crate) sessions: Option<Duration>,
+    /// Drain even if a shard has no quorum without this node.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Args, Debug)]

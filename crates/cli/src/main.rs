@@ -1,6 +1,5 @@
 //! The `meridian` binary: command line, configuration file, logging. Everything else is in `meridian-server`.
 
-mod advertise;
 mod args;
 mod audit_file;
 mod config;
@@ -21,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use meridian_server::{Priority, Runtimes, ServerError};
+use meridian_types::cores;
 use tokio::runtime::Builder;
 
 use crate::args::{Cli, ClockCommand, Command, DemoCommand, NodeCommand, UpgradeCommand};
@@ -44,6 +44,9 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.to_string()),
     };
     let cli = Cli::parse_from(args);
+    if let Some(cores) = cli.cores.and_then(|cores| std::num::NonZeroUsize::new(cores.into())) {
+        meridian_types::set_cores(cores);
+    }
     let _log = match logging::start(&cli) {
         Ok(log) => log,
         Err(error) => return fail(&format!("cannot start the log: {error}")),
@@ -73,13 +76,18 @@ fn main() -> ExitCode {
         Command::Sim(args) => return sim::sim(&args.into()),
         Command::Completion(args) => return pages::completion(args.shell),
         Command::Man(args) => return pages::manual(args.folder.as_deref()),
+        Command::Cert(args) => {
+            let written =
+                args.run().map(|paths| paths.iter().for_each(|path| println!("{}", path.display())));
+            return written.map_or_else(|error| fail(&error.to_string()), |()| ExitCode::SUCCESS);
+        }
         command => command,
     };
     let started = (
         threads("meridian", main_workers(), SQL_STACK).build(),
         threads("replication", 1, REPLICATION_STACK).build(),
-        // One reads rows while the other encodes them. Expressions of a schema change are as deep as those of any statement.
-        threads("jobs", 2, SQL_STACK).on_thread_start(meridian_server::give_way).build(),
+        // Expressions of a schema change are as deep as those of any statement.
+        threads("jobs", job_workers(), SQL_STACK).on_thread_start(meridian_server::give_way).build(),
         long_statements(),
     );
     let (main, replication, jobs, long) = match started {
@@ -128,6 +136,11 @@ fn main_workers() -> usize {
     (cores() / 2).max(1)
 }
 
+/// Threads for index builds, backups and restores. A job needs two: one reads rows while the other encodes them.
+fn job_workers() -> usize {
+    (cores() / 2).max(2)
+}
+
 /// The threads of long statements, for each priority.
 fn long_statements() -> std::io::Result<[tokio::runtime::Runtime; 3]> {
     let build = |name: &str, priority: Priority| {
@@ -140,10 +153,6 @@ fn long_statements() -> std::io::Result<[tokio::runtime::Runtime; 3]> {
         build("long", Priority::Normal)?,
         build("long-high", Priority::High)?,
     ])
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get)
 }
 
 fn threads(name: &str, workers: usize, stack: usize) -> Builder {
@@ -175,7 +184,11 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Upgrade(UpgradeCommand::Check(args)) => meridian_server::upgrade_check(&args.into()).await,
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,
         Command::Node(NodeCommand::Drain(args)) => {
-            let options = meridian_server::DrainOptions { wait: args.wait, sessions: args.sessions };
+            let options = meridian_server::DrainOptions {
+                wait: args.wait,
+                sessions: args.sessions,
+                is_forced: args.force,
+            };
             meridian_server::node_drain(&args.target.into(), options).await
         }
         Command::Node(NodeCommand::Decommission(args)) => {
@@ -186,6 +199,10 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         }
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
+        }
+        Command::Clock(ClockCommand::Source(args)) => {
+            meridian_server::clock_source(&args.target.into(), args.source.map(|source| source == "utc"))
+                .await
         }
         Command::Debug(command) => command.run().await,
         Command::Key(command) => command.run().await,
@@ -203,7 +220,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
             meridian_server::clock_shift_back(&args.target.into(), args.yes).await
         }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
-        Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
+        Command::Sim(_) | Command::Completion(_) | Command::Man(_) | Command::Cert(_) => {
             unreachable!("they need no runtime, and were run without")
         }
         Command::Check(_) | Command::Workload(_) | Command::Import(_) => {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 pub use meridian_kernel::Poller;
 use meridian_paxos::{Command, Envelope, LogEntry, Message};
-use meridian_shard::beats::{Beat, BeatAnswer};
+use meridian_shard::beats::{Beat, BeatAnswer, TimeMessage};
 use meridian_shard::{
     ClosedTimestamp, ReadResult, Request, Response, Rewrite, ShardDescriptor, ShardError, Write,
 };
@@ -20,6 +20,7 @@ use meridian_tuning::tunable;
 use meridian_types::{Change, Duration, GroupId, KeyVersion, NodeId, Slot, Span};
 
 use crate::admin::NodeAddress;
+pub use crate::mark::Mark;
 use crate::probes::{LinkReport, Probed, Prober};
 
 /// Bytes that may wait for one peer. A peer that is this far behind gains nothing from older messages.
@@ -95,20 +96,6 @@ pub enum SnapshotVerdict {
     /// It would pass a split: the receiver's own replica has this span, and needs what else lives in there now. Offer
     /// it again together with that.
     Narrows(Span),
-}
-
-/// A sign of where a node's history has got to. Two histories that have the same one are the same up to there.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Mark {
-    /// Counts from 1.
-    pub number: u64,
-    /// Drawn at random.
-    pub token: u64,
-}
-
-impl Mark {
-    /// Of a node that has drawn none.
-    pub const NONE: Mark = Mark { number: 0, token: 0 };
 }
 
 /// What two nodes tell each other of their histories.
@@ -201,6 +188,8 @@ pub enum PeerMessage {
     Marks(PeerMarks),
     /// The sender's links, for a peer whose probes may not get through. Needs `Gate::Machines4`.
     Links(LinkReport),
+    /// A poll of a keeper of time, or its answer. Needs `Gate::Replication6`.
+    Time(TimeMessage),
     /// Between the copies of available tables.
     Copy(crate::CopyMessage),
     /// Between replicas, for the keys of a bad block.
@@ -276,6 +265,7 @@ impl PeerMessage {
                 | PeerMessage::Started { .. }
                 | PeerMessage::NotMember { .. }
                 | PeerMessage::Marks(_)
+                | PeerMessage::Time(_)
                 | PeerMessage::SnapshotOffer { .. }
                 | PeerMessage::SnapshotReply { .. } => 0,
             }
@@ -313,6 +303,11 @@ impl PeerMessage {
             PeerMessage::Calls(parts) => parts.first().map(|part| Lane::of_call(part.id)),
             _ => None,
         }
+    }
+
+    /// True for the messages of a snapshot's sender. They keep their order among themselves, and no other.
+    pub fn is_snapshot(&self) -> bool {
+        matches!(self, PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotChunk { .. })
     }
 
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,

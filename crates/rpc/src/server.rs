@@ -255,6 +255,7 @@ impl Admin for AdminService {
         let options = DrainOptions {
             wait: request.wait_ms.map_or(DrainOptions::default().wait, time),
             sessions: request.sessions_ms.map(time),
+            is_forced: request.is_forced,
         };
         let Drained { leaders_left, sessions, transactions } =
             self.0.drain(options).await.map_err(status_of)?;
@@ -268,6 +269,15 @@ impl Admin for AdminService {
         report(&*self.0, &request, Command::changing("AcceptClock", request.get_ref())).await?;
         self.0.accept_clock().await.map_err(status_of)?;
         Ok(Response::new(proto::AcceptClockReply {}))
+    }
+
+    async fn set_time_source(
+        &self,
+        request: Request<proto::SetTimeSourceRequest>,
+    ) -> Answer<proto::SetTimeSourceReply> {
+        report(&*self.0, &request, Command::changing("SetTimeSource", request.get_ref())).await?;
+        self.0.set_time_source(request.get_ref().is_utc).await.map_err(status_of)?;
+        Ok(Response::new(proto::SetTimeSourceReply {}))
     }
 
     async fn shift_back(&self, request: Request<proto::ShiftBackRequest>) -> Answer<proto::ShiftBackReply> {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use meridian_datum::SqlError;
+use meridian_exec::SessionView;
 use meridian_services::transaction_ids::TransactionId;
+use meridian_services::wall_clock::wait_past;
+use meridian_types::Duration;
 
 use crate::client::Client;
 use crate::txn::Txn;
@@ -15,11 +18,22 @@ impl Client {
         self.info.lock().transaction_id.clone().filter(|id| id.is_shown())
     }
 
+    /// Precedes the commit of a transaction that has logged changes. With dense ids, subscribers need it to have one.
+    pub(crate) async fn draw_id(&self) -> Result<(), SqlError> {
+        if self.shared.transaction_ids.are_dense(&self.database) {
+            self.cancel.guard(self.view.draw_transaction_id(true)).await??;
+        }
+        Ok(())
+    }
+
     /// Ends the id, and waits until the snapshots of all nodes agree. The audit log can still read its number.
     pub(crate) async fn end_id(&self) {
         let wait = self.info.lock().transaction_id.as_ref().map(|id| id.end());
-        if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
-            Box::pin(tokio::time::sleep(wait)).await;
+        if let Some(wait) = wait.filter(|wait| !wait.is_zero())
+            && let Ok(now) = self.shared.kv.now()
+        {
+            // A node that loses its clock meanwhile has nothing to wait for.
+            Box::pin(wait_past(&*self.shared.kv, now.earliest() + Duration::from(wait))).await.ok();
         }
     }
 
@@ -35,6 +49,7 @@ impl Txn {
         if id.has_lapsed() {
             self.journal.lose(Lost::LapsedId);
             return Err(SqlError::conflict("this node was cut off after the transaction had taken its id")
+                .with_detail("A change of the database's \"transaction_ids\" has the same effect.")
                 .with_hint("Run the transaction again from its beginning."));
         }
         id.begin_commit();

@@ -451,7 +451,7 @@ impl State {
                 writes.extend(self.take_ahead(g, txn.id));
                 self.decide(clock, txn.id, writes, Timestamp::ZERO)
             }
-            Request::Prepare { txn, mut writes, max_ts, participants, .. } => {
+            Request::Prepare { txn, mut writes, max_ts, participants, is_exact, .. } => {
                 if let Some(outcome) = self.outcomes.get(&txn.id) {
                     return Err(ShardError::AlreadyDecided { outcome: *outcome });
                 }
@@ -462,7 +462,7 @@ impl State {
                     self.decisions.insert((g, txn.id));
                     prepare_ts = clock.tick();
                 }
-                Ok(Response::Voted(Vote { prepare_ts, max_ts }))
+                Ok(Response::Voted(Vote { prepare_ts: if is_exact { max_ts } else { prepare_ts }, max_ts }))
             }
             Request::Decide { txn, mut writes, window, .. } => {
                 writes.extend(self.take_ahead(g, txn.id));

@@ -8,6 +8,8 @@ use meridian_types::{Key, Timestamp};
 
 use super::fake::{Fake, begin, k, put, span, v, warm_cluster};
 
+const TICK: std::time::Duration = std::time::Duration::from_millis(1);
+
 /// Replaces the key `b?` with `b`, whose value is the timestamp.
 struct OneRow([Key; 1]);
 
@@ -27,6 +29,14 @@ impl Stamper for OneRow {
 
 /// Locks the key `c` and the span from `d` to `e`, and prepares a commit whose first timestamp is missed.
 async fn about_to_miss(fake: &Fake, txn: &dyn KvTxn, stamps_again: bool) {
+    let clock = Arc::clone(&fake.clock);
+    // A commit waits until its timestamp has passed.
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(TICK).await;
+            clock.advance(TICK);
+        }
+    });
     txn.set_batching(Batching { stamps_again, ..Batching::default() });
     txn.get(k("c"), Locking::ROW).await.unwrap();
     txn.scan(ScanRequest { span: span("d", "e"), reverse: false, limit: 9, locking: Locking::SHARED })

@@ -25,6 +25,7 @@ impl From<NodeAddress> for proto::NodeAddress {
             folder_low: a.folder.get() as u64,
             home: a.home,
             starts: a.starts,
+            utc: a.utc as u32,
         }
     }
 }
@@ -42,6 +43,7 @@ impl From<proto::NodeAddress> for NodeAddress {
             folder: FolderId::new((u128::from(a.folder_high) << 64) | u128::from(a.folder_low)),
             home: a.home,
             starts: a.starts,
+            utc: a.utc.into(),
         }
     }
 }
@@ -61,14 +63,16 @@ impl TryFrom<proto::InitReply> for InitReply {
 
 impl From<JoinRequest> for proto::JoinRequest {
     fn from(r: JoinRequest) -> Self {
-        proto::JoinRequest { node: Some(r.node.into()), cluster: r.cluster.map(Into::into) }
+        let heard = r.heard.into_iter().map(|(node, mark)| (node.get(), mark.into())).collect();
+        proto::JoinRequest { node: Some(r.node.into()), cluster: r.cluster.map(Into::into), heard }
     }
 }
 
 impl TryFrom<proto::JoinRequest> for JoinRequest {
     type Error = WireError;
     fn try_from(r: proto::JoinRequest) -> Result<Self, WireError> {
-        Ok(JoinRequest { node: need(r.node, "join.node")?.into(), cluster: r.cluster.map(Into::into) })
+        let heard = r.heard.into_iter().map(|(node, mark)| (NodeId::new(node), mark.into())).collect();
+        Ok(JoinRequest { node: need(r.node, "join.node")?.into(), cluster: r.cluster.map(Into::into), heard })
     }
 }
 
@@ -77,6 +81,7 @@ impl From<JoinReply> for proto::JoinReply {
         proto::JoinReply {
             cluster: r.cluster.map(Into::into),
             node: r.node.map_or(0, NodeId::get),
+            yours: Some(r.yours.into()),
             nodes: each(r.nodes),
         }
     }
@@ -87,6 +92,7 @@ impl From<proto::JoinReply> for JoinReply {
         JoinReply {
             cluster: r.cluster.map(Into::into),
             node: (r.node != 0).then(|| NodeId::new(r.node)),
+            yours: r.yours.map(Into::into).unwrap_or_default(),
             nodes: each(r.nodes),
         }
     }
@@ -168,6 +174,7 @@ impl From<ClockStatus> for proto::Clock {
             past: c.past.as_nanos(),
             source: c.source.map(Timestamp::as_nanos),
             jump_ns: c.jump_ns,
+            keeping: c.keeping.map(Into::into),
             contradictions: c
                 .contradictions
                 .into_iter()
@@ -201,6 +208,7 @@ impl TryFrom<proto::Clock> for ClockStatus {
             past: Timestamp::from_nanos(c.past),
             source: c.source.map(Timestamp::from_nanos),
             jump_ns: c.jump_ns,
+            keeping: c.keeping.map(Into::into),
             contradictions: c.contradictions.iter().map(|c| (NodeId::new(c.node), c.offset_ns)).collect(),
         })
     }

@@ -8,6 +8,7 @@ use meridian_types::{Duration, GroupId, Slot, Timestamp, TtInterval};
 
 use super::proto::peer_message as p;
 use super::{WireError, all, each, need, proto};
+use crate::addressee::Addressee;
 use crate::peer::{
     GroupClosed, Mark, PeerMarks, PeerMessage, ShardCall, SnapshotBeside, SnapshotPart, SnapshotRow,
     SnapshotVerdict,
@@ -70,6 +71,7 @@ impl From<ClockReport> for p::ClockReport {
             echo: r.echo.map(|(token, _)| token),
             held_ns: r.echo.map_or(0, |(_, held)| held.as_nanos()),
             asks: r.asks,
+            set: r.set,
         }
     }
 }
@@ -86,6 +88,7 @@ impl TryFrom<p::ClockReport> for ClockReport {
             token: r.token,
             echo: r.echo.map(|token| (token, Duration::from_nanos(r.held_ns))),
             asks: r.asks,
+            set: r.set,
         })
     }
 }
@@ -148,6 +151,13 @@ impl From<p::BeatAnswer> for BeatAnswer {
             lease: a.lease.map(Into::into),
             left: a.left.into_iter().map(GroupId::new).collect(),
         }
+    }
+}
+
+impl From<&proto::Hello> for Addressee {
+    fn from(hello: &proto::Hello) -> Self {
+        let cluster = proto::ClusterId { high: hello.cluster_high, low: hello.cluster_low };
+        Addressee { cluster: cluster.into(), node: meridian_types::NodeId::new(hello.to) }
     }
 }
 
@@ -305,6 +315,7 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::Copy(message) => K::Copy(message.into()),
             PeerMessage::Repair(message) => K::Repair(message.into()),
             PeerMessage::Marks(marks) => K::Marks(marks.into()),
+            PeerMessage::Time(message) => K::Time(message.into()),
             PeerMessage::Links(report) => K::Links(report.into()),
             PeerMessage::NotMember { group, generation } => {
                 K::NotMember(p::NotMember { group: group.get(), generation })
@@ -366,6 +377,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::Copy(message) => PeerMessage::Copy(message.try_into()?),
             K::Repair(message) => PeerMessage::Repair(message.try_into()?),
             K::Marks(marks) => PeerMessage::Marks(marks.into()),
+            K::Time(message) => PeerMessage::Time(message.try_into()?),
             K::Links(report) => PeerMessage::Links(report.into()),
             K::NotMember(m) => {
                 PeerMessage::NotMember { group: GroupId::new(m.group), generation: m.generation }

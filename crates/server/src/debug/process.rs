@@ -16,6 +16,10 @@ fn key_service(keys: &KeyOptions) -> Option<&'static str> {
 pub(crate) fn note_start(options: &StartOptions) {
     let clock = match &options.clock {
         ClockSource::Masters(masters) => json!({ "time_masters": masters.len() }),
+        ClockSource::Cluster => json!({ "cluster": true }),
+        ClockSource::Inherited(clock) => {
+            json!({ "inherited": true, "error_seconds": clock.error.map(|e| e.as_secs_f64()) })
+        }
         ClockSource::System(clock) => {
             json!({ "system": true, "error_seconds": clock.error.map(|e| e.as_secs_f64()) })
         }
@@ -38,6 +42,7 @@ pub(crate) fn note_start(options: &StartOptions) {
         "hba": options.hba.is_some(),
         "ident": options.ident.is_some(),
         "http_login": options.http_login,
+        "allow_unencrypted": options.allows_unencrypted,
         "shards_per_table": options.shards_per_table,
         "turns": options.turns,
         "drain_on_stop": options.drain_on_stop.map(|time| time.as_secs_f64()),
@@ -70,7 +75,7 @@ pub(crate) fn describe_process() -> Value {
         "kernel": read("/proc/sys/kernel/osrelease"),
         "clock_source": read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         "load": read("/proc/loadavg"),
-        "cores": std::thread::available_parallelism().map_or(1, usize::from),
+        "cores": meridian_types::cores(),
         "memory_limit_bytes": crate::memory::of_process(),
         "flags": FLAGS.get(),
     })

@@ -18,6 +18,7 @@ mod commands;
 mod connections;
 mod copies;
 mod debug;
+mod early;
 mod encryption;
 mod history;
 mod login;
@@ -56,6 +57,7 @@ use site::SiteSeen;
 
 pub(crate) use cluster::{hide_key_values, view as cluster_json};
 pub(crate) use debug::report as debug_report;
+pub(crate) use early::EarlyPort;
 pub(crate) use login::Logins;
 
 /// Views that are asked at once: the console must not take the node from its clients.
@@ -73,8 +75,7 @@ pub(crate) struct Pages {
     pub(crate) cuts: OnceLock<Arc<Cuts>>,
     /// The requests for metrics.
     pub(crate) scrapes: scrapes::Scrapes,
-    /// The node has voted and caught up since its start.
-    has_settled: AtomicBool,
+    settling: ready::Settling,
     site: Arc<SiteHost>,
     folder: Weak<Folder>,
     logins: Arc<Logins>,
@@ -98,7 +99,7 @@ impl Pages {
             sessions: Arc::default(),
             cuts: OnceLock::new(),
             scrapes: scrapes::Scrapes::new(),
-            has_settled: AtomicBool::new(false),
+            settling: ready::Settling::default(),
             logins: Arc::new(logins),
             turns,
         })

@@ -1,5 +1,8 @@
 //! Decides which statements become steps of the journal.
 
+use std::sync::Arc;
+
+use meridian_catalog::CatalogSnapshot;
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
 use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
@@ -91,8 +94,13 @@ impl Kind {
 
 impl Txn {
     /// Like [`Kind::of`], but a schema change or a BEGIN inside the open transaction is a step.
-    pub(crate) fn kind_of(&self, portals: &Portals, plan: &CachedPlan) -> Kind {
-        let includes = |ddl| self.open().is_some_and(|t| t.includes(ddl));
+    pub(crate) fn kind_of(
+        &self,
+        portals: &Portals,
+        plan: &CachedPlan,
+        catalog: impl Fn() -> Arc<CatalogSnapshot>,
+    ) -> Kind {
+        let includes = |ddl| self.open().is_some_and(|t| t.includes(ddl, &catalog()));
         match &plan.planned.plan {
             StatementPlan::Ddl(ddl) if plan.defer.is_none() && includes(ddl) => Kind::Step,
             StatementPlan::Session(command) => match &**command {
