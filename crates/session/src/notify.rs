@@ -57,16 +57,22 @@ impl Session {
     /// The next notifications for the client, in the order of their commits; none when it has been told all.
     #[boxed]
     pub async fn notifications(&mut self) -> Vec<Arc<Notification>> {
-        let shared = self.client.shared.clone();
-        let Some(listening) = self.listening.as_mut().filter(|_| self.txn.is_idle()) else {
-            return Vec::new();
-        };
+        match self.listening.as_mut().filter(|_| self.txn.is_idle()) {
+            Some(listening) => self.client.next_notifications(listening).await,
+            None => Vec::new(),
+        }
+    }
+}
+
+impl Client {
+    async fn next_notifications(&mut self, listening: &mut Listening) -> Vec<Arc<Notification>> {
+        let shared = self.shared.clone();
         loop {
             let page = listening.page(&shared.notifications).await;
             listening.has_failed = page.is_err();
             match page {
                 Ok(Some(mut page)) => {
-                    let info = self.client.info.lock();
+                    let info = self.info.lock();
                     page.retain(|notification| info.channels.contains(&notification.channel));
                     if !page.is_empty() {
                         return page;
@@ -80,9 +86,7 @@ impl Session {
             }
         }
     }
-}
 
-impl Client {
     /// Before a commit: writes the notifications, and begins to listen. A commit that fails after all leaves nothing but a place in
     /// the queue, which ends with the transaction.
     #[boxed]

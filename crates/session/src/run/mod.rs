@@ -38,6 +38,7 @@ use crate::run::portal::Portal;
 use crate::run::portals::Portals;
 use crate::run::step_kind::{Kind, copies_in, restarts_alone};
 use crate::session::Session;
+use crate::temporary::Temporaries;
 use crate::txn::Txn;
 use crate::txn::digest::{Digesting, digest_of};
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
@@ -130,7 +131,14 @@ impl Session {
                         ending,
                         is_loose_read: false,
                     };
-                    self.record(step, part, start..sink.position());
+                    self.client.record(
+                        &mut self.txn,
+                        &self.temporary,
+                        &self.portals,
+                        step,
+                        part,
+                        start..sink.position(),
+                    );
                     break result;
                 }
             }
@@ -218,39 +226,46 @@ impl Session {
         }
         Ok(())
     }
+}
 
+impl Client {
     /// Enters a request into the journal. `output` is the position of its answer.
-    fn record(&mut self, mut step: Step, part: Part, output: Range<u64>) {
-        let t = &mut self.txn;
+    fn record(
+        &mut self,
+        t: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+        mut step: Step,
+        part: Part,
+        output: Range<u64>,
+    ) {
         match (&step.request, part) {
             _ if t.is_idle() => {}
             (Request::CopyData(data), _) => {
-                t.journal.add_data(data, self.client.settings.effective().copy_retry_limit);
+                t.journal.add_data(data, self.settings.effective().copy_retry_limit);
                 t.journal.end_copy(step.answer, step.ending);
             }
             (Request::CopyDone, _) => t.journal.end_copy(step.answer, step.ending),
             (_, Part::Lone) => {
                 // An EXECUTE takes the place of its prepared statement, which has drawn the values.
                 let prepared = t.journal.take_lone();
-                step.drawn = prepared.map_or_else(|| self.client.sequences.drawn(), |inner| inner.drawn);
+                step.drawn = prepared.map_or_else(|| self.sequences.drawn(), |inner| inner.drawn);
                 t.journal.push_lone(step, output);
             }
             (_, Part::Step) => {
-                step.drawn = self.client.sequences.drawn();
-                step.data = (step.ending == Ending::AwaitsData)
-                    .then(|| Copied::new(self.client.shared.copied.clone()));
-                self.client.push_step(&mut self.txn, step);
+                step.drawn = self.sequences.drawn();
+                step.data =
+                    (step.ending == Ending::AwaitsData).then(|| Copied::new(self.shared.copied.clone()));
+                self.push_step(t, step);
             }
             // No journal has the commands that precede a lone statement, so its retry starts from what they have left.
             _ if t.is_implicit() && !t.attempt.has_run && t.journal.lost() == Some(Lost::NoBlock) => {
-                self.client.mark_first_step(&mut self.txn, &self.temporary, &self.portals)
+                self.mark_first_step(t, temporary, portals)
             }
             _ => {}
         }
     }
-}
 
-impl Client {
     /// Makes a lone statement an ordinary step, because its answer can no longer be withdrawn.
     ///
     /// Pipelined statements arrive one by one, so each read gets its own snapshot until the first write. That write

@@ -68,6 +68,38 @@ impl Resume {
 }
 
 impl Client {
+    /// Counts a retry, or abandons the transaction if it may have none.
+    async fn count_retry(
+        &mut self,
+        t: &mut Txn,
+        resume: &mut Resume,
+        decision: Decision,
+        conflict: &SqlError,
+    ) -> Result<(), SqlError> {
+        let waited = resume.first_conflict.get_or_insert_with(Instant::now).elapsed();
+        let mut may_go_on = self.cancel.check();
+        // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
+        if awaits_schema_change(conflict) {
+            t.excuse_retry();
+            // No graph shows this wait, so the change must not wait for the transaction in turn.
+            t.writes.unlist();
+            self.view.write_locks.release();
+            if self.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
+                may_go_on = Err(sql_error(KvError::LockTimeout));
+            }
+        }
+        if may_go_on.is_err() || !t.has_attempts_left() {
+            // The last attempt may have stopped in the middle of a replay.
+            t.abandon(Lost::Interrupted).await;
+            return may_go_on.and(Err(conflict.clone()));
+        }
+        let counters = &self.shared.retries;
+        count(if decision == Decision::Replay { &counters.blocks } else { &counters.statements });
+        self.clock.watch_retry(conflict);
+        resume.plan.iter().for_each(|plan| plan.note_retry());
+        Ok(())
+    }
+
     /// Decides, and withdraws the output that will come again. Only the sink knows whether that has left.
     fn withdraw_for(
         &mut self,
@@ -193,28 +225,8 @@ impl Session {
         decision: Decision,
         conflict: &SqlError,
     ) -> Result<(), SqlError> {
-        let (t, waited) = (&mut self.txn, resume.first_conflict.get_or_insert_with(Instant::now).elapsed());
-        let mut may_go_on = self.client.cancel.check();
-        // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
-        if awaits_schema_change(conflict) {
-            t.excuse_retry();
-            // No graph shows this wait, so the change must not wait for the transaction in turn.
-            t.writes.unlist();
-            self.client.view.write_locks.release();
-            if self.client.settings.effective().lock_timeout.is_some_and(|timeout| waited >= timeout) {
-                may_go_on = Err(sql_error(KvError::LockTimeout));
-            }
-        }
-        if may_go_on.is_err() || !t.has_attempts_left() {
-            // The last attempt may have stopped in the middle of a replay.
-            t.abandon(Lost::Interrupted).await;
-            return may_go_on.and(Err(conflict.clone()));
-        }
-        let counters = &self.client.shared.retries;
-        count(if decision == Decision::Replay { &counters.blocks } else { &counters.statements });
-        self.client.clock.watch_retry(conflict);
-        resume.plan.iter().for_each(|plan| plan.note_retry());
-
+        let t = &mut self.txn;
+        self.client.count_retry(t, resume, decision, conflict).await?;
         self.copy = None;
         t.next_attempt().await;
         self.client.view.notices.clear();

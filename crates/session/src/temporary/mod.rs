@@ -9,6 +9,7 @@ use meridian_kv_api::{KvTxn, Savepoint};
 use parking_lot::Mutex;
 
 use crate::session::Session;
+use crate::txn::Attempt;
 use rows::{Beside, TemporaryRows};
 
 /// The temporary objects of a session.
@@ -55,6 +56,17 @@ impl Temporaries {
         Arc::new(Beside::new(kv, self.rows.clone()))
     }
 
+    /// Lets an attempt that has begun already read and write their rows.
+    fn join(&self, attempt: &mut Attempt) {
+        // Savepoints from before have the store's numbers.
+        let mut earlier = Vec::new();
+        for mark in attempt.savepoints.iter_mut().filter_map(|(_, mark)| mark.kv.as_mut()) {
+            earlier.push(std::mem::replace(mark, Savepoint(earlier.len())));
+        }
+        let beside = |kv| -> Arc<dyn KvTxn> { Arc::new(Beside::new(kv, self.rows.clone()).since(&earlier)) };
+        attempt.kv = attempt.kv.take().map(beside);
+    }
+
     /// They are others now.
     pub(crate) fn note_change(&mut self) {
         self.changes += 1;
@@ -96,14 +108,7 @@ impl Session {
             .map_or(DatabaseId(0), |d| d.id);
         let temporary = Temporaries::new(database, &self.client.identity.user, self.id());
         if let Some(t) = self.txn.open_mut() {
-            // Savepoints from before have the store's numbers.
-            let mut earlier = Vec::new();
-            for mark in t.attempt.savepoints.iter_mut().filter_map(|(_, mark)| mark.kv.as_mut()) {
-                earlier.push(std::mem::replace(mark, Savepoint(earlier.len())));
-            }
-            t.attempt.kv = t.attempt.kv.take().map(|kv| -> Arc<dyn KvTxn> {
-                Arc::new(Beside::new(kv, temporary.rows.clone()).since(&earlier))
-            });
+            temporary.join(&mut t.attempt);
         }
         self.temporary = Some(temporary);
     }
