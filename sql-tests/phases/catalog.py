@@ -155,6 +155,7 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("losses of power without the log's syncs", "power --port $port --without-log-syncs", 0.8)
     yield drill("random migrations", "blocks --port $port 1 20", 0.6)
     yield drill("random migrations in a family", "blocks --families --port $port 1 8", 0.6)
+    yield drill("random interleavings", "rivals --port $port 1 200", 0.5)
     yield drill("recipes beside an open writer", "recipes --port $port 1 42", 0.4)
     yield drill("each region away", "absences $port", 0.8)
     yield drill("a region lost for good", "lost-region $port", 0.5)
