@@ -31,11 +31,14 @@ use meridian_services::copied::Copied;
 use meridian_tuning::Variant;
 
 use crate::api::{Flow, ResultSink};
+use crate::cache::CachedPlan;
 use crate::carry::writers;
 use crate::client::Client;
 use crate::run::portal::Portal;
+use crate::run::portals::Portals;
 use crate::run::step_kind::{Kind, copies_in, restarts_alone};
 use crate::session::Session;
+use crate::temporary::Temporaries;
 use crate::txn::Txn;
 use crate::txn::digest::{Digesting, digest_of};
 use crate::txn::journal::{Ending, Journal, Lost, Request, Step};
@@ -128,7 +131,14 @@ impl Session {
                         ending,
                         is_loose_read: false,
                     };
-                    self.record(step, part, start..sink.position());
+                    self.client.record(
+                        &mut self.txn,
+                        &self.temporary,
+                        &self.portals,
+                        step,
+                        part,
+                        start..sink.position(),
+                    );
                     break result;
                 }
             }
@@ -165,7 +175,7 @@ impl Session {
     /// Finds a request's part, and prepares the journal for it.
     fn part_of(&mut self, request: &Request, sink: &dyn ResultSink) -> Part {
         if !matches!(request, Request::Commit) {
-            self.promote_lone(sink);
+            self.client.promote_lone(&mut self.txn, &self.portals, sink);
         }
         let is_first = self.txn.is_implicit()
             && !self.txn.attempt.has_run
@@ -177,7 +187,7 @@ impl Session {
                 self.txn.keep_journal();
                 Kind::Step
             }
-            Request::Run(call) => self.kind(&call.plan),
+            Request::Run(call) => self.txn.kind_of(&self.portals, &call.plan, || self.snapshot()),
             Request::Fetch { portal, .. } => self.portals.get(portal).map_or(Kind::NoStep, Portal::kind),
             Request::CopyData(_) | Request::CopyDone => Kind::Step,
             Request::Script { begins: true, .. } | Request::Login => return Part::Whole,
@@ -216,32 +226,41 @@ impl Session {
         }
         Ok(())
     }
+}
 
+impl Client {
     /// Enters a request into the journal. `output` is the position of its answer.
-    fn record(&mut self, mut step: Step, part: Part, output: Range<u64>) {
-        let t = &mut self.txn;
+    fn record(
+        &mut self,
+        t: &mut Txn,
+        temporary: &Option<Temporaries>,
+        portals: &Portals,
+        mut step: Step,
+        part: Part,
+        output: Range<u64>,
+    ) {
         match (&step.request, part) {
             _ if t.is_idle() => {}
             (Request::CopyData(data), _) => {
-                t.journal.add_data(data, self.client.settings.effective().copy_retry_limit);
+                t.journal.add_data(data, self.settings.effective().copy_retry_limit);
                 t.journal.end_copy(step.answer, step.ending);
             }
             (Request::CopyDone, _) => t.journal.end_copy(step.answer, step.ending),
             (_, Part::Lone) => {
                 // An EXECUTE takes the place of its prepared statement, which has drawn the values.
                 let prepared = t.journal.take_lone();
-                step.drawn = prepared.map_or_else(|| self.client.sequences.drawn(), |inner| inner.drawn);
+                step.drawn = prepared.map_or_else(|| self.sequences.drawn(), |inner| inner.drawn);
                 t.journal.push_lone(step, output);
             }
             (_, Part::Step) => {
-                step.drawn = self.client.sequences.drawn();
-                step.data = (step.ending == Ending::AwaitsData)
-                    .then(|| Copied::new(self.client.shared.copied.clone()));
-                self.client.push_step(&mut self.txn, step);
+                step.drawn = self.sequences.drawn();
+                step.data =
+                    (step.ending == Ending::AwaitsData).then(|| Copied::new(self.shared.copied.clone()));
+                self.push_step(t, step);
             }
             // No journal has the commands that precede a lone statement, so its retry starts from what they have left.
             _ if t.is_implicit() && !t.attempt.has_run && t.journal.lost() == Some(Lost::NoBlock) => {
-                self.client.mark_first_step(&mut self.txn, &self.temporary, &self.portals)
+                self.mark_first_step(t, temporary, portals)
             }
             _ => {}
         }
@@ -251,22 +270,21 @@ impl Session {
     ///
     /// Pipelined statements arrive one by one, so each read gets its own snapshot until the first write. That write
     /// replays the reads under locks. If their answers are the same, the transaction is serializable.
-    fn promote_lone(&mut self, sink: &dyn ResultSink) {
-        let Some(output) = self.txn.journal.lone_output() else { return };
-        let Some(mut step) = self.txn.journal.take_lone() else { return };
+    fn promote_lone(&mut self, txn: &mut Txn, portals: &Portals, sink: &dyn ResultSink) {
+        let Some(output) = txn.journal.lone_output() else { return };
+        let Some(mut step) = txn.journal.take_lone() else { return };
         let buffered =
             || sink.appended(output.start)?.get(..(output.end - output.start) as usize).map(digest_of);
         step.answer = step.answer.or_else(buffered);
         // A schema change that has run online has left the transaction untouched.
-        let is_step = matches!(&step.request, Request::Run(call) if self.txn.attempt.has_run && self.kind(&call.plan) == Kind::Step);
-        if is_step && step.answer.is_some() && step.seed.is_some() && !self.txn.effects.has(Effect::Session) {
-            self.txn.journal = Journal::default();
-            self.client.push_step(&mut self.txn, step);
+        let kind = |plan: &CachedPlan| txn.kind_of(portals, plan, || self.unleased_catalog(txn));
+        let is_step = matches!(&step.request, Request::Run(call) if txn.attempt.has_run && kind(&call.plan) == Kind::Step);
+        if is_step && step.answer.is_some() && step.seed.is_some() && !txn.effects.has(Effect::Session) {
+            txn.journal = Journal::default();
+            self.push_step(txn, step);
         }
     }
-}
 
-impl Client {
     /// The seed of an attempt that may have to be replayed. A lone statement keeps its `last` one.
     fn seed_for(&self, request: &Request, part: Part, last: Option<Seed>) -> Option<Seed> {
         let new = || self.volatile.new_seed(self.clock.started);
