@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::RoutineVolatility;
 use meridian_datum::{CastContext, DataType, Datum, ResolvedFunction};
 use meridian_introspection::CatalogFunction;
 
@@ -446,12 +445,6 @@ impl Expr {
         let mut found = false;
         self.for_each_child(&mut |c| found = found || c.any(f));
         found
-    }
-
-    /// `true` if it calls a user's STABLE function, which must not see the writes of the calling statement.
-    pub fn calls_stable(&self) -> bool {
-        let stable = RoutineVolatility::Stable;
-        self.any(&mut |e| matches!(e, Expr::Routine { routine, .. } if routine.desc.volatility == stable))
     }
 
     /// Whether it calls a function whose result may be many times larger than its arguments.
