@@ -50,6 +50,7 @@ fn literals(text: &str) -> Vec<(Range<usize>, u32, DataType)> {
                 "regprocedure" => DataType::RegProcedure,
                 "regoper" => DataType::RegOper,
                 "regoperator" => DataType::RegOperator,
+                "regcollation" => DataType::RegCollation,
                 "regnamespace" => DataType::RegNamespace,
                 "regconfig" => SearchKind::Configuration.data_type(),
                 "regdictionary" => SearchKind::Dictionary.data_type(),

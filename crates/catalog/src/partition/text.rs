@@ -123,11 +123,7 @@ impl CatalogSnapshot {
             }
             next = Some(parent);
         }
-        let shown = |text: String| match reader {
-            Reader::Client => crate::types::readable(&text, self),
-            Reader::Planner => text,
-        };
-        Ok((!parts.is_empty()).then(|| shown(all(parts))))
+        Ok((!parts.is_empty()).then(|| all(parts)))
     }
 
     /// The condition that a bound of a partition of this table is, as parts of a conjunction.

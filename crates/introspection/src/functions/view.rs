@@ -222,6 +222,14 @@ fn reference(
     is_qualifier: bool,
 ) -> String {
     let (id, part) = sql.refs[number];
+    if part == Sql::PRIMARY_KEY || matches!(part, Part::Constraint(_)) {
+        let Some(table) = scope.snapshot.table(TableId(id.0)) else { return String::new() };
+        let key = table.all_indexes().find(|index| match part {
+            Part::Constraint(oid) => index.constraint_oid == Some(oid),
+            _ => table.is_key(index) && index.constraint_oid.is_some(),
+        });
+        return key.map_or_else(String::new, |index| quote_ident(&index.name));
+    }
     let Part::Column(column) = part else {
         if !is_qualifier {
             return relation_name(id, scope, false);

@@ -9,6 +9,7 @@ use super::expr::{Clause, Cx};
 use super::scope::Scope;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
+use crate::logical::Conjuncts;
 use crate::lower::partial::{self, Row};
 use crate::same::same_expr;
 
@@ -19,7 +20,7 @@ struct Wanted {
     /// Expressions over the statement's columns.
     expressions: Vec<Expr>,
     /// The conjuncts of its condition.
-    conds: Vec<Expr>,
+    conds: Conjuncts,
     /// The collations that its elements name.
     collations: Vec<u32>,
 }
@@ -67,7 +68,7 @@ impl Binder<'_> {
         let mut wanted = Wanted {
             columns: Vec::new(),
             expressions: Vec::new(),
-            conds: Vec::new(),
+            conds: Conjuncts::none(),
             collations: Vec::new(),
         };
         match self.clauses.conflict_target(names) {
@@ -92,10 +93,7 @@ impl Binder<'_> {
                     // PostgreSQL asks no boolean of it.
                     let mut cx = Cx { is_of_statement: true, ..Cx::new(scope, Clause::IndexPredicate) };
                     let condition = self.typed_expr(e, &mut cx)?;
-                    wanted.conds = match condition {
-                        Expr::And(parts) => parts,
-                        single => vec![single],
-                    };
+                    wanted.conds = Conjuncts::new(condition.conjuncts().to_vec());
                 }
             }
             None => {

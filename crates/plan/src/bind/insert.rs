@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use meridian_catalog::{Identity, IndexId, Part, PolicyCommand, Sql, TableRef};
+use meridian_catalog::{Identity, IndexId, Mark, Part, PolicyCommand, Sql, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, TableObject};
 
@@ -347,6 +347,11 @@ impl Binder<'_> {
         let constraints = || table.all_indexes().filter(|i| i.constraint_oid.is_some());
         // A body by number refers to its constraint, which may have been renamed.
         let refs = self.resolver.own_body().and_then(|body| body.sql()).map_or(&[][..], |sql| &sql.refs);
+        // Earlier releases wrote the name, so any of the body's references may be the one.
+        let refs = match Mark::of(wanted) {
+            Some(Mark::Reference(number)) => refs.get(number..=number).unwrap_or_default(),
+            _ => refs,
+        };
         let referred = constraints().filter(|i| {
             let part =
                 if table.is_key(i) { Some(Sql::PRIMARY_KEY) } else { i.constraint_oid.map(Part::Constraint) };

@@ -364,11 +364,19 @@ impl Binder<'_> {
         {
             return Ok(set);
         }
-        let left = if items.len() > 1 && items.iter().all(is_constant) { self.shared(left) } else { left };
+        // As in PostgreSQL, a volatile operand is evaluated once for all constants, and again for each other item.
+        let is_grouped = items.iter().filter(|item| is_constant(item)).count() > 1 && !left.may_copy();
+        let grouped = is_grouped.then(|| self.shared(left.clone()));
+        if is_grouped {
+            items.sort_by_key(|item| !is_constant(item));
+        }
         // The last comparison takes `left` itself, so that a chain of lists with one item copies nothing.
         let parts = std::iter::repeat_n(left, items.len())
             .zip(items)
-            .map(|(left, (i, _))| self.compare("=", left, i, at))
+            .map(|(left, item)| {
+                let left = grouped.as_ref().filter(|_| is_constant(&item)).cloned().unwrap_or(left);
+                self.compare("=", left, item.0, at)
+            })
             .collect::<Result<Vec<_>>>()?;
         let found = disjunction(parts);
         Ok(if negated { negate(found) } else { found })
@@ -540,6 +548,10 @@ impl Binder<'_> {
                 return Ok(set);
             }
         }
+        let schema = super::operator::operator_schema(op);
+        if self.user_operator(schema.as_deref(), &symbol, &[l.ty(), element.clone()]).at(at)?.is_some() {
+            return Err(SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at));
+        }
         self.with_elements(all, &symbol, l, array, element, at)
     }
 
@@ -553,11 +565,6 @@ impl Binder<'_> {
         element: DataType,
         at: u32,
     ) -> Result<Expr> {
-        if self.user_operator(None, symbol, &[l.ty(), element.clone()]).at(at)?.is_some() {
-            return Err(
-                SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at)
-            );
-        }
         let function = lookup_operator(symbol, Some(&l.ty()), &element).at(at)?;
         if function.result_type != DataType::Bool {
             let message = "op ANY/ALL (array) requires operator to yield boolean";

@@ -7,7 +7,7 @@ use super::expr::{Clause, Cx, position, strip_nested};
 use super::scope::Scope;
 use super::{At, Binder, COUNT};
 use crate::expr::Expr;
-use crate::logical::{ColId, Rel};
+use crate::logical::{Conjuncts, ColId, Rel};
 use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
 
 /// Descending, and NULLs first; their default follows the direction.
@@ -233,7 +233,7 @@ impl Binder<'_> {
         {
             conds = vec![self.operator("<=", ranked, last, 0)?];
         }
-        let rel = ranked_by_its_order(rel, rank, conds)?;
+        let rel = ranked_by_its_order(rel, rank, Conjuncts::new(conds))?;
         // LIMIT refuses a negative count, and gives nothing for none.
         let is_some = self.operator(">", limit.clone(), zero, 0)?;
         let limit = Expr::Case {
@@ -286,7 +286,7 @@ fn is_null(e: &Expr) -> bool {
 }
 
 /// Sorted rows, as far as conditions hold of their rank.
-fn ranked_by_its_order(rel: Rel, rank: ColId, conds: Vec<Expr>) -> Result<Rel> {
+fn ranked_by_its_order(rel: Rel, rank: ColId, conds: Conjuncts) -> Result<Rel> {
     let (input, keys) = match rel {
         Rel::Project { input, exprs } => {
             return Ok(Rel::Project { input: Box::new(ranked_by_its_order(*input, rank, conds)?), exprs });

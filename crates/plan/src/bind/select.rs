@@ -377,7 +377,7 @@ impl Binder<'_> {
     pub(super) fn output(&mut self, key: &ast::Expr, items: &[Item], place: usize) -> Expr {
         let value = &items[place].named.expr;
         if let Some(findings) = &mut self.findings {
-            let is_repeated = (value.as_const().is_some() || value.is_volatile())
+            let is_repeated = (value.as_const().is_some() || !value.may_move())
                 && items[..place].iter().any(|item| crate::same::same_form(&item.named.expr, value));
             findings.note_key(key, place, is_repeated);
         }
@@ -593,7 +593,7 @@ impl Binder<'_> {
         let before = exprs.len();
         // An earlier item may have changed a setting, so an equal item before that one need not have the same value.
         let is_shared = matches!(e, Expr::Column { .. } | Expr::Const(..));
-        let settled = exprs.iter().rposition(|(_, known)| !is_shared && known.is_volatile()).unwrap_or(0);
+        let settled = exprs.iter().rposition(|(_, known)| !is_shared && !known.may_move()).unwrap_or(0);
         let mut later = exprs.split_off(settled);
         let mut col = self.project_expr(&mut later, e, made);
         exprs.append(&mut later);

@@ -252,7 +252,7 @@ impl Binder<'_> {
             _ => inlined.unwrap_or(Rel::Function { function, args, ordinality, cols }),
         };
         let rel = match row_check {
-            Some(check) => Rel::Filter { input: Box::new(rel), conds: vec![check] },
+            Some(check) => rel.filter(vec![check]),
             None => rel,
         };
         // Where its rows are mere values, the table's name alone is the value, whatever the column is called.

@@ -6,7 +6,7 @@
 
 use meridian_datum::{Result, SqlError};
 
-use super::{ColSet, Rel, guards_first};
+use super::{ColSet, Conjuncts, Rel};
 use crate::expr::Expr;
 
 /// `true` if a condition reveals nothing about a row: it has neither errors nor effects, and is quick.
@@ -41,7 +41,7 @@ pub(crate) fn lookup_conditions<'e>(
     table: &'e Rel,
     keys: impl Iterator<Item = &'e Expr> + Clone,
     rest: &'e [Expr],
-) -> Option<impl FnOnce(Vec<Expr>) -> Vec<Expr>> {
+) -> Option<impl FnOnce(Conjuncts) -> Conjuncts> {
     let (_, own) = table.as_table()?;
     let mut of_join = keys.chain(rest);
     let may_leak = matches!(table, Rel::Guard { .. }) && !own.is_empty() && !of_join.clone().all(is_harmless);
@@ -54,7 +54,7 @@ pub(crate) fn lookup_conditions<'e>(
         true => Expr::IsBool { input: Box::new(cond.clone()), value: true, negated: false },
         false => cond.clone(),
     };
-    Some(move |on: Vec<Expr>| own.iter().map(enforced).chain(guards_first(on)).collect::<Vec<Expr>>())
+    Some(move |on: Conjuncts| own.iter().map(enforced).chain(on.guards_first()).collect::<Conjuncts>())
 }
 
 impl Rel {

@@ -23,7 +23,7 @@ impl Hazards {
     /// Any other subquery with a volatile call. It is a constant once it has run, but a copy would run again.
     const ONCE: Hazards = Hazards(4);
     /// State may be changed or observed between two rows. Random numbers do neither.
-    const EFFECT: Hazards = Hazards(8);
+    pub(super) const EFFECT: Hazards = Hazards(8);
     /// Rows are locked or written.
     pub(super) const LOCK: Hazards = Hazards(16);
 
@@ -56,7 +56,17 @@ impl Hazards {
 
 impl Expr {
     pub(super) fn hazards(&self) -> Hazards {
-        let mut all = match self {
+        if matches!(self, Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. }) {
+            return Hazards::NONE;
+        }
+        let mut all = self.own_hazards();
+        self.for_each_child(&mut |child| all = all.with(child.hazards()));
+        all
+    }
+
+    /// The hazards of this node, without those of its operands.
+    pub(super) fn own_hazards(&self) -> Hazards {
+        match self {
             Expr::Call { function, .. } | Expr::AnyAll { function, .. } => {
                 Hazards::CALL.when(function.def.volatility == Volatility::Volatile)
             }
@@ -85,13 +95,9 @@ impl Expr {
             | Expr::InSet { .. }
             | Expr::Array { .. }
             | Expr::Subscript { .. }
-            | Expr::Row { .. } => Hazards::NONE,
-            Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. } => {
-                return Hazards::NONE;
-            }
-        };
-        self.for_each_child(&mut |child| all = all.with(child.hazards()));
-        all
+            | Expr::Row { .. }
+            | Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. } => Hazards::NONE,
+        }
     }
 
     /// `true` if the value may differ between two evaluations with the same inputs. An uncorrelated subquery is run
@@ -144,7 +150,7 @@ impl Rel {
 }
 
 impl SetFunction {
-    fn hazards(&self) -> Hazards {
+    pub(super) fn hazards(&self) -> Hazards {
         use SetFunction as F;
         match self {
             F::Routine(routine) => Hazards::of_effect(routine.desc.volatility == RoutineVolatility::Volatile),

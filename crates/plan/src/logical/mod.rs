@@ -5,7 +5,9 @@
 //! turns ids into positions and free columns into arguments.
 
 mod barrier;
+mod calls;
 mod cols;
+mod conjuncts;
 mod hazards;
 mod motion;
 mod risk;
@@ -19,8 +21,8 @@ use meridian_kv_api::Locking;
 
 pub(crate) use self::barrier::{Barriers, is_harmless, is_leakproof, lookup_conditions};
 pub(crate) use self::cols::ColSet;
-pub(crate) use self::motion::{Conjuncts, Crossing};
-pub(crate) use self::risk::{guards_first, routines_last};
+pub(crate) use self::calls::VolatileCalls;
+pub(crate) use self::conjuncts::{Conjuncts, Crossing};
 use crate::expr::{Expr, SharedResult};
 use crate::optimize::Place;
 use crate::partition::Routing;
@@ -47,7 +49,7 @@ pub(crate) enum Rel {
     /// The work table of a recursive query: the rows of the previous iteration.
     Work { index: usize, cols: Vec<ColId>, types: Vec<DataType> },
     /// Rows for which all conditions are true.
-    Filter { input: Box<Rel>, conds: Vec<Expr> },
+    Filter { input: Box<Rel>, conds: Conjuncts },
     /// Computes these columns and drops all others.
     Project { input: Box<Rel>, exprs: Vec<(ColId, Expr)> },
     /// A join; `on` is a conjunction.

@@ -1,12 +1,12 @@
 //! The rules for copying, dropping and moving an expression or a tree (docs/decisions/0170).
 //!
 //! [`Hazards`] are private to `logical`, so a rewrite names its operation here instead of testing for volatility.
-//! Conditions on their way to the tables are [`Conjuncts`], which ask by themselves.
+//! The conditions of a filter are [`super::Conjuncts`], which ask by themselves.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::hazards::Hazards;
+use super::risk::Risk;
 use super::{ColId, ColSet, Rel};
 use crate::expr::{Expr, SharedResult};
 use crate::physical::AggregateCall;
@@ -41,6 +41,11 @@ impl Expr {
     /// `true` if the expression need not be evaluated when its value is not read.
     pub(crate) fn may_drop(&self) -> bool {
         !self.hazards().has(Hazards::VOLATILE)
+    }
+
+    /// `true` if the expression may be evaluated for rows that the query would drop before it gets there.
+    pub(crate) fn may_speculate(&self) -> bool {
+        self.risk() == Risk::None
     }
 
     /// `true` if the expression may be evaluated anywhere and any number of times, without running a plan.
@@ -109,80 +114,15 @@ impl Rel {
         !self.hazards().has(Hazards::VOLATILE)
     }
 
+    /// `true` if the tree may be run for rows that the query would drop before it gets there.
+    pub(crate) fn may_speculate(&self) -> bool {
+        let mut may = true;
+        self.for_each_expr(&mut |e| may = may && e.may_speculate());
+        may
+    }
+
     /// `true` if the tree need not be run when its rows are not read.
     pub(crate) fn may_drop(&self) -> bool {
         !self.hazards().has(Hazards::VOLATILE.with(Hazards::LOCK))
-    }
-}
-
-/// The operator that conditions pass on their way down.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Crossing {
-    /// It has one input row for each output row, so any condition is evaluated as often as before.
-    SameRows,
-    /// A join, to one of its inputs.
-    Join,
-    /// Any other.
-    OtherRows,
-}
-
-/// Conditions on their way down, in the order of evaluation. They can't be cloned, and each split asks for hazards.
-#[derive(Debug, Default)]
-pub(crate) struct Conjuncts(Vec<Expr>);
-
-impl Conjuncts {
-    pub(crate) fn new(conds: Vec<Expr>) -> Self {
-        Conjuncts(conds)
-    }
-
-    pub(crate) fn none() -> Self {
-        Conjuncts(Vec::new())
-    }
-
-    /// The conditions, for the operator that evaluates them.
-    pub(crate) fn into_vec(self) -> Vec<Expr> {
-        self.0
-    }
-
-    /// These conditions, followed by `later` ones.
-    pub(crate) fn then(mut self, later: Conjuncts) -> Self {
-        self.0.extend(later.0);
-        self
-    }
-
-    /// Takes the `wanted` conditions that may cross an operator. The others stay.
-    pub(crate) fn push_below(&mut self, crossing: Crossing, wanted: impl Fn(&Expr) -> bool) -> Conjuncts {
-        let may_cross = |cond: &Expr| match crossing {
-            Crossing::SameRows => true,
-            Crossing::Join => cond.may_cross_join(),
-            Crossing::OtherRows => cond.may_move(),
-        };
-        Conjuncts(self.0.extract_if(.., |cond| wanted(cond) && may_cross(cond)).collect())
-    }
-
-    /// Takes the `wanted` conditions that may be copied into both inputs of a set operation. The others stay.
-    pub(crate) fn copy_into_both(&mut self, wanted: impl Fn(&Expr) -> bool) -> [Conjuncts; 2] {
-        let Conjuncts(mut taken) = self.push_below(Crossing::OtherRows, wanted);
-        taken.iter_mut().filter(|cond| !cond.may_copy()).for_each(Expr::share_subqueries);
-        [Conjuncts(taken.clone()), Conjuncts(taken)]
-    }
-
-    /// The conditions over the input of an operator that computes the columns in `map`.
-    pub(crate) fn substituted(mut self, map: &HashMap<ColId, Expr>) -> Self {
-        self.0.iter_mut().for_each(|cond| cond.substitute(map));
-        self
-    }
-
-    /// Replaces the operands that `hoist` computes before the rows are read.
-    pub(crate) fn hoist<T>(&mut self, hoist: impl FnOnce(&mut [Expr]) -> T) -> T {
-        hoist(&mut self.0)
-    }
-}
-
-impl std::ops::Deref for Conjuncts {
-    type Target = [Expr];
-
-    fn deref(&self) -> &[Expr] {
-        &self.0
     }
 }

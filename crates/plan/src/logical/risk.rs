@@ -2,16 +2,13 @@
 //!
 //! An expression counts as able to fail unless all its parts are on the lists below.
 
-use std::borrow::Cow;
-
 use meridian_datum::{DataType, Datum, ResolvedFunction};
-use meridian_introspection::CatalogFunction;
 
 use crate::expr::Expr;
 
 /// The ways in which an expression can fail for one row and not for another. Conditions run in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Risk {
+pub(super) enum Risk {
     None,
     /// Only by a result beyond the range of its type.
     Overflow,
@@ -87,7 +84,7 @@ impl Expr {
         }
     }
 
-    fn risk(&self) -> Risk {
+    pub(super) fn risk(&self) -> Risk {
         if let Some((text, ..)) = crate::collated::as_label(self) {
             return text.risk();
         }
@@ -100,11 +97,6 @@ impl Expr {
             self.for_each_child(&mut |child| risk = risk.max(child.risk()));
         }
         risk
-    }
-
-    /// `true` if the expression must not see a row that an earlier condition drops.
-    pub(crate) fn can_fail(&self) -> bool {
-        self.risk() != Risk::None
     }
 
     /// `true` if the expression has no error at all, not even one that is the same for all rows.
@@ -122,23 +114,4 @@ impl Expr {
             is_guarded |= may_stop;
         });
     }
-}
-
-/// Orders conditions so that none overtakes a possible guard. They must be on the same side of every policy.
-pub(crate) fn guards_first(mut conds: Vec<Expr>) -> Vec<Expr> {
-    // A later condition may read the setting that an earlier one changes.
-    let mut sets = |e: &Expr| matches!(e, Expr::Session { function: CatalogFunction::SetConfig, .. });
-    if !conds.iter().any(|cond| cond.any(&mut sets)) {
-        conds.sort_by_cached_key(Expr::risk);
-    }
-    conds
-}
-
-/// Puts a table's routines and correlated subqueries last, as PostgreSQL does. A slow built-in function may be a guard.
-pub(crate) fn routines_last(conds: &[Expr]) -> Cow<'_, [Expr]> {
-    let mut conds = Cow::Borrowed(conds);
-    if conds.iter().rev().skip(1).any(Expr::runs_code) {
-        conds.to_mut().sort_by_cached_key(Expr::runs_code);
-    }
-    conds
 }

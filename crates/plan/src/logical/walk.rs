@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use meridian_datum::DataType;
 
-use super::{ColId, ColSet, LogicalAction, LogicalConflict, LogicalMergeClause, Order, Rel};
+use super::{ColId, ColSet, Conjuncts, LogicalAction, LogicalConflict, LogicalMergeClause, Order, Rel};
 use crate::expr::Expr;
 use crate::physical::SetFunction;
 
@@ -14,7 +14,8 @@ impl Rel {
         Rel::Values { cols: Vec::new(), rows: vec![Vec::new()] }
     }
 
-    pub(crate) fn filter(self, conds: Vec<Expr>) -> Rel {
+    pub(crate) fn filter(self, conds: impl Into<Conjuncts>) -> Rel {
+        let conds: Conjuncts = conds.into();
         if conds.is_empty() { self } else { Rel::Filter { input: Box::new(self), conds } }
     }
 
@@ -344,10 +345,10 @@ impl Rel {
     }
 
     /// The table and its conditions, if the tree is no more than that. The conditions may be policies.
-    pub(crate) fn as_table(&self) -> Option<(&super::Get, &[Expr])> {
+    pub(crate) fn as_table(&self) -> Option<(&super::Get, &Conjuncts)> {
         let (input, conds) = match self.unguarded() {
-            Rel::Filter { input, conds } => (&**input, conds.as_slice()),
-            other => (other, &[][..]),
+            Rel::Filter { input, conds } => (&**input, conds),
+            other => (other, Conjuncts::empty()),
         };
         if let Rel::Get(get) = input { Some((&**get, conds)) } else { None }
     }

@@ -12,7 +12,7 @@ use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order, routines_last};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Order};
 use crate::optimize::{Estimator, cost, said_by_all_arms};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
@@ -24,7 +24,7 @@ pub(super) struct Path<'t> {
     /// The search terms, for an inverted index.
     pub(super) search: Option<Search>,
     /// The conditions, with the index's expressions as columns; `None` if it has no expressions.
-    pub(super) conds: Option<Vec<Expr>>,
+    pub(super) conds: Option<Conjuncts>,
     pub(super) covering: bool,
     /// `Some(reverse)` if the scan produces the demanded order.
     pub(super) order: Option<bool>,
@@ -66,7 +66,7 @@ const BEYOND_UNKNOWN_BOUND: f64 = 0.04;
 const UNEVEN: f64 = 2.0;
 
 /// The cost of reading all columns of the rows that satisfy `conds`.
-pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Result<f64> {
+pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &Conjuncts) -> Result<f64> {
     let demand = Demand::columns(ColSet::from_cols(get.cols.iter().copied()));
     let mut lowerer = Lowerer::guided(est);
     let hoisted = lowerer.hoist(get, conds, &demand, &|_| true);
@@ -74,15 +74,15 @@ pub(crate) fn access_cost(est: Estimator<'_>, get: &Get, conds: &[Expr]) -> Resu
 }
 
 /// The cost of reading the first of those rows in the order of a column.
-pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &[Expr], col: ColId) -> Result<f64> {
+pub(crate) fn end_cost(est: Estimator<'_>, get: &Get, conds: &Conjuncts, col: ColId) -> Result<f64> {
     let order = vec![Order { col, descending: false, nulls_first: false }];
     let demand = Demand { order, must_sort: true, likely: Some(1.0), ..Demand::default() };
     Ok(Lowerer::guided(est).cheapest(get, conds, &demand)?.cost)
 }
 
 impl Lowerer<'_> {
-    pub(super) fn table(&mut self, get: &Get, conds: &[Expr], demand: Demand) -> Result<Lowered> {
-        let conds = routines_last(conds);
+    pub(super) fn table(&mut self, get: &Get, conds: &Conjuncts, demand: Demand) -> Result<Lowered> {
+        let conds = conds.routines_last();
         match self.by_expected_arms(get, &conds, &demand)? {
             Some(lowered) => Ok(lowered),
             None => self.bounded(get, &conds, &demand),
@@ -90,7 +90,7 @@ impl Lowerer<'_> {
     }
 
     /// Reads a table, after the subqueries that bound its scan.
-    pub(super) fn bounded(&mut self, get: &Get, conds: &[Expr], demand: &Demand) -> Result<Lowered> {
+    pub(super) fn bounded(&mut self, get: &Get, conds: &Conjuncts, demand: &Demand) -> Result<Lowered> {
         match self.after_subqueries(get, conds, demand)? {
             Some(lowered) => Ok(lowered),
             None => self.access(get, conds, demand, super::once::CHOICES_MAX),
@@ -101,7 +101,7 @@ impl Lowerer<'_> {
     pub(super) fn access(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         choices: usize,
     ) -> Result<Lowered> {
@@ -135,7 +135,7 @@ impl Lowerer<'_> {
     pub(super) fn best_search(
         &self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
     ) -> Result<(f64, Vec<usize>)> {
         let best = self.cheapest(get, conds, demand)?;
@@ -145,7 +145,7 @@ impl Lowerer<'_> {
         })
     }
 
-    pub(super) fn cheapest<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Path<'t>> {
+    pub(super) fn cheapest<'t>(&self, get: &'t Get, conds: &Conjuncts, demand: &Demand) -> Result<Path<'t>> {
         let mut paths = self.paths(get, conds, demand)?;
         if !demand.order.is_empty()
             && self.snapshot.statistics(get.table.id).is_some_and(|known| known.has_columns())
@@ -156,14 +156,14 @@ impl Lowerer<'_> {
     }
 
     /// `true` if an index with this predicate has all rows that meet the conditions.
-    pub(super) fn implies(&self, get: &Get, conds: &[Expr], predicate: &[Expr]) -> bool {
+    pub(super) fn implies(&self, get: &Get, conds: &Conjuncts, predicate: &[Expr]) -> bool {
         predicate.is_empty()
             || self.is_enabled(crate::PlanMethod::ImpliedConditions)
                 && all_implied(Row::of(get), conds, predicate)
     }
 
     /// Costs a path through each usable index.
-    pub(super) fn paths<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Vec<Path<'t>>> {
+    pub(super) fn paths<'t>(&self, get: &'t Get, conds: &Conjuncts, demand: &Demand) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
         let virtuals = self.virtuals(get)?;
         let mut paths: Vec<Path<'t>> = Vec::new();
@@ -214,16 +214,16 @@ impl Lowerer<'_> {
         &self,
         get: &'t Get,
         (index, predicate, virtuals): (&'t IndexDesc, &[Expr], &[(ColId, Expr)]),
-        written: &[Expr],
+        written: &Conjuncts,
         (demand, order): (&Demand, &[Order]),
         total: f64,
     ) -> Path<'t> {
         let substituted = (!virtuals.is_empty()).then(|| {
-            let mut conds = written.to_vec();
+            let mut conds = written.clone();
             conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
             conds
         });
-        let conds = substituted.as_deref().unwrap_or(written);
+        let conds = substituted.as_ref().unwrap_or(written);
         let mut spans = spans::spans(get, index, &collated::for_spans(get, index, conds), self.est.guide);
         spans.wider.iter_mut().for_each(|wider| collated::restore_keys(get, index, wider));
         let total = if predicate.is_empty() { total } else { total * self.est.keeps_of(predicate, get) };
@@ -305,7 +305,7 @@ impl Lowerer<'_> {
     }
 
     /// The cost of a row for those conditions that compare in a collation, and that are not `settled` by the spans.
-    fn collating_cost(&self, get: &Get, conds: &[Expr], settled: &[usize]) -> f64 {
+    fn collating_cost(&self, get: &Get, conds: &Conjuncts, settled: &[usize]) -> f64 {
         let collates = |cond: &&Expr| cond.any(&mut |e| crate::collated::as_key(e).is_some());
         let rest = || conds.iter().enumerate().filter(|(at, _)| !settled.contains(at)).map(|(_, cond)| cond);
         if !rest().any(|cond| collates(&cond)) {
@@ -315,7 +315,7 @@ impl Lowerer<'_> {
     }
 
     /// The part of an index's entries that lie within its spans.
-    fn part_within(&self, get: &Get, conds: &[Expr], spans: &IndexSpans) -> f64 {
+    fn part_within(&self, get: &Get, conds: &Conjuncts, spans: &IndexSpans) -> f64 {
         let exact = &spans.used[..spans.used.len() - usize::from(spans.wider.is_some())];
         let part = self.est.keeps_of(exact.iter().map(|at| &conds[*at]).chain(&spans.wider), get);
         // The term in `part` keeps the order among such paths.
@@ -361,11 +361,11 @@ impl Lowerer<'_> {
         &self,
         get: &'t Get,
         (index, virtuals): (&'t IndexDesc, &[(ColId, Expr)]),
-        written: &[Expr],
+        written: &Conjuncts,
         demand: &Demand,
         total: f64,
     ) -> Option<Path<'t>> {
-        let mut conds = written.to_vec();
+        let mut conds = written.clone();
         conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
         let search = inverted::search(get, index, &conds, self.est.guide)?;
         let rows = (total * self.est.keeps_of(search.used.iter().map(|at| &written[*at]), get)).max(1.0);
@@ -404,13 +404,13 @@ impl Lowerer<'_> {
         let key: Vec<ColId> =
             get.table.locator_ordinals().into_iter().map(|ordinal| get.col(ordinal)).collect();
         let demand = Demand::columns(ColSet::from_cols(key.iter().copied()));
-        super::arrange(self.read(get, &[], &demand, Path { covering: true, ..path })?, &key)
+        super::arrange(self.read(get, Conjuncts::empty(), &demand, Path { covering: true, ..path })?, &key)
     }
 
     pub(super) fn read(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         path: Path<'_>,
     ) -> Result<Lowered> {
@@ -426,7 +426,7 @@ impl Lowerer<'_> {
             |i: &usize| !path.spans.consumed.contains(i) || matches!(path.spans.spans, Spans::Empty);
         let left: Vec<(Expr, Expr)> = (0..conds.len())
             .filter(is_residual)
-            .map(|i| (path.conds.as_deref().unwrap_or(conds)[i].clone(), conds[i].clone()))
+            .map(|i| (path.conds.as_ref().unwrap_or(conds)[i].clone(), conds[i].clone()))
             .collect();
         let unused: Vec<bool> =
             (0..conds.len()).filter(is_residual).map(|i| !path.spans.used.contains(&i)).collect();
@@ -483,7 +483,7 @@ impl Lowerer<'_> {
                 entry_conds.extend(said_by_all_arms(&c, &stored_set));
             }
             // An earlier condition that needs the row may be its guard.
-            let is_guarded = !row_conds.is_empty() && c.can_fail();
+            let is_guarded = !row_conds.is_empty() && !c.may_speculate();
             if on_entry(&c) && !c.has_subquery() && !is_guarded {
                 entry_conds.push(c)
             } else {
@@ -520,7 +520,7 @@ impl Lowerer<'_> {
             ships: self.est.guide.enabled.has(crate::PlanMethod::Fragments),
         };
         let input = plan(Operator::Scan(Box::new(scan)), types_of(get, &entry), path.rows);
-        self.fetched(get, demand, (input, ordered), &row_conds, rows)
+        self.fetched(get, demand, (input, ordered), &Conjuncts::new(row_conds), rows)
     }
 
     /// Fetches rows from the primary index and filters them. The input's first columns are the primary key.
@@ -529,7 +529,7 @@ impl Lowerer<'_> {
         get: &Get,
         demand: &Demand,
         (input, ordered): (Plan, bool),
-        conds: &[Expr],
+        conds: &Conjuncts,
         rows: f64,
     ) -> Result<Lowered> {
         let wanted = read_ordinals(get, &needed_after(demand, conds));

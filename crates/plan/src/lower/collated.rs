@@ -7,7 +7,7 @@ use meridian_datum::collation::{Collator, is_key};
 
 use crate::collated::{as_key, key, searched};
 use crate::expr::Expr;
-use crate::logical::{ColId, Get};
+use crate::logical::{Conjuncts, ColId, Get};
 use crate::optimize::strip_relabel;
 use crate::same::same_expr;
 
@@ -18,9 +18,9 @@ pub(super) fn is_searchable(get: &Get, index: &IndexDesc) -> bool {
 
 /// The conditions as the spans of an index may use them, in the same places. A sort key that the index holds is its
 /// column there, and a comparison in another order is TRUE.
-pub(super) fn for_spans<'e>(get: &Get, index: &IndexDesc, conds: &'e [Expr]) -> Cow<'e, [Expr]> {
+pub(super) fn for_spans<'e>(get: &Get, index: &IndexDesc, conds: &'e Conjuncts) -> Cow<'e, Conjuncts> {
     if !is_searchable(get, index) {
-        return Cow::Borrowed(&[]);
+        return Cow::Borrowed(Conjuncts::empty());
     }
     let mut conds = Cow::Borrowed(conds);
     for part in &index.columns {

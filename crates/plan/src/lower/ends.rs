@@ -95,14 +95,12 @@ impl Lowerer<'_> {
         let by = if column.is_some() { column } else { self.indexed_expression(input, value)? };
         let Some(by) = by else { return Ok(None) };
         let known = strip_relabel(crate::collated::as_key(value).map_or(&*value, |(text, _)| text));
-        let mut conds = conds.to_vec();
-        if known
+        let is_nullable = known
             .as_column()
             .and_then(|col| get.ordinal(col))
-            .is_none_or(|ordinal| get.table.is_nullable(ordinal))
-        {
-            conds.push(Expr::IsNull { input: Box::new(known.clone()), negated: true });
-        }
+            .is_none_or(|ordinal| get.table.is_nullable(ordinal));
+        let conds =
+            conds.assuming(is_nullable.then(|| Expr::IsNull { input: Box::new(known.clone()), negated: true }));
         let demand = Demand {
             order: vec![order(by)],
             must_sort: true,

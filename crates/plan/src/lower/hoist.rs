@@ -11,7 +11,7 @@ use super::lock_rows::unused_col;
 use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel, UnplannedKind};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel, UnplannedKind};
 use crate::physical::{Apply, JoinKind, Operator};
 
 tunable! {
@@ -21,7 +21,7 @@ tunable! {
 
 /// Conditions with columns in the places of some operands.
 pub(super) struct Hoisted {
-    pub(super) conds: Vec<Expr>,
+    pub(super) conds: Conjuncts,
     values: Vec<(ColId, Expr)>,
 }
 
@@ -30,7 +30,7 @@ impl Lowerer<'_> {
     pub(super) fn hoist(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         chosen: &dyn Fn(usize) -> bool,
     ) -> Option<Hoisted> {
@@ -40,9 +40,9 @@ impl Lowerer<'_> {
         let mut known = demand.needed.clone();
         demand.limit.iter().for_each(|limit| limit.collect_cols(&mut known));
         demand.near.iter().for_each(|near| near.query.collect_cols(&mut known));
-        let first = unused_col(&Rel::Get(Box::new(get.clone())).filter(conds.to_vec()), &known);
+        let first = unused_col(&Rel::Get(Box::new(get.clone())).filter(conds.clone()), &known);
         let own = ColSet::from_cols(get.cols.iter().copied());
-        let (mut conds, mut values) = (conds.to_vec(), Vec::new());
+        let (mut conds, mut values) = (conds.clone(), Vec::new());
         for (_, cond) in conds.iter_mut().enumerate().filter(|(at, _)| chosen(*at)) {
             if let Expr::Or(arms) = cond {
                 for arm in arms {
@@ -89,7 +89,7 @@ impl Lowerer<'_> {
     pub(super) fn after_subqueries(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
     ) -> Result<Option<Lowered>> {
         let Some(all) = self.hoist(get, conds, demand, &|_| true) else { return Ok(None) };

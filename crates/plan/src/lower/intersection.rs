@@ -10,7 +10,7 @@ use super::access::{FEW_ROWS, Path, stored_columns, types_of};
 use super::{Demand, Lowered, Lowerer, plan, position};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::Get;
+use crate::logical::{Conjuncts, Get};
 use crate::optimize::cost;
 use crate::physical::{Intersection, Operator, Plan, Scan};
 
@@ -35,7 +35,7 @@ impl Lowerer<'_> {
     pub(super) fn cheapest_among<'t>(
         &self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         mut paths: Vec<Path<'t>>,
     ) -> Path<'t> {
@@ -60,7 +60,7 @@ impl Lowerer<'_> {
     /// Adds to the path `first` each other one that saves more than it costs, the best one first.
     fn narrowed(
         &self,
-        (get, conds): (&Get, &[Expr]),
+        (get, conds): (&Get, &Conjuncts),
         demand: &Demand,
         paths: &[Path<'_>],
         first: usize,
@@ -79,7 +79,7 @@ impl Lowerer<'_> {
         let mut known: Vec<usize> = (0..conds.len())
             .filter(|at| {
                 own.is_narrowed_by(*at)
-                    || (own.search.is_none() && is_on_entry(&own.conds.as_deref().unwrap_or(conds)[*at]))
+                    || (own.search.is_none() && is_on_entry(&own.conds.as_ref().unwrap_or(conds)[*at]))
             })
             .collect();
         let mut read = demand.needed.clone();
@@ -127,7 +127,7 @@ impl Lowerer<'_> {
     pub(super) fn read_intersection(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         mut path: Path<'_>,
     ) -> Result<Lowered> {
@@ -164,7 +164,7 @@ impl Lowerer<'_> {
 
     /// The entries within the spans of a path. Only conditions on the region filter them, so the executor can tell
     /// from their number when the scan stops paying.
-    fn entries(&mut self, get: &Get, conds: &[Expr], path: Path<'_>, columns: Vec<usize>) -> Result<Plan> {
+    fn entries(&mut self, get: &Get, conds: &Conjuncts, path: Path<'_>, columns: Vec<usize>) -> Result<Plan> {
         if let Some(search) = path.search {
             return self.inverted_scan(get, path.index, search, conds, false, path.rows);
         }
@@ -190,7 +190,7 @@ impl Lowerer<'_> {
 }
 
 /// `true` if `other` may be read beside `first`. It must not ask a region that `first` leaves alone.
-fn may_follow((get, conds): (&Get, &[Expr]), first: &Path<'_>, other: &Path<'_>) -> bool {
+fn may_follow((get, conds): (&Get, &Conjuncts), first: &Path<'_>, other: &Path<'_>) -> bool {
     other.index.id != IndexId::PRIMARY
         && other.cost < cost::SHUNNED
         && (get.table.row_region.is_none()

@@ -11,7 +11,7 @@ use super::access::types_of;
 use super::spans::is_value;
 use super::{Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Order};
 use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Plan, Scan, Sought, Spans};
 
@@ -22,7 +22,7 @@ pub(super) struct Search {
 }
 
 /// `None` where no condition can be searched for. In the conditions, the index's expressions are columns.
-pub(super) fn search(get: &Get, index: &IndexDesc, conds: &[Expr], guide: &Guide) -> Option<Search> {
+pub(super) fn search(get: &Get, index: &IndexDesc, conds: &Conjuncts, guide: &Guide) -> Option<Search> {
     let columns: Vec<(ColId, &Class)> =
         index.token_classes(&get.table).into_iter().map(|(o, class)| (get.col(o), class)).collect();
     let own = ColSet::from_cols(get.cols.iter().chain(&get.virtuals).copied());
@@ -160,7 +160,7 @@ impl Lowerer<'_> {
         get: &Get,
         index: &IndexDesc,
         search: Search,
-        conds: &[Expr],
+        conds: &Conjuncts,
         ordered: bool,
         rows: f64,
     ) -> Result<Plan> {

@@ -12,7 +12,7 @@ use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order, Rel, guards_first, lookup_conditions};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Order, Rel, lookup_conditions};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
@@ -51,7 +51,7 @@ impl Lowerer<'_> {
         lateral: bool,
         demand: &Demand,
     ) -> Result<Lowered> {
-        let on = &guards_first(on.to_vec())[..];
+        let on = &Conjuncts::new(on.to_vec()).guards_first()[..];
         let mut needed = demand.needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut needed));
         // Rows that are looked up come in the order of those that look for them.
@@ -159,7 +159,7 @@ impl Lowerer<'_> {
         let l_rows = if self.is_claim_of(left, right) { 0.0 } else { l_rows };
         let r_rows = if self.is_claim_of(right, left) { 0.0 } else { r_rows };
         if matches!(kind, JoinKind::Inner | JoinKind::Left) {
-            let equal = pairs.iter().map(|(l, r)| equal(l, r)).collect::<Result<Vec<Expr>>>()?;
+            let equal = pairs.iter().map(|(l, r)| equal(l, r)).collect::<Result<Conjuncts>>()?;
             if let Some(right) = looked_up(right, &equal, l_rows, &self.est) {
                 return self.apply(kind, left, &right, &rest, needed);
             }
@@ -397,8 +397,7 @@ impl Lowerer<'_> {
         let sides = pairs.iter().flat_map(|(a, b)| [a, b]);
         let Some(after_own) = lookup_conditions(right, sides, rest) else { return Ok(None) };
         // The join's condition may imply the predicate of a partial index.
-        let mut known = conds.to_vec();
-        known.extend(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
+        let known = conds.assuming(rest.iter().filter_map(|c| said_by_all_arms(c, &own)));
         let Some((index, key)) = self.best_index(get, pairs, &known, needed)? else { return Ok(None) };
         let left_rows = self.est.rows(left);
         let is_point = index.unique && key.len() == index.columns.len();
@@ -452,7 +451,7 @@ impl Lowerer<'_> {
             }
         }
         on.extend_from_slice(rest);
-        let on = after_own(on);
+        let on = after_own(Conjuncts::new(on));
         let mut read = needed.clone();
         on.iter().for_each(|c| c.collect_cols(&mut read));
         let ordinals: Vec<usize> = (0..get.cols.len()).filter(|i| read.contains(get.cols[*i])).collect();
@@ -489,25 +488,22 @@ impl Lowerer<'_> {
         &mut self,
         get: &Get,
         (index, fixed): (&IndexDesc, usize),
-        conds: &[Expr],
+        conds: &Conjuncts,
     ) -> Result<Option<EntryFilter>> {
         let (stored, mut columns) = (stored_columns(&get.table, index), get.table.locator_ordinals());
-        let mut chosen = Vec::new();
-        for (before, cond) in conds.iter().enumerate() {
-            // An earlier condition that is left to the row may be its guard.
-            let is_guarded = chosen.len() < before && cond.can_fail();
-            if get.for_update || !cond.is_pure() || is_guarded {
-                continue;
-            }
+        if get.for_update {
+            return Ok(None);
+        }
+        let chosen = conds.early_copies(|cond| {
             let mut read: Vec<usize> = cond.cols().iter().filter_map(|col| get.ordinal(col)).collect();
-            if read.iter().all(|at| stored.contains(at))
-                && read.iter().any(|at| !stored[..fixed].contains(at))
-            {
+            let is_on_entry =
+                read.iter().all(|at| stored.contains(at)) && read.iter().any(|at| !stored[..fixed].contains(at));
+            if is_on_entry {
                 read.retain(|at| !columns.contains(at));
                 columns.extend(read);
-                chosen.push(cond.clone());
             }
-        }
+            is_on_entry
+        });
         let cols: Vec<ColId> = columns.iter().map(|at| get.col(*at)).collect();
         Ok(self.conjunction(&chosen, &cols)?.map(|condition| EntryFilter { columns, condition }))
     }
@@ -518,7 +514,7 @@ impl Lowerer<'_> {
         &self,
         get: &'g Get,
         pairs: &[Pair],
-        conds: &[Expr],
+        conds: &Conjuncts,
         needed: &ColSet,
     ) -> Result<Option<(&'g IndexDesc, Vec<(Expr, Option<usize>)>)>> {
         let own = ColSet::from_cols(get.cols.iter().copied());
@@ -584,20 +580,17 @@ impl Lowerer<'_> {
     }
 
     /// Whether an index has an entry for every row that the join may match.
-    fn has_all(&self, get: &Get, index: &IndexDesc, pairs: &[Pair], conds: &[Expr]) -> Result<bool> {
+    fn has_all(&self, get: &Get, index: &IndexDesc, pairs: &[Pair], conds: &Conjuncts) -> Result<bool> {
         if index.predicate.is_none() {
             return Ok(true);
         }
-        let mut known = conds.to_vec();
-        for (l, r) in pairs {
-            known.push(equal(l, r)?);
-        }
+        let known = conds.assuming(pairs.iter().map(|(l, r)| equal(l, r)).collect::<Result<Vec<_>>>()?);
         Ok(self.implies(get, &known, &partial::predicate(self.snapshot, Row::of(get), index)?))
     }
 }
 
 /// `true` if an index has the table's columns that are `needed`, and those that its conditions read.
-fn holds(get: &Get, index: &IndexDesc, needed: &ColSet, conds: &[Expr]) -> bool {
+fn holds(get: &Get, index: &IndexDesc, needed: &ColSet, conds: &Conjuncts) -> bool {
     if index.id == get.table.primary.id {
         return true;
     }

@@ -15,7 +15,7 @@ use super::{Demand, Lowered, Lowerer, count, lost_column, position};
 use crate::PlanMethod;
 use crate::bounds::last_row;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Order, Rel};
+use crate::logical::{Conjuncts, ColId, ColSet, Order, Rel};
 use crate::optimize::Input;
 use crate::physical::{FrameBound, JoinKind, Operator, Plan, WindowCall, WindowFunction};
 use crate::same::same_expr;
@@ -192,7 +192,7 @@ impl Lowerer<'_> {
 }
 
 /// `row_number() OVER (ORDER BY a) <= 20`: the number of a window's first rows, with their ties, that may pass a filter.
-pub(super) fn last_rank(window: &Rel, conds: &[Expr]) -> Option<Expr> {
+pub(super) fn last_rank(window: &Rel, conds: &Conjuncts) -> Option<Expr> {
     let Rel::Window { partition, functions, .. } = window else { return None };
     conds.iter().filter(|_| partition.is_empty()).find_map(|cond| {
         let Expr::Call { function, args } = cond else { return None };

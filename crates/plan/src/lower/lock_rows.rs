@@ -15,7 +15,7 @@ use meridian_kv_api::{LockWait, ReadLock};
 
 use super::{Demand, Lowered, Lowerer, arrange, plan, spans};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Rel};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, LogicalSetOp, Rel};
 use crate::optimize::UNGUIDED;
 use crate::physical::{LockRows, Operator, RowMark, SetOpKind};
 
@@ -45,7 +45,7 @@ impl Lowerer<'_> {
         let mut marker =
             Marker { marks_all, tables: Vec::new(), next_col: unused_col(&input, &demand.needed) };
         let first_own = marker.next_col;
-        let mut marks = marker.marks(&mut input, &[]);
+        let mut marks = marker.marks(&mut input, Conjuncts::empty());
         if marks.is_empty() {
             return Ok(None);
         }
@@ -103,7 +103,7 @@ fn returns_all_it_locks(rel: &Rel) -> bool {
 }
 
 /// Whether a unique secondary index finds rows that other conditions may drop. Its scan would lock them all the same.
-fn filters_unique_row(get: &Get, conds: &[Expr]) -> bool {
+fn filters_unique_row(get: &Get, conds: &Conjuncts) -> bool {
     let unique = get.table.indexes.iter().filter(|index| index.unique && index.predicate.is_none());
     let lookups = unique.map(|index| spans::spans(get, index, conds, &UNGUIDED)).filter(|spans| spans.points);
     lookups.map(|spans| spans.used.len()).max().is_some_and(|used| used < conds.len())
@@ -153,16 +153,16 @@ struct Marker {
 
 impl Marker {
     /// The marks over the output of `rel`. `conds` are those of a filter directly above it.
-    fn marks(&mut self, rel: &mut Rel, conds: &[Expr]) -> Vec<RowMark> {
+    fn marks(&mut self, rel: &mut Rel, conds: &Conjuncts) -> Vec<RowMark> {
         meridian_datum::tick(64);
         match rel {
             Rel::Get(get) if get.for_update => self.of_table(get, conds).into_iter().collect(),
             Rel::Filter { input, conds } => self.marks(input, conds),
             Rel::Guard { input } | Rel::Sort { input, .. } | Rel::Window { input, .. } => {
-                self.marks(input, &[])
+                self.marks(input, Conjuncts::empty())
             }
             Rel::Project { input, exprs } => {
-                let marks = self.marks(input, &[]);
+                let marks = self.marks(input, Conjuncts::empty());
                 for e in marks.iter().flat_map(|mark| &mark.row) {
                     if let Expr::Column { index, .. } = e
                         && !exprs.iter().any(|(col, _)| col == index)
@@ -173,9 +173,9 @@ impl Marker {
                 marks
             }
             Rel::Join { kind, left, right, .. } => {
-                let mut marks = self.marks(left, &[]);
+                let mut marks = self.marks(left, Conjuncts::empty());
                 if kind.emits_right() {
-                    marks.extend(self.marks(right, &[]));
+                    marks.extend(self.marks(right, Conjuncts::empty()));
                 }
                 marks
             }
@@ -184,7 +184,7 @@ impl Marker {
         }
     }
 
-    fn of_table(&mut self, get: &mut Get, conds: &[Expr]) -> Option<RowMark> {
+    fn of_table(&mut self, get: &mut Get, conds: &Conjuncts) -> Option<RowMark> {
         let is_one_row = get.table.all_indexes().filter(|i| i.unique && i.predicate.is_none()).any(|index| {
             let spans = spans::spans(get, index, conds, &UNGUIDED);
             spans.points && spans.fixed == index.columns.len()
@@ -206,7 +206,7 @@ impl Marker {
 
     /// Partitions with like keys share their marks. Any other mark is NULL in the rows of the other side.
     fn of_union(&mut self, s: &mut LogicalSetOp) -> Vec<RowMark> {
-        let (left, mut right) = (self.marks(&mut s.left, &[]), self.marks(&mut s.right, &[]));
+        let (left, mut right) = (self.marks(&mut s.left, Conjuncts::empty()), self.marks(&mut s.right, Conjuncts::empty()));
         let nulls = |mark: &RowMark| mark.row.iter().map(|e| Expr::null(e.ty())).collect::<Vec<_>>();
         let mut pairs = Vec::new();
         for mark in left {

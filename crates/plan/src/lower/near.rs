@@ -12,7 +12,7 @@ use super::partial::{self, Row, all_implied};
 use super::spans::{IndexSpans, is_value};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColSet, Get, Order};
+use crate::logical::{Conjuncts, ColSet, Get, Order};
 use crate::optimize::{cost, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Scan, Sought, Spans};
 use crate::same::same_expr;
@@ -77,7 +77,7 @@ impl Lowerer<'_> {
     pub(super) fn nearest(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         best_cost: f64,
     ) -> Result<Option<Lowered>> {
@@ -112,7 +112,7 @@ impl Lowerer<'_> {
     fn nearest_by(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         near: &Near,
         index: &IndexDesc,

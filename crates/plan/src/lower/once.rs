@@ -11,7 +11,7 @@ use super::{Demand, Lowered, Lowerer, access_cost, arrange, filtered, union};
 use crate::PlanMethod;
 use crate::bind::{conjunction, disjunction};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel, is_harmless};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel, is_harmless};
 use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{JoinKind, Operator};
 
@@ -127,7 +127,7 @@ impl Lowerer<'_> {
     pub(super) fn by_expected_arms(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
     ) -> Result<Option<Lowered>> {
         let has_arms = |cond: &Expr| {
@@ -144,7 +144,7 @@ impl Lowerer<'_> {
             expected.predicates.extend(partial::predicate(self.snapshot, Row::of(get), index)?);
         }
         let resolved = conjunction(conds.iter().map(|cond| expected.resolved(cond)).collect());
-        let resolved = resolved.conjuncts();
+        let resolved = &Conjuncts::new(resolved.conjuncts().to_vec());
         if expected.tests.is_empty()
             || 2.0 * access_cost(self.est, get, resolved)? >= access_cost(self.est, get, conds)?
         {
@@ -158,7 +158,7 @@ impl Lowerer<'_> {
     pub(super) fn decided_once(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         choices: usize,
     ) -> Result<Option<Lowered>> {
@@ -167,10 +167,9 @@ impl Lowerer<'_> {
         }
         let own = ColSet::from_cols(get.cols.iter().copied());
         let is_fixed = |e: &Expr| !e.cols().intersects(&own) && e.may_copy();
-        if conds.iter().any(is_fixed) {
-            let (fixed, others): (Vec<Expr>, Vec<Expr>) = conds.iter().cloned().partition(is_fixed);
+        if let Some([fixed, others]) = conds.decided_once(is_fixed) {
             let lowered = self.access(get, &others, demand, choices)?;
-            let condition = self.expr(&conjunction(fixed), &[])?;
+            let condition = self.expr(&conjunction(fixed.into_iter().collect()), &[])?;
             return Ok(Some(Lowered { plan: filtered(lowered.plan, condition), ..lowered }));
         }
         // Each scan would plan the subqueries again, and these theirs.
@@ -180,12 +179,7 @@ impl Lowerer<'_> {
         let found =
             conds.iter().enumerate().filter_map(|(at, cond)| Some((at, Choice::of(cond, &is_fixed)?)));
         for (at, Choice { test, then, otherwise }) in found.take(4 * CHOICES_MAX) {
-            let with = |cond: &Expr| {
-                let mut all = [&conds[..at], &conds[at + 1..], cond.conjuncts()].concat();
-                all.pop_if(|last| last.as_const().is_some_and(|value| value.as_bool() == Some(true)));
-                all
-            };
-            let sides = [with(&then), with(&otherwise)];
+            let sides = [then, otherwise].map(|cond| conds.resolving(at, cond.conjuncts()));
             let mut narrows = [false; 2];
             for (side, narrows) in sides.iter().zip(&mut narrows) {
                 *narrows = self.best_search(get, side, demand)?.1.iter().any(|used| used + 1 >= conds.len());
@@ -205,7 +199,7 @@ impl Lowerer<'_> {
     fn by_partial_indexes(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         is_fixed: &dyn Fn(&Expr) -> bool,
     ) -> Result<Option<Lowered>> {
@@ -216,7 +210,7 @@ impl Lowerer<'_> {
             let test = |part: &Expr| conds.iter().find_map(|cond| test_for(part, cond, is_fixed));
             let tests = open.iter().map(test).collect::<Option<Vec<Expr>>>();
             let Some(tests) = tests.filter(|tests| !tests.is_empty()) else { continue };
-            let known = [conds, open.as_slice()].concat();
+            let known = conds.assuming(open);
             if self.cheapest(get, &known, demand)?.index.id == index.id {
                 let otherwise = all.map_or_else(|| self.access(get, conds, demand, 0), Ok)?;
                 let sides = [self.access(get, &known, demand, 0)?, otherwise];
@@ -229,7 +223,7 @@ impl Lowerer<'_> {
     /// The rows of the first plan if `test` is true, and else those of the second.
     fn either(
         &mut self,
-        (get, conds): (&Get, &[Expr]),
+        (get, conds): (&Get, &Conjuncts),
         demand: &Demand,
         test: &Expr,
         [then, otherwise]: [Lowered; 2],

@@ -11,7 +11,7 @@ use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{DataType, Datum, Result};
 
 use crate::expr::Expr;
-use crate::logical::{ColId, Get, Order};
+use crate::logical::{Conjuncts, ColId, Get, Order};
 use crate::optimize::{simplify, strip_relabel};
 use crate::same::same_expr;
 
@@ -108,13 +108,13 @@ pub(crate) fn place(e: &mut Expr, cols: &[ColId]) {
 }
 
 /// Whether every row for which all of `conds` are true makes all of `wanted` true.
-pub(crate) fn all_implied(row: Row<'_>, conds: &[Expr], wanted: &[Expr]) -> bool {
+pub(crate) fn all_implied(row: Row<'_>, conds: &Conjuncts, wanted: &[Expr]) -> bool {
     // A statement's conditions may have been simplified, while those of an index are as they were written.
     wanted.iter().all(|w| implied(row, conds, w) || implied(row, conds, &simplify::condition(w.clone())))
 }
 
 /// `true` if a condition asks for NULL in a NOT NULL column, or rules out the value of the first equality.
-pub(crate) fn contradict(get: &Get, conds: &[Expr]) -> bool {
+pub(crate) fn contradict(get: &Get, conds: &Conjuncts) -> bool {
     let equality = conds.iter().filter_map(Test::of).find(|test| matches!(test.kind, Kind::Compare("=", _)));
     conds.iter().any(|cond| match cond {
         Expr::IsNull { input, negated: false } => is_not_null(Row::of(get), input) && ordered(&input.ty()),
@@ -123,7 +123,7 @@ pub(crate) fn contradict(get: &Get, conds: &[Expr]) -> bool {
 }
 
 /// `true` if a check of the table is false for every row that meets the conditions (constraint exclusion).
-pub(crate) fn is_excluded(snapshot: &CatalogSnapshot, get: &Get, conds: &[Expr]) -> bool {
+pub(crate) fn is_excluded(snapshot: &CatalogSnapshot, get: &Get, conds: &Conjuncts) -> bool {
     let known: Vec<Test<'_>> =
         conds.iter().filter_map(Test::of).filter(|test| matches!(test.input, Expr::Column { .. })).collect();
     if known.is_empty() || get.table.checks.is_empty() {

@@ -6,7 +6,7 @@ use meridian_datum::Result;
 use super::Lowerer;
 use super::spans::IndexSpans;
 use crate::expr::Expr;
-use crate::logical::{ColId, Get};
+use crate::logical::{Conjuncts, ColId, Get};
 use crate::physical::Spans;
 use crate::regional::fixed_columns;
 
@@ -20,7 +20,7 @@ fn fixed_in(get: &Get, cond: &Expr) -> Vec<ColumnId> {
 }
 
 /// `true` if a condition sets the region's column equal to a value, which [`Lowerer::region_filter`] then has.
-pub(super) fn names_region(get: &Get, conds: &[Expr]) -> bool {
+pub(super) fn names_region(get: &Get, conds: &Conjuncts) -> bool {
     let locator = get.table.locator_ordinals();
     get.table.row_region.as_ref().is_some_and(|region| {
         conds.iter().any(|cond| {
@@ -37,7 +37,7 @@ impl Lowerer<'_> {
         get: &Get,
         index: &IndexDesc,
         spans: &IndexSpans,
-        conds: &[Expr],
+        conds: &Conjuncts,
     ) -> f64 {
         let table = &get.table;
         if !table.is_regional(index) || self.snapshot.regions_of(table).is_none_or(|r| r.all.len() == 1) {
@@ -53,16 +53,15 @@ impl Lowerer<'_> {
     }
 
     /// The conditions that name the region, over the columns that lead from an inverted index to its rows.
-    pub(super) fn region_filter(&mut self, get: &Get, conds: &[Expr]) -> Result<Option<Expr>> {
+    pub(super) fn region_filter(&mut self, get: &Get, conds: &Conjuncts) -> Result<Option<Expr>> {
         let Some(region) = &get.table.row_region else { return Ok(None) };
         let cols: Vec<ColId> = get.table.locator_ordinals().into_iter().map(|at| get.col(at)).collect();
         let tells = |id: &ColumnId| *id == region.column || region.inputs.contains(id);
-        let names = |cond: &&Expr| {
+        let names = |cond: &Expr| {
             !matches!(cond, Expr::And(_))
                 && fixed_in(get, cond).iter().any(tells)
                 && cond.cols().iter().all(|col| get.ordinal(col).is_none() || cols.contains(&col))
         };
-        let named: Vec<Expr> = conds.iter().filter(names).cloned().collect();
-        self.conjunction(&named, &cols)
+        self.conjunction(&conds.copies(names), &cols)
     }
 }

@@ -6,7 +6,7 @@ use super::near::Near;
 use super::{Demand, Lowered, Lowerer, plan, position, project};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel};
+use crate::logical::{Conjuncts, ColId, ColSet, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel};
 use crate::optimize::Input;
 use crate::physical::{
     Aggregate, AggregateCall, FrameBound, Operator, RecursiveUnion, SetOpKind, SortKey, TableFunction,
@@ -18,7 +18,7 @@ impl Lowerer<'_> {
     pub(super) fn rel(&mut self, rel: &Rel, demand: Demand) -> Result<Lowered> {
         meridian_datum::tick(64);
         match rel {
-            Rel::Get(g) => self.table(g, &[], demand),
+            Rel::Get(g) => self.table(g, Conjuncts::empty(), demand),
             Rel::Filter { input, conds } => self.filter(input, conds, demand),
             Rel::Virtual { table, cols } => Ok(self.virtual_scan(table, cols, &demand.needed)),
             Rel::Values { cols, rows } => self.values(cols, rows, &demand.needed),
@@ -90,31 +90,29 @@ impl Lowerer<'_> {
         }
     }
 
-    fn filter(&mut self, input: &Rel, conds: &[Expr], demand: Demand) -> Result<Lowered> {
+    fn filter(&mut self, input: &Rel, conds: &Conjuncts, demand: Demand) -> Result<Lowered> {
         if let Rel::Get(g) = input {
             // A scan filters whole pages, so calls would have effects for rows beyond the LIMIT.
             let is_late = self.isolates_effects || (demand.limit.is_some() && !g.for_update);
             if !is_late || !conds.iter().any(Expr::has_effects) {
                 return self.table(g, conds, demand);
             }
-            let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(Expr::has_effects);
-            if !plain.is_empty() {
+            if let Some([plain, calls]) = conds.in_two_steps(Expr::has_effects) {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
             }
         }
-        if matches!(input, Rel::Join { .. }) && self.is_enabled(PlanMethod::OneTimeFilter) {
-            let (fixed, others): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(Expr::is_fixed);
-            if !fixed.is_empty() && !others.is_empty() {
-                return self.filter(&input.clone().filter(others), &fixed, demand);
-            }
+        if matches!(input, Rel::Join { .. })
+            && self.is_enabled(PlanMethod::OneTimeFilter)
+            && let Some([others, fixed]) = conds.in_two_steps(Expr::is_fixed)
+        {
+            return self.filter(&input.clone().filter(others), &fixed, demand);
         }
         if let Rel::Virtual { .. } = input {
             // A filter runs its subqueries for all its rows, so the other conditions go first.
             let own = input.col_set();
             let is_late =
                 |c: &Expr| c.any(&mut |e| matches!(e, Expr::Unplanned(_)) && e.cols().intersects(&own));
-            let (late, early): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(is_late);
-            if !late.is_empty() && !early.is_empty() {
+            if let Some([early, late]) = conds.in_two_steps(is_late) {
                 return self.filter(&input.clone().filter(early), &late, demand);
             }
         }

@@ -10,7 +10,7 @@ use meridian_tuning::tunable;
 
 use super::facts::{Fact, Facts, Known};
 use crate::expr::Expr;
-use crate::logical::{ColId, Get};
+use crate::logical::{Conjuncts, ColId, Get};
 use crate::optimize::Guide;
 use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 
@@ -54,7 +54,7 @@ impl IndexSpans {
 /// The spans of `index` under the conditions.
 ///
 /// In the conditions, the index's expressions are columns.
-pub(super) fn spans(get: &Get, index: &IndexDesc, conds: &[Expr], guide: &Guide) -> IndexSpans {
+pub(super) fn spans(get: &Get, index: &IndexDesc, conds: &Conjuncts, guide: &Guide) -> IndexSpans {
     if conds.is_empty() {
         return IndexSpans::all();
     }
@@ -323,6 +323,6 @@ fn disjunction(
 }
 
 /// Whether a constant condition rules out every row.
-pub(super) fn never(conds: &[Expr]) -> bool {
+pub(super) fn never(conds: &Conjuncts) -> bool {
     conds.iter().any(|c| matches!(c, Expr::Const(Datum::Bool(false) | Datum::Null, _)))
 }

@@ -110,10 +110,10 @@ fn restricted(rel: &Rel, pairs: &[Pair]) -> Option<Rel> {
                 .filter_map(ordinal)
                 .find(|at| table.is_key(*at) || table.columns[*at].name == "oid")?;
             let own = pairs.iter().filter(|pair| ordinal(pair).is_some());
-            rel.clone().filter(own.map(|(value, own)| equal(own, value).ok()).collect::<Option<_>>()?)
+            rel.clone().filter(own.map(|(value, own)| equal(own, value).ok()).collect::<Option<Vec<_>>>()?)
         }
         Rel::Filter { input, conds } => match restricted(input, pairs)? {
-            Rel::Filter { input, conds: keys } => input.filter([keys, conds.clone()].concat()),
+            Rel::Filter { input, conds: keys } => input.filter(keys.then(conds.clone())),
             other => other.filter(conds.clone()),
         },
         Rel::Project { input, exprs } => {

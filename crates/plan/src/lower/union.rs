@@ -8,7 +8,7 @@ use super::{Demand, Lowered, Lowerer, union};
 use crate::PlanMethod;
 use crate::bind::disjunction;
 use crate::expr::Expr;
-use crate::logical::{ColId, Get, Rel};
+use crate::logical::{Conjuncts, ColId, Get, Rel};
 use crate::optimize::cost;
 
 tunable! {
@@ -32,7 +32,7 @@ impl Lowerer<'_> {
     pub(super) fn index_union<'t>(
         &self,
         get: &'t Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         best: &Path<'_>,
     ) -> Result<Option<IndexUnion<'t>>> {
@@ -50,18 +50,15 @@ impl Lowerer<'_> {
     fn union_of<'t>(
         &self,
         get: &'t Get,
-        (conds, at): (&[Expr], usize),
+        (conds, at): (&Conjuncts, usize),
         must_sort: bool,
         cost_max: f64,
     ) -> Result<Option<IndexUnion<'t>>> {
         let Some(arms) = grouped_arms(get, &conds[at]) else { return Ok(None) };
         let mut found = IndexUnion { arms: Vec::new(), used: vec![at], cost: 0.0 };
-        // The other conditions may fix the first columns of an arm's index.
-        let mut known = conds.to_vec();
-        known[at] = Expr::bool(true);
         for arm in arms {
-            known.truncate(conds.len());
-            known.extend_from_slice(arm.conjuncts());
+            // The other conditions may fix the first columns of an arm's index.
+            let known = conds.in_arm(at, &arm);
             let paths = self.paths(get, &known, &Demand::default())?.into_iter();
             let paths = paths.filter(|path| {
                 path.cost < cost::SHUNNED && (!path.used().is_empty() || path.index.predicate.is_some())
@@ -82,7 +79,7 @@ impl Lowerer<'_> {
     pub(super) fn read_union(
         &mut self,
         get: &Get,
-        conds: &[Expr],
+        conds: &Conjuncts,
         demand: &Demand,
         found: IndexUnion<'_>,
     ) -> Result<Option<Lowered>> {
@@ -91,7 +88,7 @@ impl Lowerer<'_> {
         }
         // Only the rows that meet all conditions may be locked.
         if get.for_update {
-            return self.lock_above(Rel::Get(Box::new(get.clone())).filter(conds.to_vec()), demand);
+            return self.lock_above(Rel::Get(Box::new(get.clone())).filter(conds.clone()), demand);
         }
         let mut scans =
             found.arms.into_iter().map(|arm| self.keys_of(get, arm)).collect::<Result<Vec<_>>>()?;

@@ -17,7 +17,7 @@ pub(super) fn cross(input: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
     let is_known = |e: &Expr| is_about_now(e) && settled(e, &[], &est.guide.eval).as_const().is_some();
     let is_fixed = |e: &Expr| e.cols().is_empty() && e.may_copy();
     let (mut below, mut above, mut first) = (Vec::new(), Vec::new(), Vec::new());
-    for mut cond in conds.into_vec().into_iter().flat_map(split) {
+    for mut cond in conds.into_iter().flat_map(split) {
         if matches!(cond, Expr::Call { .. } | Expr::AnyAll { .. })
             && est.guide.enabled.has(PlanMethod::DerivedBounds)
             && cond.cols().intersects(&own)

@@ -7,7 +7,7 @@
 use super::estimate::Estimator;
 use super::selectivity::Input;
 use crate::expr::Expr;
-use crate::logical::{Get, Rel};
+use crate::logical::{Conjuncts, Get, Rel};
 use crate::physical::JoinKind;
 
 /// A row that is read by its whole key, among many that are asked for together.
@@ -70,7 +70,7 @@ impl Estimator<'_> {
     /// What the rows of a plan cost, about.
     pub(crate) fn cost(&self, rel: &Rel) -> f64 {
         match rel {
-            Rel::Get(get) => self.access(get, &[]),
+            Rel::Get(get) => self.access(get, Conjuncts::empty()),
             Rel::Filter { input, conds } => {
                 if let Rel::Get(get) = &**input {
                     return self.access(get, conds) + self.subqueries(conds, self.rows(rel));
@@ -143,7 +143,7 @@ impl Estimator<'_> {
     }
 
     /// Reading a table in the cheapest way.
-    pub(crate) fn access(&self, get: &Get, conds: &[Expr]) -> f64 {
+    pub(crate) fn access(&self, get: &Get, conds: &Conjuncts) -> f64 {
         // A descriptor that can't be read is an error where the plan is made.
         crate::lower::access_cost(*self, get, conds).unwrap_or_else(|_| self.table_rows(&get.table))
     }

@@ -9,7 +9,7 @@ use meridian_datum::Datum;
 use super::join_order::said_by_all_arms;
 use super::selectivity::{Input, is_unique};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel};
 use crate::physical::{JoinKind, SetOpKind};
 
 /// Rows of a table that nobody has counted.
@@ -116,7 +116,7 @@ impl Estimator<'_> {
     /// Expressions make no more groups than the columns of one analyzed table that they read. `None` where that says
     /// little, because the columns have many values.
     fn groups_by_columns(&self, keys: &[&Expr], input: Input<'_>, rows: f64) -> Option<f64> {
-        if keys.iter().any(|key| key.is_volatile() || values_at_most(key).is_some()) {
+        if keys.iter().any(|key| !key.may_move() || values_at_most(key).is_some()) {
             return None;
         }
         let mut cols = ColSet::new();
@@ -326,7 +326,7 @@ pub(crate) fn recursive_rows(base: f64) -> f64 {
     base * 10.0
 }
 
-fn fixes_unique_key(get: &Get, conds: &[Expr]) -> bool {
+fn fixes_unique_key(get: &Get, conds: &Conjuncts) -> bool {
     let mut fixed = Vec::new();
     for c in conds {
         if let Expr::Call { function, args } = c

@@ -17,7 +17,7 @@ use crate::physical::JoinKind;
 #[derive(Default)]
 pub(super) struct Flat {
     pub(super) inputs: Vec<Rel>,
-    pub(super) conds: Vec<Expr>,
+    pub(super) conds: Conjuncts,
     pub(super) after: After,
 }
 
@@ -37,9 +37,7 @@ impl Flat {
                 if kind == JoinKind::Inner
                     || (kind == JoinKind::Left && is_deep && self.needs_match(&right)) =>
             {
-                // An inner condition may protect an outer one.
-                let at = if on.iter().any(Expr::can_fail) { 0 } else { self.conds.len() };
-                self.conds.splice(at..at, on.into_iter().flat_map(split));
+                self.conds.add_join(on.into_iter().flat_map(split).collect());
                 self.add(*left, is_deep);
                 self.add(*right, is_deep);
             }
@@ -50,7 +48,7 @@ impl Flat {
                 self.add(*left, is_deep);
             }
             Rel::Filter { input, conds } if !matches!(*input, Rel::Modify(_)) => {
-                self.conds.splice(..0, conds.into_iter().flat_map(split));
+                self.conds.put_first(conds.into_iter().flat_map(split));
                 self.add(*input, is_deep);
             }
             Rel::Project { input, mut exprs } if is_deep && self.can_compute_later(&input, &exprs) => {

@@ -38,7 +38,7 @@ fn defer_into(reader: &mut Rel) {
     let mut map = HashMap::new();
     reader.for_each_input_mut(&mut |input| {
         for col in guarded.iter() {
-            if let Some(e) = definition(input, col, &mut 0).filter(Expr::can_fail) {
+            if let Some(e) = definition(input, col, &mut 0).filter(|e| !e.may_speculate()) {
                 expose(input, &e.cols());
                 map.insert(col, e);
             }

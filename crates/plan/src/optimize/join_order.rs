@@ -14,11 +14,11 @@ use crate::same::same_expr;
 
 /// Orders a tree of inner joins, filtered by `conds`.
 pub(super) fn inner_joins(rel: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
-    let mut flat = Flat { conds: conds.into_vec().into_iter().flat_map(split).collect(), ..Flat::default() };
+    let mut flat = Flat { conds: conds.into_iter().flat_map(split).collect(), ..Flat::default() };
     flat.add(rel, est.guide.enabled.has(crate::PlanMethod::JoinFlattening));
     let Flat { inputs, conds: all, after } = flat;
     let (mut all, semis) = unnest::take(all, est);
-    spread_constants(&mut all);
+    all.derive(spread_constants);
     let cols: Vec<ColSet> = inputs.iter().map(Rel::col_set).collect();
     let mut own: Vec<Vec<Expr>> = inputs.iter().map(|_| Vec::new()).collect();
     let mut joins = Vec::new();
@@ -64,7 +64,7 @@ pub(crate) fn said_by_all_arms(c: &Expr, cols: &ColSet) -> Option<Expr> {
             .iter()
             .filter(|p| {
                 let used = p.cols();
-                !used.is_empty() && used.is_subset(cols) && !p.can_fail()
+                !used.is_empty() && used.is_subset(cols) && p.may_speculate()
             })
             .cloned()
             .collect();

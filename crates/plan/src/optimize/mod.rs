@@ -35,7 +35,7 @@ mod unused;
 
 use meridian_datum::Result;
 
-use crate::logical::{Barriers, ColId, ColSet, Conjuncts, Rel};
+use crate::logical::{Barriers, ColId, ColSet, Conjuncts, Rel, VolatileCalls};
 
 pub(crate) use estimate::{Estimator, equalities, recursive_rows, strip_relabel};
 pub(crate) use guide::{Guide, UNGUIDED};
@@ -47,16 +47,18 @@ pub(crate) use selectivity::Input;
 /// Rewrites a plan of which the columns in `output` are read.
 pub(crate) fn optimize(mut rel: Rel, output: &[ColId], estimator: &Estimator<'_>) -> Result<Rel> {
     let barriers = Barriers::of(&rel);
+    let calls = meridian_tuning::Variant::Checked.is_on().then(|| VolatileCalls::of(&rel));
     guarded_columns::defer(&mut rel);
     if estimator.guide.enabled.has(crate::PlanMethod::JoinRemoval) && unused::may_apply(&rel) {
         unused::trim(&mut rel, ColSet::from_cols(output.iter().copied()));
     }
     let rel = push_down::push_down(rel, Conjuncts::none(), estimator);
     barriers.validate(&rel)?;
+    calls.map_or(Ok(()), |calls| calls.validate(&rel))?;
     Ok(rel)
 }
 
 /// The rows of an optimized plan that meet further conditions.
-pub(crate) fn restricted(rel: Rel, conds: Vec<crate::Expr>, estimator: &Estimator<'_>) -> Rel {
-    push_down::push_down(rel, Conjuncts::new(conds), estimator)
+pub(crate) fn restricted(rel: Rel, conds: Conjuncts, estimator: &Estimator<'_>) -> Rel {
+    push_down::push_down(rel, conds, estimator)
 }

@@ -14,7 +14,7 @@ use super::guide::Guide;
 use super::sample::{kept_by, others, settled};
 use crate::bounds::Pattern;
 use crate::expr::Expr;
-use crate::logical::ColId;
+use crate::logical::{Conjuncts, ColId};
 use crate::same::same_expr;
 use crate::steering::CustomSetting;
 
@@ -49,7 +49,7 @@ struct Column {
     table: TableRef,
     ordinal: usize,
     col: ColId,
-    conds: Vec<Expr>,
+    conds: Conjuncts,
 }
 
 impl Probe {
@@ -73,7 +73,7 @@ impl Probe {
         };
         let statistics = snapshot.statistics(column.table.id)?;
         let known = statistics.column(&column.table.columns[column.ordinal])?;
-        let conds: Vec<Expr> =
+        let conds: Conjuncts =
             column.conds.iter().map(|cond| expected(cond, (values, settings), &self.eval)).collect();
         let part = kept_by(known, statistics.rows, column.col, &conds, &self.eval)?;
         let mut patterns = conds.iter().filter_map(Pattern::of);
@@ -159,7 +159,7 @@ impl Guide {
         known: &ColumnStatistics,
         (col, conds): (ColId, &[&Expr]),
     ) {
-        let conds: Vec<Expr> = conds.iter().map(|c| (*c).clone()).collect();
+        let conds: Conjuncts = conds.iter().map(|c| (*c).clone()).collect();
         let distinct = known.distinct_of(rows);
         let rare = others(known) / (distinct - known.common.len() as f64).max(1.0);
         let is_skewed = match (known.common.first(), known.common.last()) {

@@ -18,7 +18,7 @@ use super::time_range::time_range;
 use super::{Estimator, strip_relabel};
 use crate::collated;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, LogicalSetOp, Order, Rel, is_harmless};
+use crate::logical::{Conjuncts, ColId, ColSet, Get, LogicalSetOp, Order, Rel, is_harmless};
 
 tunable! {
     /// Values of a list that a parameter is compared with.
@@ -47,7 +47,7 @@ pub(super) enum Verdict {
     Perhaps(Vec<Expr>),
 }
 
-pub(super) fn look(get: &Get, conds: &[Expr]) -> Verdict {
+pub(super) fn look(get: &Get, conds: &Conjuncts) -> Verdict {
     let mut once = Vec::new();
     for place in get.places.iter().flat_map(|places| places.iter()) {
         let conds = &*place.over_keys(get, conds);
@@ -71,7 +71,7 @@ pub(crate) fn candidates(
     conds: &[Expr],
 ) -> Vec<usize> {
     let key_cols = ColSet::from_cols(keys.iter().flatten().map(|ordinal| get.cols[*ordinal]));
-    let strict: Vec<Expr> =
+    let strict: Conjuncts =
         conds.iter().filter(|cond| super::push_down::rejects_nulls(cond, &key_cols)).cloned().collect();
     let mut place = Place { map: map.clone(), at: 0, keys };
     let conds = &*place.over_keys(get, &strict);
@@ -159,7 +159,7 @@ fn partitions_read(rel: &Rel) -> Option<usize> {
 
 /// The rows of a partitioned table that meet conditions on other rows, where it costs less to look for them once for each of
 /// `rows` others than to read all.
-pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_>) -> Option<Rel> {
+pub(crate) fn looked_up(rel: &Rel, conds: &Conjuncts, rows: f64, est: &Estimator<'_>) -> Option<Rel> {
     let partitions = partitions_read(rel)?;
     // A condition that stays above a policy narrows no read.
     let narrows = |cond: &Expr| is_harmless(cond) || !rel.hides_rows();
@@ -169,7 +169,7 @@ pub(crate) fn looked_up(rel: &Rel, conds: &[Expr], rows: f64, est: &Estimator<'_
     if !rel.may_move() || !conds.iter().all(Expr::may_move) {
         return None;
     }
-    Some(super::restricted(rel.clone(), conds.to_vec(), est))
+    Some(super::restricted(rel.clone(), conds.clone(), est))
 }
 
 /// The first row in an order of a column, without NULLs, where these are rows of partitions or of UNION ALL: each input finds its own
@@ -179,7 +179,7 @@ pub(crate) fn foremost(rel: &Rel, order: Order, ty: &DataType, est: &Estimator<'
         partitions_read(rel)?;
     }
     let is_known = Expr::IsNull { input: Box::new(Expr::column(order.col, ty.clone())), negated: true };
-    let input = Box::new(super::restricted(rel.clone(), vec![is_known], est));
+    let input = Box::new(super::restricted(rel.clone(), Conjuncts::new(vec![is_known]), est));
     let one = Expr::Const(Datum::Int(1), DataType::Int8);
     let sorted = Rel::Sort { input, keys: vec![order] };
     Some(Rel::Limit { input: Box::new(sorted), limit: Some(one), offset: None })
@@ -271,7 +271,7 @@ impl Place {
     }
 
     /// Adds to each equality of a collated part's texts the equality of their sort keys, which the bounds hold.
-    fn over_keys<'e>(&self, get: &Get, conds: &'e [Expr]) -> std::borrow::Cow<'e, [Expr]> {
+    fn over_keys<'e>(&self, get: &Get, conds: &'e Conjuncts) -> std::borrow::Cow<'e, Conjuncts> {
         let mut all = std::borrow::Cow::Borrowed(conds);
         for (part, ordinal) in self.keys.iter().enumerate() {
             let (Some(collator), Some(ordinal)) = (self.map.collator(part), ordinal) else { continue };
@@ -284,7 +284,7 @@ impl Place {
                 }
                 _ => None,
             };
-            all.to_mut().extend(conds.iter().filter_map(of_keys));
+            all.to_mut().derive(|all| all.extend(conds.iter().filter_map(of_keys)));
         }
         all
     }
@@ -386,11 +386,11 @@ impl Place {
     }
 
     /// Whether the conditions fix the whole key, and rows with that lie in another partition.
-    fn is_elsewhere(&self, get: &Get, conds: &[Expr]) -> bool {
+    fn is_elsewhere(&self, get: &Get, conds: &Conjuncts) -> bool {
         self.fixed_key(get, conds).is_some_and(|key| self.map.find(&key) != Some(self.at))
     }
 
-    fn fixed_key(&self, get: &Get, conds: &[Expr]) -> Option<Vec<Datum>> {
+    fn fixed_key(&self, get: &Get, conds: &Conjuncts) -> Option<Vec<Datum>> {
         let value = |part: usize| {
             let fixed = conds.iter().filter_map(|c| self.compared(get, c));
             let mut fixed = fixed.filter(|c| c.part == part && c.operator == "=");
@@ -400,7 +400,7 @@ impl Place {
     }
 
     /// Whether it is the default partition, and the conditions select a range that others have all of.
-    fn is_taken(&self, get: &Get, conds: &[Expr]) -> bool {
+    fn is_taken(&self, get: &Get, conds: &Conjuncts) -> bool {
         if *self.bound() != Bound::Default || self.map.strategy() != Strategy::Range || self.keys.len() != 1 {
             return false;
         }
@@ -429,7 +429,7 @@ impl Place {
     }
 
     /// Adds what parameters must be like for the partition to have such a row.
-    fn ask(&self, get: &Get, conds: &[Expr], out: &mut Vec<Expr>) {
+    fn ask(&self, get: &Get, conds: &Conjuncts, out: &mut Vec<Expr>) {
         out.extend(conds.iter().filter_map(|cond| self.ask_list(get, cond)));
         let compared: Vec<Compared<'_>> = conds.iter().filter_map(|c| self.compared(get, c)).collect();
         if compared.iter().all(|c| c.constant().is_some()) {

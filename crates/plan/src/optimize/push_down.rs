@@ -8,15 +8,18 @@ use super::estimate::Estimator;
 use super::grouped::Inexact;
 use super::{ctid_range, join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Conjuncts, Crossing, LogicalAction, Rel, guards_first};
+use crate::logical::{ColId, ColSet, Conjuncts, Crossing, LogicalAction, Rel};
 use crate::physical::{JoinKind, SetOpKind};
 
 /// The same rows as `rel` filtered by `conds`, which are over its output.
 pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> Rel {
     meridian_datum::tick(64);
+    if let Some(held) = conds.hold_above(&rel) {
+        return filter_above(push_down(rel, conds, est), held, est);
+    }
     match rel {
         Rel::Filter { input, conds: more } => {
-            push_down(*input, Conjuncts::new(simplify::conditions(more, est)).then(conds), est)
+            push_down(*input, simplify::conditions(more, est).then(conds), est)
         }
         Rel::Project { input, exprs } => project(*input, exprs, conds, est),
         Rel::Join { kind: JoinKind::Inner, left, right, on, lateral: false } => {
@@ -25,14 +28,13 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
         }
         Rel::Join { kind, left, right, on, lateral } => {
             // IN and EXISTS on the left side alone may leave few of its rows to join.
-            let (early, conds): (Vec<_>, Vec<_>) = conds.into_vec().into_iter().partition(|c| {
+            let early = conds.postpone(|c| {
                 matches!(kind, JoinKind::Left | JoinKind::Inner | JoinKind::Anti)
                     && c.has_subquery()
                     && !c.cols().intersects(&right.col_set())
             });
-            let (mut conds, semis) = unnest::take(conds, est);
-            conds.extend(early);
-            let rel = join(kind, *left, *right, on, lateral, Conjuncts::new(conds), est);
+            let (conds, semis) = unnest::take(conds, est);
+            let rel = join(kind, *left, *right, on, lateral, conds.then(early), est);
             unnest::apply(rel, semis, est)
         }
         Rel::Aggregate(mut a) => {
@@ -87,7 +89,7 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
                 let types = s.left_cols.iter().map(|left| types[left].without_modifier());
                 let inexact = Inexact::among(s.cols.iter().copied().zip(types));
                 // A condition must not fail on a row that EXCEPT removes.
-                let is_harmless = |c: &Expr| s.kind != SetOpKind::Except || !c.can_fail();
+                let is_harmless = |c: &Expr| s.kind != SetOpKind::Except || c.may_speculate();
                 conds.copy_into_both(|c| c.may_copy() && inexact.are_alike_to(c) && is_harmless(c))
             };
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
@@ -133,7 +135,7 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
             filter_above(Rel::Window { input, partition, order, functions }, conds, est)
         }
         Rel::Get(get) => {
-            let mut conds = guards_first(simplify::of_table(&get, conds.into_vec(), est));
+            let mut conds = simplify::of_table(&get, conds, est).guards_first();
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
                 && est.guide.enabled.has(crate::PlanMethod::ImpliedConditions)
@@ -147,15 +149,14 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
             };
             match ctid_range::implied(&get, &conds) {
                 Some(implied) if implied.is_row_independent() => once.push(implied),
-                Some(implied) => drop(conds.splice(..0, implied.conjuncts().iter().cloned())),
+                Some(implied) => conds.put_first(implied.conjuncts().iter().cloned()),
                 None => {}
             }
-            let (conds, semis) = unnest::take(conds, est);
+            let (mut conds, semis) = unnest::take(conds, est);
             // What runs for each row comes after what takes rows away. Where rows are locked, only those that meet all
             // conditions may be.
             let is_plain = !get.for_update;
-            let (by_row, conds): (Vec<_>, Vec<_>) =
-                conds.into_iter().partition(|c| is_plain && scalar::runs_by_row(c));
+            let by_row = conds.postpone(|c| is_plain && scalar::runs_by_row(c));
             let rel = unnest::apply(Rel::Get(get).filter(conds), semis, est);
             let rel = filter_by_row(rel, by_row, est);
             // They stay above the scan, which begins where they hold.
@@ -193,25 +194,22 @@ fn below_groups(conds: &mut Conjuncts, input: &Rel, is_on_keys: impl Fn(&Expr) -
 
 /// A filter with what can become a join taken out of it.
 pub(super) fn filter_above(rel: Rel, conds: Conjuncts, est: &Estimator<'_>) -> Rel {
-    let conds = guards_first(conds.into_vec().into_iter().flat_map(split).collect());
+    let conds = conds.into_iter().flat_map(split).collect::<Conjuncts>().guards_first();
     if conds.is_empty() {
         return rel;
     }
-    let (conds, semis) = unnest::take(conds, est);
-    let (by_row, conds): (Vec<_>, Vec<_>) = conds.into_iter().partition(scalar::runs_by_row);
+    let (mut conds, semis) = unnest::take(conds, est);
+    let by_row = conds.postpone(scalar::runs_by_row);
     filter_by_row(unnest::apply(rel.filter(conds), semis, est), by_row, est)
 }
 
 /// The same with conditions whose subqueries run for each row, unless they become joins.
-fn filter_by_row(rel: Rel, mut conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
+fn filter_by_row(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> Rel {
     if conds.is_empty() {
         return rel;
     }
-    match scalar::join(rel, &mut conds, est) {
-        Rel::Filter { input, conds: mut own } => {
-            own.extend(conds);
-            Rel::Filter { input, conds: own }
-        }
+    match scalar::join(rel, conds.iter_mut(), est) {
+        Rel::Filter { input, conds: own } => Rel::Filter { input, conds: own.then(conds) },
         other => other.filter(conds),
     }
 }
@@ -319,8 +317,10 @@ fn join(
             // Lateral: the right side depends on the left, so that the order stands.
             let mut all = on.then(conds);
             let sides = (all.push_below(Crossing::Join, of_left), all.push_below(Crossing::Join, of_right));
-            let (own, above) = subqueries_apart(all.into_vec());
-            (on, conds) = (Conjuncts::new(own), Conjuncts::new(above));
+            // Conditions with subqueries stay above joins, where they can become joins of their own. Fixed ones are
+            // decided there before the join begins.
+            conds = all.postpone(|c| c.has_subquery() || c.is_fixed());
+            on = all;
             sides
         }
         JoinKind::Left => {
@@ -338,13 +338,7 @@ fn join(
     };
     let left = Box::new(push_down(left, to_left, est));
     let right = Box::new(push_down(right, to_right, est));
-    filter_above(Rel::Join { kind, left, right, on: on.into_vec(), lateral }, conds, est)
-}
-
-/// Conditions with subqueries stay above joins, where they can become joins of their own. Fixed ones are decided
-/// there before the join begins.
-fn subqueries_apart(conds: Vec<Expr>) -> (Vec<Expr>, Vec<Expr>) {
-    conds.into_iter().partition(|c| !c.has_subquery() && !c.is_fixed())
+    filter_above(Rel::Join { kind, left, right, on: on.into_iter().collect(), lateral }, conds, est)
 }
 
 /// Whether a condition can't be true where all of `cols` are NULL.

@@ -128,12 +128,12 @@ impl Grouped {
                 _ => return None,
             }
             let exprs = || call.args.iter().chain(&call.order_args).chain(&call.filter);
-            if exprs().any(|e| e.cols().intersects(outer) || e.can_fail()) {
+            if exprs().any(|e| e.cols().intersects(outer) || !e.may_speculate()) {
                 return None;
             }
             exprs().for_each(|e| e.collect_cols(&mut read));
         }
-        if may_fail(&aggregate.input) {
+        if !aggregate.input.may_speculate() {
             return None;
         }
         let keep: Vec<ColId> = read.iter().collect();
@@ -149,7 +149,7 @@ impl Grouped {
             return None;
         }
         let (input, on) = unnest::decorrelate(u.rel.clone(), &[], true)?;
-        if may_fail(&input) || on.iter().any(Expr::can_fail) {
+        if !input.may_speculate() || !on.iter().all(Expr::may_speculate) {
             return None;
         }
         let keys = keys_of(&input, &on, outer)?;
@@ -195,8 +195,9 @@ pub(super) fn join_target(rel: Rel, est: &Estimator<'_>) -> Rel {
     else {
         return rel;
     };
-    let (mut by_row, plain): (Vec<Expr>, Vec<Expr>) = conds.iter().cloned().partition(runs_by_row);
-    match join(Rel::Get(Box::new(get.clone())).filter(plain), &mut by_row, est) {
+    let mut plain = conds.clone();
+    let mut by_row = plain.postpone(runs_by_row);
+    match join(Rel::Get(Box::new(get.clone())).filter(plain), by_row.iter_mut(), est) {
         joined @ Rel::Join { .. } => {
             let mut input = Box::new(joined.filter(by_row));
             if matches!(rel, Rel::Guard { .. }) {
@@ -243,10 +244,4 @@ fn or_zero(e: &mut Expr, col: ColId) {
         return;
     }
     e.for_each_child_mut(&mut |c| or_zero(c, col));
-}
-
-fn may_fail(rel: &Rel) -> bool {
-    let mut fails = false;
-    rel.for_each_expr(&mut |e| fails = fails || e.can_fail());
-    fails
 }

@@ -11,14 +11,14 @@ use super::Estimator;
 use crate::PlanMethod;
 use crate::bind::{conjunction, disjunction};
 use crate::expr::Expr;
-use crate::logical::Get;
+use crate::logical::{Conjuncts, Get};
 use crate::lower::partial::{comparable, comparison, contradict};
 
 const OPPOSITES: [(&str, &str); 6] =
     [("<", ">="), ("<=", ">"), (">", "<="), (">=", "<"), ("=", "<>"), ("<>", "=")];
 
 /// The simplified parts of a conjunction.
-pub(super) fn conditions(conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<Expr> {
+pub(super) fn conditions(conds: Conjuncts, est: &Estimator<'_>) -> Conjuncts {
     let is_on = est.guide.enabled.has(PlanMethod::SimpleConditions);
     conds
         .into_iter()
@@ -28,13 +28,13 @@ pub(super) fn conditions(conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<Expr> {
 }
 
 /// The same for a table's conditions, which become FALSE if they contradict each other or a NOT NULL constraint.
-pub(super) fn of_table(get: &Get, conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<Expr> {
+pub(super) fn of_table(get: &Get, conds: Conjuncts, est: &Estimator<'_>) -> Conjuncts {
     let mut conds = conditions(conds, est);
     if est.guide.enabled.has(PlanMethod::DerivedBounds) {
-        super::row_range::close(&mut conds);
+        conds.derive(super::row_range::close);
     }
     let is_on = est.guide.enabled.has(PlanMethod::SimpleConditions);
-    if is_on && contradict(get, &conds) { vec![Expr::bool(false)] } else { conds }
+    if is_on && contradict(get, &conds) { Conjuncts::new(vec![Expr::bool(false)]) } else { conds }
 }
 
 /// An expression that is true for the same rows. It may be false where the original is NULL, and the reverse.
@@ -43,7 +43,7 @@ pub(crate) fn condition(e: Expr) -> Expr {
     match chosen(e) {
         Expr::And(parts) => {
             // Within an OR, only a false part stops a conjunction. So a guard keeps the IS TRUE that makes NULL false.
-            let guards = parts.iter().rposition(Expr::can_fail).unwrap_or(0);
+            let guards = parts.iter().rposition(|part| !part.may_speculate()).unwrap_or(0);
             let simplified = |(at, part): (usize, Expr)| {
                 if at < guards && matches!(part, Expr::IsBool { .. }) { part } else { condition(part) }
             };

@@ -23,7 +23,7 @@ pub(super) struct SemiJoin {
 }
 
 /// Takes the conditions that can become joins.
-pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<SemiJoin>) {
+pub(super) fn take(conds: Conjuncts, est: &Estimator<'_>) -> (Conjuncts, Vec<SemiJoin>) {
     if !est.guide.enabled.has(crate::PlanMethod::SemiJoin) {
         return (conds, Vec::new());
     }
@@ -39,7 +39,7 @@ pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<Sem
             None => rest.push(c),
         }
     }
-    (rest, semis)
+    (Conjuncts::new(rest), semis)
 }
 
 /// Joins them to the rows.

@@ -4,7 +4,7 @@ use super::push_down::{rejects_nulls, split};
 use super::simplify::is_row;
 use super::strip_relabel;
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Rel};
+use crate::logical::{Conjuncts, ColId, ColSet, Rel};
 use crate::lower::partial::comparable;
 use crate::physical::{AggregateCall, Aggregation, JoinKind};
 
@@ -191,7 +191,7 @@ fn is_single(rel: &Rel, fixed: &ColSet) -> bool {
 }
 
 /// `LEFT JOIN r ... WHERE r.key IS NULL` asks for the rows without a match.
-fn make_anti_join(input: &mut Rel, conds: &mut Vec<Expr>, needed: &ColSet) {
+fn make_anti_join(input: &mut Rel, conds: &mut Conjuncts, needed: &ColSet) {
     let Rel::Join { kind, right, on, lateral: false, .. } = input else { return };
     let Rel::Get(get) = &**right else { return };
     let own = right.col_set();
@@ -208,6 +208,6 @@ fn make_anti_join(input: &mut Rel, conds: &mut Vec<Expr>, needed: &ColSet) {
         && (is_required || on.iter().any(|c| rejects_nulls(c, &ColSet::from_cols([*index]))))
     {
         *kind = JoinKind::Anti;
-        *conds = rest;
+        *conds = Conjuncts::new(rest);
     }
 }

@@ -279,8 +279,8 @@ impl<'q> Writer<'_, 'q> {
             None => {}
             Some(ast::ConflictTarget::OnConstraint(name)) => {
                 let name = names_of(name)?.pop().unwrap_or_default();
-                self.need_constraint(target, &name)?;
-                self.texts(&[" ON CONSTRAINT ", &quote_ident(&name)]);
+                let name = self.constraint_name(target, &name)?;
+                self.texts(&[" ON CONSTRAINT ", &name]);
             }
             Some(ast::ConflictTarget::Columns(names)) => match self.clauses.conflict_target(names) {
                 Some(inference) => {
@@ -311,8 +311,8 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    /// Depends on a constraint, so that a dump creates the routine after it.
-    fn need_constraint(&mut self, target: &Target, name: &str) -> Result<()> {
+    /// The mark of a constraint. The routine depends on it, so that a dump creates it first.
+    fn constraint_name(&mut self, target: &Target, name: &str) -> Result<String> {
         let table = self.ctx.snapshot.table(TableId(target.id.0)).ok_or_else(unsupported)?;
         let index = table.all_indexes().find(|index| index.name == name).ok_or_else(unsupported)?;
         let part = if table.is_key(index) {
@@ -320,8 +320,10 @@ impl<'q> Writer<'_, 'q> {
         } else {
             index.constraint_oid.map(Part::Constraint)
         };
-        self.reference(target.id, part.ok_or_else(unsupported)?);
-        Ok(())
+        let number = self.reference(target.id, part.ok_or_else(unsupported)?);
+        // Older nodes find the constraint by its name.
+        let is_marked = self.ctx.snapshot.has(meridian_types::Gate::Sql6);
+        Ok(if is_marked { format!("\"\0 {number}\"") } else { quote_ident(name) })
     }
 
     /// A column or an expression by which ON CONFLICT finds its index.
