@@ -51,7 +51,7 @@ fn folded(call: Expr) -> Option<Expr> {
 }
 
 /// A condition that the bounds among `conds` imply. It reads no column if all of the table's `ctid`s are wide.
-pub(super) fn implied(get: &Get, conds: &[Expr]) -> Option<Expr> {
+pub(super) fn implied(get: &Get, conds: &crate::logical::Conjuncts) -> Option<Expr> {
     let bounds: Vec<Bound<'_>> = conds.iter().filter_map(|cond| bound(get, cond)).collect();
     let first = bounds.first()?;
     let [lower, upper] = [true, false].map(|is_lower| bounds.iter().find(|bound| bound.is_lower == is_lower));

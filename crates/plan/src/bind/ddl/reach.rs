@@ -93,9 +93,12 @@ impl DdlBinder<'_> {
             Ddl::CreateObject(new) if self.may_capture(new) => {
                 (snapshot.supposing_object(new.clone()), format!("create this {}", new.kind()))
             }
-            Ddl::ReplaceObject(new) if may_be_reached(new) && self.is_renamed(new) => {
+            // A body may also name a type's labels.
+            Ddl::ReplaceObject(new)
+                if matches!(new, Object::Type(_)) || (may_be_reached(new) && self.is_renamed(new)) =>
+            {
                 let object = self.describe((new.id(), Part::Whole));
-                (snapshot.supposing_object(new.clone()), format!("rename or move {object}"))
+                (snapshot.supposing_object(new.clone()), format!("change {object}"))
             }
             Ddl::RenameSchema { schema, name } => {
                 let renamed = SchemaDesc { name: name.clone(), ..schema.clone() };
