@@ -51,6 +51,7 @@ mod modes;
 mod nearest;
 mod newer_statements;
 mod newer_values;
+mod old_texts;
 mod owners;
 mod parent_flags;
 mod partitions;
