@@ -399,7 +399,7 @@ impl Lowerer<'_> {
     /// The primary keys within the spans of a path, unfiltered.
     pub(super) fn keys_of(&mut self, get: &Get, mut path: Path<'_>) -> Result<Plan> {
         if let Some(search) = path.search.take() {
-            return self.inverted_scan(get, path.index, search, &[], false, path.rows);
+            return self.inverted_scan(get, path.index, search, Conjuncts::empty(), false, path.rows);
         }
         let key: Vec<ColId> =
             get.table.locator_ordinals().into_iter().map(|ordinal| get.col(ordinal)).collect();

@@ -473,7 +473,7 @@ impl Place {
             Expr::Or(arms) if !LIST_MAX.is_exceeded_by(arms.len()) => {
                 let of_arm = |arm: &Expr| {
                     let mut asked = Vec::new();
-                    self.ask(get, arm.conjuncts(), &mut asked);
+                    self.ask(get, &Conjuncts::new(arm.conjuncts().to_vec()), &mut asked);
                     (!asked.is_empty()).then(|| crate::bind::conjunction(asked))
                 };
                 let possible = arms.iter().filter(|arm| !self.excludes(get, arm));
