@@ -155,6 +155,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("losses of power without the log's syncs", "power --port $port --without-log-syncs", 0.8)
     yield drill("random migrations", "blocks --port $port 1 20", 0.6)
     yield drill("random migrations in a family", "blocks --families --port $port 1 8", 0.6)
+    yield drill("random interleavings", "interleavings --port $port 1 200", 0.5)
+    yield drill("jobs and their neighbours", "rivals --port $port 1 30", 0.6)
     yield drill("recipes beside an open writer", "recipes --port $port 1 42", 0.4)
     yield drill("each region away", "absences $port", 0.8)
     yield drill("a region lost for good", "lost-region $port", 0.5)
@@ -218,8 +220,10 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield drill("backups in Azure by a signature", "azure signature", ALL_CORES)
     for system in ("bookworm", "trixie", "bookworm libclang1-19", "trixie libclang1-19"):
         yield Phase(f"setup on a bare {system}", DRILLS, f"sql-tests/drills/bare-debian {system}", ALL_CORES)
+    yield drill("the image's trial database", "trial", ALL_CORES)
     yield drill("Compose", "compose", ALL_CORES)
     yield drill("Kubernetes", "kubernetes", ALL_CORES)
+    yield drill("the Helm chart", "helm", ALL_CORES)
     yield drill("the console in a browser", "console", ALL_CORES)
 
 

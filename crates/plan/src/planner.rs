@@ -406,6 +406,7 @@ fn query_statement(
         single_operation,
         writes_in_with,
         commit_timestamps_read: Vec::new(),
+        grouping_keys: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,
@@ -463,6 +464,7 @@ fn finish(
     planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.runs_routines = effects.runs_routines;
+    planned.grouping_keys = effects.grouping_keys;
     planned.locks_rows = effects.locks_rows;
     planned.guarded = effects.guarded;
     planned.cursors = effects.cursors;
@@ -492,6 +494,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         single_operation: false,
         writes_in_with: false,
         commit_timestamps_read: Vec::new(),
+        grouping_keys: Vec::new(),
         locks_rows: false,
         guarded: Vec::new(),
         has_effects: false,

@@ -81,7 +81,7 @@ impl DdlServices {
             // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
                 let log = log.with_transaction(self.session.draw_transaction_id(true).await?);
-                log.seal(&*self.kv, &*txn, self.session.retention()).await?;
+                log.seal(&*self.kv, &*txn, self.session.retention(), None).await?;
             }
             let draft = block.lock().clone();
             if draft.concerns_plans { Ok(draft) } else { Err(outdated_plan()) }

@@ -409,7 +409,8 @@ impl State {
                     }
                 };
                 let answered = ops.into_iter().take(self.results_max.unwrap_or(usize::MAX));
-                let results = answered.map(|op| self.read_op(op, at)).collect();
+                let own = self.shown_hidden(g, mode);
+                let results = answered.map(|op| under(&own, &op, self.read_op(op.clone(), at))).collect();
                 Ok(Response::Read { results, read_ts, registration, was_queued: false })
             }
             Request::Stage { txn, writes, .. } => {
@@ -450,7 +451,7 @@ impl State {
                 writes.extend(self.take_ahead(g, txn.id));
                 self.decide(clock, txn.id, writes, Timestamp::ZERO)
             }
-            Request::Prepare { txn, mut writes, max_ts, participants, .. } => {
+            Request::Prepare { txn, mut writes, max_ts, participants, is_exact, .. } => {
                 if let Some(outcome) = self.outcomes.get(&txn.id) {
                     return Err(ShardError::AlreadyDecided { outcome: *outcome });
                 }
@@ -461,7 +462,7 @@ impl State {
                     self.decisions.insert((g, txn.id));
                     prepare_ts = clock.tick();
                 }
-                Ok(Response::Voted(Vote { prepare_ts, max_ts }))
+                Ok(Response::Voted(Vote { prepare_ts: if is_exact { max_ts } else { prepare_ts }, max_ts }))
             }
             Request::Decide { txn, mut writes, window, .. } => {
                 writes.extend(self.take_ahead(g, txn.id));
@@ -587,7 +588,7 @@ impl State {
             }
             ReadOp::Versions { .. } => panic!("whole nodes are tested with versions, not the fake"),
             ReadOp::Digest { .. } => panic!("the fake has one copy of each row"),
-            ReadOp::Changes { span, after, end, max_bytes } => {
+            ReadOp::Changes { span, after, end, max_bytes, .. } => {
                 // One key at a time, so that somebody has to ask on.
                 let mut inside = self.data.iter().filter(|(key, _)| span.contains(key.as_bytes()));
                 let mut page = FirstChanges::new(after, end, max_bytes);
@@ -620,6 +621,14 @@ impl State {
     fn name(&mut self, id: TxnId) -> String {
         let next = self.names.len() + 1;
         format!("t{}", self.names.entry(id).or_insert(next))
+    }
+
+    /// The hidden writes that a read shows.
+    fn shown_hidden(&self, g: GroupId, mode: ReadMode) -> BTreeMap<Key, Option<Bytes>> {
+        let ReadMode::Locking { txn, below_layer, .. } = mode else { return BTreeMap::new() };
+        let layers = self.hidden.get(&(g, txn.id)).into_iter().flatten();
+        let shown = layers.filter(|(layer, _)| below_layer.is_none_or(|end| **layer < end));
+        shown.flat_map(|(_, writes)| writes).map(|write| (write.key.clone(), write.value.clone())).collect()
     }
 
     fn render(&mut self, request: &Request) -> String {
@@ -841,4 +850,20 @@ fn render_writes(writes: &[Write], staged: u32) -> String {
 
 fn render_bound(max_ts: Timestamp) -> String {
     if max_ts == Timestamp::MAX { String::new() } else { format!(" max {}", max_ts.as_nanos()) }
+}
+
+/// The result of a read under some writes.
+fn under(writes: &BTreeMap<Key, Option<Bytes>>, op: &ReadOp, stored: ReadResult) -> ReadResult {
+    match (op, stored) {
+        (ReadOp::Get(key), ReadResult::Value(value)) => {
+            ReadResult::Value(writes.get(key).cloned().unwrap_or(value))
+        }
+        (ReadOp::Scan { span, reverse, limit_rows, .. }, ReadResult::Rows { rows, resume }) => {
+            let changes = |covered: &Span| covered.entries(writes).map(|(key, value)| (key, value.as_ref()));
+            let page =
+                meridian_kv_api::ScanPage { rows, resume }.overlaid(span, *reverse, *limit_rows, changes);
+            ReadResult::Rows { rows: page.rows, resume: page.resume }
+        }
+        (_, stored) => stored,
+    }
 }

@@ -101,7 +101,7 @@ fn paxos_messages() -> Vec<Message> {
 
 fn requests() -> Vec<Request> {
     let scan = ReadOp::Scan { span: Span::ALL, reverse: true, limit_rows: 10, limit_bytes: usize::MAX };
-    let locking = |mode, wait| ReadMode::Locking { txn: txn_ref(), mode, wait, below_layer: None };
+    let locking = |mode, wait| ReadMode::Locking { txn: txn_ref(), mode, wait, below_layer: Some(3) };
     let read = |mode| Request::Read { mode, ops: vec![ReadOp::Get(key("k")), scan.clone()] };
     vec![
         read(ReadMode::Strong),
@@ -125,6 +125,7 @@ fn requests() -> Vec<Request> {
                 after: ChangePosition { at: ts(5), key: Some(key("k")) },
                 end: ChangePosition::end_of(ts(77)),
                 max_bytes: 9,
+                labels: [3, 7].into_iter().collect(),
             }],
         },
         Request::Stage {
