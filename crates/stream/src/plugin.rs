@@ -27,8 +27,6 @@ pub struct ColumnDetails {
     pub is_optional: bool,
     /// It is part of the primary key.
     pub is_primary: bool,
-    /// It is a generated column, and so has no default.
-    pub is_generated: bool,
     /// The default, as `pg_get_expr` gives it.
     pub default: Option<String>,
     /// The declared type.

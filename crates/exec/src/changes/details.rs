@@ -16,8 +16,6 @@ pub(super) struct Details {
     is_required: bool,
     #[prost(bool, tag = "3")]
     is_primary: bool,
-    #[prost(bool, tag = "4")]
-    is_generated: bool,
     #[prost(string, optional, tag = "5")]
     default_text: Option<String>,
     /// The declared type, and for a domain the one beneath it.
@@ -72,7 +70,6 @@ pub(super) fn add(
             position: table.attnum(column.id) as i32,
             is_required: !column.accepts_null(),
             is_primary: key.is_some_and(|key| key.columns.iter().any(|part| part.column == column.id)),
-            is_generated: column.generated,
             default_text: speller.default_text(column),
             types: std::iter::once(&column.ty).chain(beneath).map(|ty| Words::of(&speller, ty)).collect(),
         }
@@ -92,7 +89,6 @@ pub(super) fn read(table: &record::Table, shape: &record::Shape, sent: &[u32]) -
             position: details.position,
             is_optional: !details.is_required,
             is_primary: details.is_primary,
-            is_generated: details.is_generated,
             default: details.default_text.clone(),
             ty: details.types.first()?.read(),
             base: details.types.get(1).map(Words::read),

@@ -138,10 +138,8 @@ impl Wal2Json {
                 ));
             }
             if options.default {
-                // The plugin leaves generated columns out of this list.
-                let plain = relation.details.columns.iter().filter(|details| !details.is_generated);
-                let defaults =
-                    plain.map(|details| details.default.as_deref().map_or(NULL.to_owned(), string));
+                let all = relation.details.columns.iter();
+                let defaults = all.map(|details| details.default.as_deref().map_or(NULL.to_owned(), string));
                 members.push(("columndefaults", layout.list(defaults)));
             }
             members.push(("columnvalues", values(&all)));
