@@ -164,7 +164,7 @@ impl Lost {
             Lost::Imported => {
                 "It has imported its snapshot, so a second attempt would meet the same conflict."
             }
-            Lost::Outside => "It has used dblink or consumed changes of a slot, which must not happen twice.",
+            Lost::Outside => "It has used dblink or changed a replication slot, which must not happen twice.",
             Lost::LapsedId => "Snapshots of other sessions may have called its id finished.",
             Lost::Snapshot => "It is read-only and therefore not run again unnoticed.",
             Lost::SchemaChange => {
