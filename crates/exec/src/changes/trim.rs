@@ -58,9 +58,7 @@ pub async fn record_logging_families(
     for &family in families.iter().filter(|family| !known.contains(family)) {
         let now = kv.now().map_err(sql_error)?.earliest();
         records::change(kv, [change_log::family_record(family_id(family))], |[row], _| {
-            let found = row.clone().map(FamilyRecord::decode).transpose().map_err(damaged)?;
-            // After a time shift a record lies in the future, and the shards have forgotten the hours that it covers.
-            if found.is_none_or(|found| found.kept_from > now.as_nanos()) {
+            if row.is_none() {
                 let kept_from = now.saturating_sub(retention).saturating_sub(COMMIT_WINDOW).as_nanos();
                 *row = Some(FamilyRecord { family, kept_from, gone_since: None }.encode_to_vec().into());
             }
@@ -72,8 +70,31 @@ pub async fn record_logging_families(
     Ok(())
 }
 
+/// Sets the records back over the hours that shards may have abandoned and not yet erased. A time shift makes them forget
+/// those.
+async fn set_records_back(kv: &dyn Kv, now: Timestamp, retention: Duration) -> Result<()> {
+    for (key, _) in records::read_all(kv, change_log::family_records()).await? {
+        records::change(kv, [key], |[row], _| {
+            if let Some(stored) = row {
+                let found = FamilyRecord::decode(stored.clone()).map_err(damaged)?;
+                let kept_from = found.kept_from.min(now.as_nanos()).saturating_sub(2 * retention.as_nanos());
+                *stored = FamilyRecord { kept_from, gone_since: None, ..found }.encode_to_vec().into();
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// Abandons the hours of a family's log in which nothing can commit any more. Returns their number.
-async fn trim_family(kv: &dyn Kv, catalog: &CatalogSnapshot, record: Bytes, now: Timestamp) -> Result<usize> {
+async fn trim_family(
+    kv: &dyn Kv,
+    catalog: &CatalogSnapshot,
+    record: Bytes,
+    now: Timestamp,
+    retention: Duration,
+) -> Result<usize> {
     let FamilyRecord { family, kept_from, gone_since } = FamilyRecord::decode(record).map_err(damaged)?;
     let due = Minute::of(now.saturating_sub(COMMIT_WINDOW)).hour();
     let (mut hour, mut abandoned) = (Minute::of(Timestamp::from_nanos(kept_from)).hour(), 0);
@@ -87,7 +108,9 @@ async fn trim_family(kv: &dyn Kv, catalog: &CatalogSnapshot, record: Bytes, now:
     }
     // This node's catalog may be older than the family, so only a later trim takes the absence for a drop.
     let is_gone = catalog.families().all(|known| known.id.0 != family);
-    let is_done = is_gone && gone_since.is_some_and(|since| since < due.start().as_nanos());
+    // The record stays until the last hour is erased, for `set_records_back`.
+    let erased = due.start().saturating_sub(retention).saturating_sub(retention);
+    let is_done = is_gone && gone_since.is_some_and(|since| since < erased.as_nanos());
     let gone_since = is_gone.then(|| gone_since.unwrap_or(now.as_nanos()));
     let next = FamilyRecord { family, kept_from: hour.start().as_nanos(), gone_since };
     records::change(kv, [change_log::family_record(family_id(family))], |[row], _| {
@@ -108,7 +131,14 @@ pub async fn trim_change_log(kv: &dyn Kv, catalog: &CatalogSnapshot, retention: 
     let now = kv.now().map_err(sql_error)?.earliest();
     // The records of families lie just before the lanes.
     let all = rest.starting_at(change_log::family_records().start);
-    if records::first_key(kv, all).await?.is_none() || !claim(kv, now, retention).await? {
+    if records::first_key(kv, all).await?.is_none() {
+        return Ok(0);
+    }
+    // A time shift deletes this key.
+    if records::read(kv, change_log::last_trim()).await?.is_none() {
+        set_records_back(kv, now, retention).await?;
+    }
+    if !claim(kv, now, retention).await? {
         return Ok(0);
     }
     let mut abandoned = 0;
@@ -138,7 +168,7 @@ pub async fn trim_change_log(kv: &dyn Kv, catalog: &CatalogSnapshot, retention: 
     // A family that is unavailable holds up no other.
     let mut failure = None;
     for (_, record) in records::read_all(kv, change_log::family_records()).await? {
-        match trim_family(kv, catalog, record, now).await {
+        match trim_family(kv, catalog, record, now, retention).await {
             Ok(hours) => abandoned += hours,
             Err(error) => failure = Some(error),
         }

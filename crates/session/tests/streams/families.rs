@@ -2,7 +2,7 @@
 
 use meridian_exec::{record_logging_families, trim_change_log};
 use meridian_keys::change_log;
-use meridian_kv_api::{ChangePosition, ChangesRequest, Kv};
+use meridian_kv_api::{ChangePosition, ChangesRequest, Kv, KvWrite, write_blindly};
 use meridian_session::Session;
 use meridian_stream::Lsn;
 use meridian_types::{Duration, Gate, Span, Timestamp};
@@ -109,6 +109,18 @@ async fn a_replica_sends_only_the_heads_of_the_readers_publications() {
     let expected =
         ["I sales N:4,1", "I sales N:5,1", "I sales N:6,1", "D sales K:6,1", "MESSAGE x y", "TRUNCATE sales"];
     assert_eq!(changes((world, client, replica), &later).await, expected);
+}
+
+#[tokio::test]
+async fn after_a_time_shift_the_last_hours_are_abandoned_again() {
+    let (world, mut client, _replica) = shops(Gate::Sql6, &[PUBLICATION]).await;
+    let (kv, catalog, day) = (&world.kv, world.factory.services().catalog.latest(), Duration::from_secs(86_400));
+    record_logging_families(kv, &catalog, day, &mut Vec::new()).await.unwrap();
+    run(&mut client, "INSERT INTO sales VALUES (1, 1)").await;
+    kv.advance(HOUR + HOUR);
+    assert_eq!(trim_change_log(kv, &catalog, day).await.unwrap(), 1);
+    write_blindly(kv, &[KvWrite { key: change_log::last_trim(), value: None }]).await.unwrap();
+    assert_eq!(trim_change_log(kv, &catalog, day).await.unwrap(), 1);
 }
 
 #[tokio::test]
