@@ -40,7 +40,7 @@ impl Authority {
             return Err(unusable(path, "it exists, and stays: make a new authority in another folder"));
         }
         let (key, mut parameters) =
-            (KeyPair::generate()?, parameters("Meridian authority", Vec::new(), days)?);
+            (new_key()?, parameters("Meridian authority", Vec::new(), days)?);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = parameters.self_signed(&key)?;
@@ -133,7 +133,7 @@ impl Authority {
     }
 
     pub(crate) fn issue_into(&self, folder: &Path, holder: &Holder, days: u32) -> Result<PathBuf> {
-        let (key, mut parameters) = (KeyPair::generate()?, holder.parameters(days)?);
+        let (key, mut parameters) = (new_key()?, holder.parameters(days)?);
         parameters.use_authority_key_identifier_extension = self.key_id.is_some();
         let certificate = parameters.signed_by(&key, &self.issuer)?;
         let stem = holder.stem();
@@ -166,6 +166,11 @@ impl Authority {
     pub(crate) fn has_issued(&self, certificate: &X509Certificate<'_>) -> bool {
         self.has_signed(certificate.tbs_certificate.as_ref(), &certificate.signature_value.data)
     }
+}
+
+/// Every client supports P-256, and its handshakes cost a fraction of those with rcgen's default, P-384.
+fn new_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }
 
 fn key_id(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
