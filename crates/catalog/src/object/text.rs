@@ -183,7 +183,7 @@ impl Sql {
     }
 
     /// The statements of a routine's body, which can be bound without [`Sql::refs`]. The number of each mark holds
-    /// its object in the upper half and its column, or 0, in the lower.
+    /// its object in the upper half and its column, its constraint or 0 in the lower.
     pub(super) fn statements(&self) -> String {
         let text = self.for_parser();
         let text = match text.strip_prefix("RETURN") {
@@ -206,7 +206,10 @@ impl Sql {
                 }
                 Some((kind, number, rest)) => {
                     let (id, part) = self.refs[number];
-                    let column = if let Part::Column(column) = part { column.0 } else { 0 };
+                    let column = match part {
+                        Part::Column(ColumnId(own)) | Part::Constraint(own) => own,
+                        _ => 0,
+                    };
                     out.push_str(&format!("\0{kind}{}{rest}", (u64::from(id.0) << 32) | u64::from(column)));
                 }
                 None => out.extend(["\0", part]),

@@ -345,13 +345,17 @@ impl Binder<'_> {
         let parts = names_of(name)?;
         let wanted = parts.last().map_or("", String::as_str);
         let constraints = || table.all_indexes().filter(|i| i.constraint_oid.is_some());
-        // A body by number refers to its constraint, which may have been renamed.
+        // A body by number has a mark, whose lower half is the constraint's oid, or 0 for the primary key.
+        if let Some(Mark::Reference(number)) = Mark::of(wanted)
+            && let Some(index) = constraints().find(|i| match number as u32 {
+                0 => table.is_key(i),
+                oid => i.constraint_oid == Some(oid),
+            })
+        {
+            return Ok(vec![index.id]);
+        }
+        // That of an earlier release has a name, which may have changed, and a reference.
         let refs = self.resolver.own_body().and_then(|body| body.sql()).map_or(&[][..], |sql| &sql.refs);
-        // Earlier releases wrote the name, so any of the body's references may be the one.
-        let refs = match Mark::of(wanted) {
-            Some(Mark::Reference(number)) => refs.get(number..=number).unwrap_or_default(),
-            _ => refs,
-        };
         let referred = constraints().filter(|i| {
             let part =
                 if table.is_key(i) { Some(Sql::PRIMARY_KEY) } else { i.constraint_oid.map(Part::Constraint) };
