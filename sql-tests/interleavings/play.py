@@ -16,7 +16,8 @@ from works import Rows, Work
 
 # A step counts as waiting if it lasts the first time, and as stuck after the second.
 GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 10.0
-EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, "23503", "55P03"}
+NO_PARENT, NOT_AVAILABLE = "23503", "55P03"
+EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, NO_PARENT, NOT_AVAILABLE}
 
 
 @dataclass
@@ -131,10 +132,12 @@ class Follower(Side):
             for session in sorted(running, key=lambda session: session in step.waiting):
                 expected, got = running[session]
                 must_wait = session in step.waiting
-                patience = 10 * GLANCE_SECONDS if self.has_lost_locks else PATIENCE_SECONDS
+                # Meridian asks for a row's lock before it finds that the row is newer or gone.
+                is_excused = self.has_lost_locks or (not must_wait and expected.state in (SERIALIZATION, NO_PARENT))
+                patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
                     verb = "waits" if must_wait else "does not wait"
-                    return number, None if self.has_lost_locks else f"PostgreSQL {verb}, unlike {got}"
+                    return number, None if is_excused else f"PostgreSQL {verb}, unlike {got}"
                 if must_wait:
                     continue
                 del running[session]
