@@ -27,6 +27,12 @@ class Step:
     waiting: set[int]
 
 
+def may_wait_longer(expected: Statement, running: dict[int, tuple[Statement, Statement]]) -> bool:
+    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once."""
+    others = (other for other, _ in running.values() if other is not expected)
+    return expected.state in (SERIALIZATION, NO_PARENT) or any(other.text.startswith("WITH") for other in others)
+
+
 class Side:
     """One server's sessions. They last from round to round."""
 
@@ -132,8 +138,7 @@ class Follower(Side):
             for session in sorted(running, key=lambda session: session in step.waiting):
                 expected, got = running[session]
                 must_wait = session in step.waiting
-                # Meridian asks for a row's lock before it finds that the row is newer or gone.
-                is_excused = self.has_lost_locks or (not must_wait and expected.state in (SERIALIZATION, NO_PARENT))
+                is_excused = self.has_lost_locks or (not must_wait and may_wait_longer(expected, running))
                 patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
                     verb = "waits" if must_wait else "does not wait"

@@ -30,7 +30,7 @@ macro_rules! forward {
     (@ take_snapshot) => { $crate::forward!(fn take_snapshot()); };
     (@ newest_under) => { $crate::forward!(fn newest_under(weakest: $crate::ReadLock) -> meridian_types::Timestamp); };
     (@ newest_locked) => { $crate::forward!(fn newest_locked() -> meridian_types::Timestamp); };
-    (@ begin_again) => { $crate::forward!(fn begin_again() -> bool); };
+    (@ begin_again) => { $crate::forward!(fn begin_again(may_undo: bool) -> bool); };
     (@ undo_statement) => { $crate::forward!(async fn undo_statement() -> Result<(), $crate::KvError>); };
     (@ open_sight) => { $crate::forward!(fn open_sight() -> $crate::Sight); };
     (@ close_sight) => { $crate::forward!(fn close_sight(sight: $crate::Sight)); };

@@ -472,8 +472,9 @@ pub trait KvTxn: Send + Sync {
     }
 
     /// Called after [`KvError::Retry`]. Returns `true` if only the current statement read stale rows. The caller then
-    /// [undoes](KvTxn::undo_statement) and reruns that statement, and the transaction keeps its locks.
-    fn begin_again(&self) -> bool {
+    /// [undoes](KvTxn::undo_statement) and reruns that statement, and the transaction keeps its locks. Without
+    /// `may_undo`, a statement that has written does not run again.
+    fn begin_again(&self, _may_undo: bool) -> bool {
         false
     }
 

@@ -70,7 +70,7 @@ async fn the_first_updater_wins_and_a_statement_is_run_again() {
         put(&kv, &[("a", "3")]).await;
         assert!(txn.get(key("a"), Locking::EXCLUSIVE).await.is_ok(), "a constraint looks at it");
         assert_eq!(txn.get(key("a"), Locking::ROW.found()).await, Err(CHANGED));
-        assert_eq!(txn.begin_again(), reads == Reads::Statement);
+        assert_eq!(txn.begin_again(true), reads == Reads::Statement);
         if reads == Reads::Statement {
             assert_eq!(txn.get(key("a"), Locking::PLAIN).await.unwrap(), Some("3".into()));
             assert_eq!(txn.get(key("a"), Locking::ROW).await.unwrap(), Some("3".into()));

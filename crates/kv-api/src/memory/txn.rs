@@ -349,8 +349,9 @@ impl KvTxn for MemoryTxn {
         }
     }
 
-    fn begin_again(&self) -> bool {
-        self.local.lock().view.begin_again()
+    fn begin_again(&self, may_undo: bool) -> bool {
+        let mut local = self.local.lock();
+        (may_undo || !local.buffer.has_statement_writes()) && local.view.begin_again()
     }
 
     async fn refresh(&self) -> Result<bool, KvError> {

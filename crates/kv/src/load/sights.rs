@@ -3,12 +3,14 @@
 //! The buffer is cut into layers at each open sight. Such a sight is *overtaken*: its locking reads name the first layer
 //! above it, and the leaders hide the transaction's versions from that layer on.
 
+use std::ops::Range;
+
 use meridian_kv_api::{KvError, Sight, WriteSeq};
 use meridian_types::{Gate, Key, Span, SpanSet};
 
 use super::{Load, Place};
 use crate::site::Keys;
-use crate::txn::Txn;
+use crate::txn::{Txn, TxnState};
 
 /// A sight whose writes are all at the shards.
 #[derive(Debug)]
@@ -64,6 +66,18 @@ impl Load {
     }
 }
 
+impl TxnState {
+    /// The layers that the running statement has hidden, if the buffer was sent since it began.
+    fn statement_layers(&self) -> Option<Range<u32>> {
+        Some(self.load.overtaken.get(&self.buffer.statement()?)?.layer..self.load.layer)
+    }
+
+    /// `false` if the running statement has certainly written nothing.
+    pub(crate) fn has_statement_writes(&self) -> bool {
+        self.statement_layers().is_some() || self.buffer.has_statement_writes()
+    }
+}
+
 impl Txn {
     /// The first layer that a leader must hide from a read. While the buffer is being sent, it still has all writes of
     /// the layers on their way, so those are hidden too.
@@ -111,9 +125,7 @@ impl Txn {
         self.check_undoable()?;
         let layers = {
             let mut state = self.open()?;
-            let begun = state.buffer.statement().and_then(|sight| state.load.overtaken.get(&sight));
-            let layers = begun.map(|sight| sight.layer..state.load.layer);
-            if layers.is_some() || state.buffer.has_statement_writes() {
+            if state.has_statement_writes() {
                 state.view.note_undo();
             }
             let last = state.buffer.undo_statement();
@@ -122,7 +134,7 @@ impl Txn {
                     *mark = last.min(*mark);
                 }
             }
-            layers
+            state.statement_layers()
         };
         match layers {
             Some(layers) => self.withdraw(layers).await,

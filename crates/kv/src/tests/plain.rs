@@ -94,7 +94,7 @@ async fn a_newer_row_under_a_lock_moves_the_snapshot_up_unless_something_else_ha
         let locked = txn.get(k("i"), Locking::ROW).await;
         if changes {
             assert_eq!(locked, Err(CHANGED));
-            assert!(!txn.begin_again(), "an earlier statement has read it");
+            assert!(!txn.begin_again(true), "an earlier statement has read it");
             assert_eq!(txn.write(put("b", "1")).await, Err(CHANGED), "and it stays dead");
         } else {
             assert_eq!(locked, Ok(Some(v("1"))));
@@ -114,7 +114,7 @@ async fn below_serializable_a_changed_row_ends_the_statement_or_the_transaction(
         set(&gateway, "i", "1").await;
         assert_eq!(txn.get(k("i"), Locking::EXCLUSIVE).await, Ok(Some(v("1"))), "a constraint looks at it");
         assert_eq!(txn.get(k("i"), Locking::ROW.found()).await, Err(CHANGED));
-        assert_eq!(txn.begin_again(), reads == Reads::Statement);
+        assert_eq!(txn.begin_again(true), reads == Reads::Statement);
         assert_eq!(txn.get(k("i"), Locking::ROW).await.is_ok(), reads == Reads::Statement);
     }
 }

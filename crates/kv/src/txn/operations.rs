@@ -174,9 +174,9 @@ impl KvTxn for Txn {
         }
     }
 
-    fn begin_again(&self) -> bool {
+    fn begin_again(&self, may_undo: bool) -> bool {
         let mut state = self.live.state.lock();
-        state.phase == Phase::Open && state.view.begin_again()
+        state.phase == Phase::Open && (may_undo || !state.has_statement_writes()) && state.view.begin_again()
     }
 
     async fn refresh(&self) -> Result<bool, KvError> {

@@ -126,16 +126,12 @@ impl Client {
         // The steps of a query string lie after its start, so a replay does not lead there.
         let lost = if resume.is_first { Some(Lost::NoBlock) } else { txn.journal.lost() };
         let output = if resume.is_first && txn.is_implicit() { Output::Buffered } else { Output::Earlier };
+        let may_undo = resume.statement.as_ref().is_some_and(|mark| mark.may_undo_writes(self));
         match decide(cause, effects, output, lost) {
             stays @ (Decision::Keep | Decision::Fail(_)) => stays,
             // The conflict is that of an earlier statement's query, which this statement does not start again.
             Decision::Statement | Decision::Carry if portals.any(Portal::has_met_conflict) => Decision::Keep,
-            Decision::Statement
-                if resume.statement.as_ref().is_some_and(|mark| mark.has_lost_guard(self, txn)) =>
-            {
-                Decision::Keep
-            }
-            Decision::Statement if !txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again()) => {
+            Decision::Statement if !txn.attempt.kv.as_ref().is_some_and(|kv| kv.begin_again(may_undo)) => {
                 Decision::Keep
             }
             decision if resume.withdraw(sink) => decision,

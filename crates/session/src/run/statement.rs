@@ -6,9 +6,9 @@ use async_trait::boxed;
 use meridian_datum::{Datum, SqlError};
 use meridian_exec::routine::{Outcome, Query, Wanted, run_statement};
 use meridian_exec::{Statement, contained, is_retry};
-use meridian_plan::StatementPlan;
 use meridian_plan::planned::Explain;
 use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::reliances::registry::Courtesy;
 
 use super::begin::Begun;
@@ -33,6 +33,15 @@ pub(crate) enum Task<'a> {
         routine: &'a Statement,
         outcome: &'a mut Outcome,
     },
+}
+
+impl Task<'_> {
+    fn planned(&self) -> &PlannedStatement {
+        match self {
+            Task::Call(call) => &call.plan.planned,
+            Task::Query { query, .. } => &query.planned,
+        }
+    }
 }
 
 /// A point statement reads the newest row, but the statements of its functions and triggers may read snapshots.
@@ -74,7 +83,7 @@ impl Session {
             let mut mark = None;
             if is_outermost {
                 self.txn.attempt.carry.routine = routine(call);
-                mark = self.txn.asks_for_mark(call).then(|| self.client.mark_statement());
+                mark = self.txn.asks_for_mark(call).then(|| self.client.mark_statement(&call.plan.planned));
             }
             let mut outcome = contained(pin!(self.run_task(Task::Call(call), sink))).await;
             if !is_outermost {
@@ -141,7 +150,7 @@ impl Session {
             Task::Query { .. } => (self.txn.calls.command.is_none(), None),
         };
         loop {
-            let mark = restarts.then(|| self.client.mark_statement());
+            let mark = restarts.then(|| self.client.mark_statement(task.planned()));
             let outcome = match &mut task {
                 Task::Call(call) => {
                     self.admit(&call.plan.planned, sink)?;

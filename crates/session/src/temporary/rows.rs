@@ -167,6 +167,11 @@ impl KvTxn for Beside {
         self.kv.begin_statement();
     }
 
+    fn begin_again(&self, may_undo: bool) -> bool {
+        let has_written = self.begun.load(Ordering::Relaxed) < self.undo.lock().len();
+        (may_undo || !has_written) && self.kv.begin_again(may_undo)
+    }
+
     async fn undo_statement(&self) -> Result<(), KvError> {
         self.undo_to(self.begun.load(Ordering::Relaxed));
         self.kv.undo_statement().await
@@ -336,7 +341,7 @@ impl KvTxn for Beside {
 
     forward!(newest_locked, newest_under, lead_beside, stamp_at_commit);
     forward! {
-        id, read_timestamp, reads, swap_snapshot, take_snapshot, begin_again, refresh, catch_up, may_have_read,
+        id, read_timestamp, reads, swap_snapshot, take_snapshot, refresh, catch_up, may_have_read,
         take_precedence, set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout,
         set_hedging, set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp,
         raise_commit_timestamp, written_bytes, buffered, discard_writes, is_large, expect_several_reads,

@@ -1,12 +1,12 @@
 //! The state that outlasts a ROLLBACK, but not a retry: `currval`, the counts of advisory locks, and the seed.
 
 use meridian_datum::DrawState;
+use meridian_plan::{PlannedStatement, StatementPlan};
 use meridian_services::advisory::LockCounts;
 use meridian_services::sequences::CurrentValues;
 use meridian_services::settings::SettingsMark;
 
 use crate::client::Client;
-use crate::txn::Txn;
 
 /// A moment of that state. Taking one copies only pointers.
 pub(crate) struct Lasting {
@@ -22,13 +22,14 @@ pub(crate) struct StatementMark {
     /// The number of sequence values that earlier statements have drawn, and that must not be handed out again.
     drawn: usize,
     pub(crate) outside_calls: u32,
+    /// The writes of TRUNCATE or SET CONSTRAINTS go with changes that no undo of a statement takes back.
+    is_command: bool,
 }
 
 impl StatementMark {
-    /// `true` if the statement has released an advisory lock, and its writes would have to be made again without it.
-    pub(crate) fn has_lost_guard(&self, client: &Client, txn: &Txn) -> bool {
-        client.locks.has_released(&self.lasting.locks)
-            && txn.attempt.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0 || kv.is_large())
+    /// `false` if writes would have to be made again without an advisory lock that the statement has released.
+    pub(crate) fn may_undo_writes(&self, client: &Client) -> bool {
+        !self.is_command && !client.locks.has_released(&self.lasting.locks)
     }
 }
 
@@ -43,10 +44,11 @@ impl Client {
         self.volatile.draws.rewind(*draws);
     }
 
-    pub(crate) fn mark_statement(&self) -> StatementMark {
+    pub(crate) fn mark_statement(&self, planned: &PlannedStatement) -> StatementMark {
         let settings = self.settings.lock().mark();
         let (drawn, outside_calls) = (self.sequences.drawn_count(), self.view.outside_calls());
-        StatementMark { lasting: self.mark_lasting(), settings, drawn, outside_calls }
+        let is_command = matches!(planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_));
+        StatementMark { lasting: self.mark_lasting(), settings, drawn, outside_calls, is_command }
     }
 
     pub(crate) fn rewind_statement(&mut self, mark: &StatementMark) {

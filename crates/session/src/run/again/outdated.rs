@@ -53,8 +53,9 @@ impl KvTxn for Outdating {
         self.kv.begin_statement();
     }
 
-    fn begin_again(&self) -> bool {
-        (self.is_outdated.swap(false, Relaxed) && self.may_restart.load(Relaxed)) || self.kv.begin_again()
+    fn begin_again(&self, may_undo: bool) -> bool {
+        (self.is_outdated.swap(false, Relaxed) && self.may_restart.load(Relaxed))
+            || self.kv.begin_again(may_undo)
     }
 
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
