@@ -252,11 +252,10 @@ impl WriteBuffer {
     pub fn close_sight(&mut self, end: WriteSeq) {
         self.sights.close(end);
         let first = self.replacements.partition_point(|(_, at)| *at < end);
-        for (name, at) in self.replacements.split_off(first) {
-            if self.sights.separate(name.1, at) {
-                self.replacements.push((name, at));
-            } else {
-                self.forget_replaced(&name);
+        let (sights, replaced) = (&self.sights, &mut self.replaced);
+        for (name, _) in self.replacements.extract_if(first.., |((_, seq), at)| !sights.separate(*seq, *at)) {
+            if let Some(value) = replaced.remove(&name) {
+                self.old_bytes -= write_bytes(&name.0, value.as_ref());
             }
         }
     }
