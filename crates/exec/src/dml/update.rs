@@ -44,10 +44,14 @@ pub(super) async fn run(
 ) -> Result<u64> {
     let pipeline = Pipeline::of(target, TriggerEvent::Update);
     let mut reader = Reader::new(target, input, assignments)?;
-    let mut updated = 0;
-    let may_trade_keys = !pipeline.is_row_by_row() && !target.keeps_keys(&pipeline.changed);
-    let rows_max = if may_trade_keys { usize::MAX } else { target.rows_at_once() };
-    if rows_max == usize::MAX && !may_trade_keys {
+    if !pipeline.is_row_by_row() && !target.keeps_keys(&pipeline.changed) {
+        // A row may take the key that any other gives up.
+        let mut memory = target.ctx.stmt.memory.reservation();
+        let changes = reader.read_all(&mut memory).await?;
+        return target.apply(changes, &input.types, out).await;
+    }
+    let (rows_max, mut updated) = (target.rows_at_once(), 0);
+    if rows_max == usize::MAX {
         // All rows must be read first. But none takes another's key, so they can spill and be written batch by batch.
         let stmt = target.ctx.stmt;
         let mut rows = RowStore::new(stmt);
@@ -64,8 +68,7 @@ pub(super) async fn run(
         return Ok(updated);
     }
     while !reader.is_done {
-        let mut memory = target.ctx.stmt.memory.reservation();
-        let changes = reader.read(rows_max, &mut memory).await?;
+        let changes = reader.read(rows_max).await?;
         updated += target.apply(changes, &input.types, out).await?;
     }
     Ok(updated)
@@ -96,19 +99,32 @@ impl<'a, 't> Reader<'a, 't> {
         })
     }
 
-    /// Reads batches until it has `rows_max` rows or `BATCH_BYTES` bytes. `usize::MAX` reads the whole input.
-    async fn read(&mut self, rows_max: usize, memory: &mut Reservation) -> Result<Changes> {
-        let target = self.target;
-        let mut changes = Changes::default();
-        let mut bytes = 0;
+    /// The memory of a batch as old and new rows.
+    fn size_of(&self, batch: &Batch) -> usize {
+        2 * batch.heap_size() + batch.len() * self.target.plan.width() * 48
+    }
+
+    /// Reads batches until it has `rows_max` rows, or as much memory as any operator may use unasked.
+    async fn read(&mut self, rows_max: usize) -> Result<Changes> {
+        let (mut changes, mut bytes) = (Changes::default(), 0);
+        let share = self.target.ctx.stmt.memory.least_share();
         while changes.new.len() < rows_max
-            && (!ops::BATCH_BYTES.is_reached_by(bytes) || rows_max == usize::MAX)
+            && bytes <= share
+            && !ops::BATCH_BYTES.is_reached_by(bytes / 2)
             && let Some(batch) = self.next().await?
         {
-            bytes += batch.heap_size();
+            bytes += self.size_of(&batch);
+            self.add(&batch, &mut changes);
+        }
+        Ok(changes)
+    }
+
+    async fn read_all(&mut self, memory: &mut Reservation) -> Result<Changes> {
+        let mut changes = Changes::default();
+        while let Some(batch) = self.next().await? {
             // One row can always be changed, however large its values are.
             if changes.new.len() + batch.len() > 1 {
-                memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
+                memory.grow(self.size_of(&batch))?;
             }
             self.add(&batch, &mut changes);
         }
