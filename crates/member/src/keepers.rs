@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, SiteRole};
+use meridian_kv_api::{Kv, KvError, KvWrite, SiteRole};
 use meridian_node::{Node, Source, SourceSet, Stage};
 use meridian_rpc::ShardClient;
 use meridian_rpc::admin::{BootstrapRequest, UtcUse};
@@ -70,11 +70,17 @@ async fn decide(gateway: &Gateway, node: &Node, proposed: SourceSet) -> Result<(
 
 /// While this node leads the system shard, it carries each change to its end, and keeps the keepers equal to the voters.
 pub(crate) async fn lead(gateway: Gateway, node: Arc<Node>) {
+    // The number of the set at the last look, and when it was first seen.
+    let mut seen = (0, Instant::now());
     loop {
         let set = node.clock().sources();
         let is_leading = set.has_keepers() && node.leads(SYSTEM_GROUP);
+        if set.number != seen.0 || !is_leading {
+            seen = (set.number, Instant::now());
+        }
         if let Some(system) = is_leading.then(|| node.replica_status(SYSTEM_GROUP)).flatten() {
-            let wanted = match set.next().unwrap_or(&set.current) {
+            let next = set.next().filter(|_| seen.1.elapsed() < PREPARED_WITHIN);
+            let wanted = match next.unwrap_or(&set.current) {
                 Source::Utc => Source::Utc,
                 Source::Keepers(_) => Source::keepers_of(voters(&system.descriptor)),
             };
@@ -102,26 +108,18 @@ impl Member {
         Box::pin(async move {
             let (clock, begun) = (self.node.clock(), Instant::now());
             let is_wanted = |source: &Source| (*source == Source::Utc) == is_utc;
-            let mut awaited = Vec::new();
+            let (mut awaited, mut has_begun) = (Vec::new(), false);
             while begun.elapsed() < DONE_WITHIN {
                 let set = clock.sources();
                 if is_wanted(&set.current) && set.next().is_none_or(is_wanted) {
                     return Ok(());
                 }
-                awaited = clock.awaited(&self.node.known_nodes());
-                if matches!(set.stage, Stage::Joint(_)) {
-                    // The system shard's leader completes it.
-                } else if begun.elapsed() > PREPARED_WITHIN {
-                    let Some(back) = set.aimed_at(set.current.clone()) else {
-                        return refuse("another command has changed the source of time meanwhile");
-                    };
-                    let number = back.number;
-                    decide(&self.gateway, &self.node, back).await?;
-                    let now = clock.sources();
-                    if now.number == number && now.stage == Stage::Settled {
-                        return refuse(not_ready(is_utc, &awaited));
-                    }
-                } else if !set.next().is_some_and(is_wanted) {
+                if set.next().is_some_and(is_wanted) {
+                    // The system shard's leader completes the change, or gives it up.
+                    (awaited, has_begun) = (clock.awaited(&self.node.known_nodes()), true);
+                } else if has_begun {
+                    return refuse(not_ready(is_utc, &awaited));
+                } else {
                     let wanted = if is_utc { Source::Utc } else { self.own_time().await? };
                     if let Some(next) = set.aimed_at(wanted) {
                         decide(&self.gateway, &self.node, next).await?;
@@ -144,10 +142,9 @@ impl Member {
         if self.catalog.latest().autonomous().next().is_some() {
             return refuse("regional autonomy needs UTC: turn it off for every database first");
         }
-        let strong = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-        let views =
-            ScanRequest { span: SystemKey::views(), reverse: false, limit: 1, locking: Locking::SHARED };
-        if !self.gateway.begin_read_only(strong).scan(views).await?.rows.is_empty() {
+        if let Some(site) = &self.site
+            && site.is_arbiter().await?
+        {
             return refuse(
                 "the arbiter of a pair of sites needs UTC: run `meridian standby arbiter --none` there",
             );

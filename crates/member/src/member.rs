@@ -561,8 +561,10 @@ impl Member {
             if !is_vacated {
                 return self.cluster.move_some_away(node).await.map(Some);
             }
-            // The keepers of time follow the system shard's voters within seconds.
-            if self.node.clock().sources().keepers().any(|keeper| keeper == node) {
+            // The keepers of time follow the system shard's voters within seconds. A dead one keeps no time, and
+            // may be holding up that change.
+            let is_running = node == self.me.node || self.node.is_live(node);
+            if is_running && self.node.clock().sources().keepers().any(|keeper| keeper == node) {
                 tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
                 return Ok(Some(0));
             }

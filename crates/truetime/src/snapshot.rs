@@ -74,7 +74,7 @@ impl ClockSnapshot {
     /// The upper bound at `mono`, whether still valid or not.
     pub fn latest_at(&self, mono: Mono) -> Timestamp {
         let elapsed = mono.since(self.latest_mono);
-        self.latest + elapsed + drift_allowance(elapsed, self.drift_ppm)
+        (self.latest + elapsed + drift_allowance(elapsed, self.drift_ppm)).max(self.floor)
     }
 
     /// A moment of the oscillator from which on `now` is after `t` by this snapshot: when a commit wait may end. A later

@@ -56,3 +56,22 @@ pub(crate) async fn handle(site: &Site, message: ViewRequest) -> Result<ViewRepl
     site.gateway.update(vec![key.clone()], change).await?;
     Ok(ViewReply { refusal: String::new(), view: answer.into_inner() })
 }
+
+impl Site {
+    /// True if this cluster is the view service of some pair.
+    ///
+    /// # Errors
+    /// The system shard can't be read.
+    pub async fn is_arbiter(&self) -> Result<bool, KvError> {
+        let strong = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+        let (txn, mut rest) = (self.gateway.begin_read_only(strong), Some(SystemKey::views()));
+        while let Some(span) = rest {
+            let page = txn.scan(ScanRequest { span, reverse: false, limit: 100, locking: Locking::SHARED }).await?;
+            if page.rows.into_iter().any(|(_, row)| View::decode(&row).is_some_and(|view| !view.is_dissolved)) {
+                return Ok(true);
+            }
+            rest = page.resume;
+        }
+        Ok(false)
+    }
+}
