@@ -4,7 +4,7 @@ mod wire;
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite};
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_rpc::site::proto::view_request::Wish;
 use meridian_rpc::site::proto::{ViewReply, ViewRequest};
 use meridian_standby::view::{View, decide};
