@@ -237,3 +237,11 @@ fn headlines_mark_words() {
     assert!(HeadlineOptions::read("MaxWords=3").is_err());
     assert!(HeadlineOptions::read("Colour=red").is_err());
 }
+
+#[test]
+fn unfinished_addresses_and_comments_are_read_once() {
+    let addresses = "a1@".repeat(200_000);
+    assert_eq!(tokens(&addresses).filter(|token| token.kind == Kind::NumWord).count(), 200_000);
+    let comments = "<!--".repeat(200_000);
+    assert!(tokens(&comments).all(|token| token.kind == Kind::Blank));
+}

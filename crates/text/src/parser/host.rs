@@ -84,10 +84,17 @@ impl Tokens<'_> {
 
     /// An address, whose `@` is at this place.
     pub(super) fn email(&mut self, at: usize) -> Read {
-        if std::mem::take(&mut self.wants_host) {
+        if std::mem::take(&mut self.wants_host) || self.is_in_address {
             return None;
         }
-        let mut host = Tokens { at: at + 1, mode: Mode::Any, wants_host: true, skips: false, ..self.clone() };
+        let mut host = Tokens {
+            at: at + 1,
+            mode: Mode::Any,
+            wants_host: true,
+            is_in_address: true,
+            skips: false,
+            ..self.clone()
+        };
         let token = host.next()?;
         (token.kind == Kind::Host).then_some((Kind::Email, host.at))
     }

@@ -15,7 +15,9 @@ impl Tokens<'_> {
             '!' => {
                 let rest = &self.text[start + 2..];
                 if let Some(comment) = rest.strip_prefix("--") {
-                    return comment.find("-->").map(|end| start + 4 + end + 3);
+                    let end = if self.no_comment { None } else { comment.find("-->") };
+                    self.no_comment = end.is_none();
+                    return end.map(|end| start + 4 + end + 3);
                 }
                 return rest.starts_with(['D', 'd']).then(|| self.attributes(start + 3))?;
             }
@@ -41,7 +43,7 @@ impl Tokens<'_> {
 
     /// The end of a tag from its attributes on.
     fn attributes(&self, from: usize) -> Option<usize> {
-        let mut chars = self.text[from..].char_indices();
+        let mut chars = self.text[from..].char_indices().inspect(|_| meridian_budget::tick(1));
         while let Some((i, c)) = chars.next() {
             match c {
                 '>' => return Some(from + i + 1),

@@ -103,7 +103,17 @@ type Read = Option<(Kind, usize)>;
 
 /// The tokens of a text. All of it belongs to one.
 pub fn tokens(text: &str) -> Tokens<'_> {
-    Tokens { text, at: 0, mode: Mode::Any, wants_host: false, skips: false, no_host: 0, no_file: 0 }
+    Tokens {
+        text,
+        at: 0,
+        mode: Mode::Any,
+        wants_host: false,
+        is_in_address: false,
+        skips: false,
+        no_host: 0,
+        no_file: 0,
+        no_comment: false,
+    }
 }
 
 /// An iterator over tokens.
@@ -114,12 +124,16 @@ pub struct Tokens<'a> {
     mode: Mode,
     /// A host ends before its path, and no address is looked for.
     wants_host: bool,
+    /// Behind the `@` of an address. Looking for another address there would recurse once for each `@`.
+    is_in_address: bool,
     /// Within a script or a style sheet, which are no text.
     skips: bool,
     /// Up to here no host was found by a reading that began before.
     no_host: usize,
     /// The same for names of files.
     no_file: usize,
+    /// No comment ends in the rest of the text.
+    no_comment: bool,
 }
 
 impl std::fmt::Debug for Tokens<'_> {
@@ -255,6 +269,7 @@ impl<'a> Iterator for Tokens<'a> {
             Mode::Any => self.any(),
         };
         assert!(end > start, "a token is not empty");
+        meridian_budget::tick(end - start);
         match kind {
             // Their parts are read next.
             Kind::NumCompound | Kind::AsciiCompound | Kind::Compound => self.mode = Mode::Part,
