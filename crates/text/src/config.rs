@@ -185,7 +185,9 @@ impl Config {
         if word.len() > STEMMED_BYTES_MAX {
             return Lexized::Lexeme(word);
         }
-        Lexized::Lexeme(stemmer.stem(&word))
+        // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
+        let stem = stemmer.stem(&word);
+        Lexized::Lexeme(if stem.is_empty() { word } else { stem })
     }
 
     /// The configuration with this number.

@@ -136,8 +136,11 @@ impl<'a> Document<'a> {
     /// A document of lexemes in any order. Positions of equal ones are joined, and the greatest weight of a place stays.
     ///
     /// # Errors
-    /// Lexemes and positions may not take more than a megabyte.
+    /// Lexemes and positions may not take more than a megabyte, and a lexeme has a greatest length.
     pub fn of_words(words: Vec<(String, Vec<Position>)>) -> Result<Document<'static>> {
+        if let Some(bytes) = words.iter().map(|(word, _)| word.len()).find(|bytes| *bytes > WORD_BYTES_MAX) {
+            return Err(too_large(format!("word is too long ({bytes} bytes, max {WORD_BYTES_MAX} bytes)")));
+        }
         Document::joined(words, POSITIONS_MAX)
     }
 

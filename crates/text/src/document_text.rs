@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::characters::is_space;
-use crate::document::{Document, Position, WORD_BYTES_MAX, Weight};
-use crate::error::{Result, syntax, too_large};
+use crate::document::{Document, Position, Weight};
+use crate::error::{Result, syntax};
 
 /// Reads words: bare, or in quotes with `''` for a quote. A backslash takes the next character as it is.
 pub(crate) struct Words<'a> {
@@ -156,10 +156,6 @@ impl Document<'static> {
         let mut reader = Words::new(text, text, Style::Document);
         let mut words = Vec::new();
         while let Some(word) = reader.word()? {
-            if word.len() > WORD_BYTES_MAX {
-                let message = format!("word is too long ({} bytes, max {WORD_BYTES_MAX} bytes)", word.len());
-                return Err(too_large(message));
-            }
             words.push((word, reader.positions()?));
         }
         Document::of_words(words)

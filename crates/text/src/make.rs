@@ -62,6 +62,8 @@ fn each_lexeme(config: &dyn Lexizer, text: &str, mut take: impl FnMut(Option<Str
         }
         let Some(lexized) = config.lexeme(token.kind, token.text) else { continue };
         take(match lexized {
+            // The lower case of a word may take more bytes.
+            Lexized::Lexeme(lexeme) if lexeme.len() > WORD_BYTES_MAX => continue,
             Lexized::Lexeme(lexeme) => Some(lexeme),
             Lexized::Stop => None,
         });
