@@ -43,6 +43,8 @@ enum Stem {
 impl Stem {
     fn stem(self, word: &str) -> String {
         match self {
+            // PostgreSQL's release reads `ё` as `е`, which is how most texts spell it.
+            Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
             Stem::Older(language) => rust_stemmers::Stemmer::create(language).stem(word).into_owned(),
             Stem::Newer(language) => snowball_stemmers_rs::Stemmer::create(language).stem(word).into_owned(),
         }
