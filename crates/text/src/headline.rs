@@ -2,7 +2,7 @@
 
 use crate::characters::is_space;
 use crate::config::{Lexized, Lexizer};
-use crate::document::{Position, Weight};
+use crate::document::{Position, WORD_BYTES_MAX, Weight};
 use crate::error::{Error, ErrorKind, Result, parameter, syntax};
 use crate::evaluate::{Found, Ternary};
 use crate::parser::{Kind, tokens};
@@ -193,7 +193,7 @@ struct Fragment {
 fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<'t>> {
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
-    for token in tokens(text) {
+    for token in tokens(text).filter(|token| token.text.len() <= WORD_BYTES_MAX) {
         meridian_budget::tick(16 * query.items.len());
         let mut entry = Entry {
             kind: token.kind,
