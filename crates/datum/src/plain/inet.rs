@@ -304,6 +304,13 @@ pub(super) const CASTS: &[Cast] = &[
     Cast { from: C, to: I, context: Implicit, eval: |_, v, _| Ok(INET.value(plain(v).bytes())) },
     Cast { from: I, to: C, context: Assignment, eval: |_, v, _| Ok(address(v).network().cidr()) },
     Cast { from: I, to: Ty::Text, context: Assignment, eval: |_, v, _| Ok(whole(v)) },
+    Cast { from: I, to: Ty::Varchar, context: Assignment, eval: |_, v, _| Ok(whole(v)) },
+    Cast {
+        from: I,
+        to: Ty::Char,
+        context: Assignment,
+        eval: |_, v, _| Ok(Datum::Char(address(v).show(true).as_str().into())),
+    },
     Cast { from: C, to: Ty::Text, context: Assignment, eval: |_, v, _| Ok(whole(v)) },
 ];
 
