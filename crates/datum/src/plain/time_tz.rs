@@ -38,7 +38,7 @@ pub(crate) static TIMETZ: PlainType = PlainType {
         let (us, west) = wire.split_first_chunk::<8>().ok_or_else(|| malformed("timetz"))?;
         let west: [u8; 4] = west.try_into().map_err(|_| malformed("timetz"))?;
         let (us, west) = (i64::from_be_bytes(*us), i32::from_be_bytes(west));
-        if !(0..=US_PER_DAY).contains(&us) || west.abs() >= 16 * 3600 {
+        if !(0..=US_PER_DAY).contains(&us) || west.unsigned_abs() >= 16 * 3600 {
             return Err(SqlError::datetime_out_of_range("time"));
         }
         Ok(bytes(us, -west))
@@ -102,7 +102,8 @@ fn on_date(date: &Datum, time: &Datum) -> Result<Datum> {
     if midnight == i64::MIN || midnight == i64::MAX {
         return Ok(Datum::TimestampTz(midnight));
     }
-    Ok(Datum::TimestampTz(midnight + us - i64::from(offset) * US_PER_SECOND))
+    let at = midnight.checked_add(us - i64::from(offset) * US_PER_SECOND);
+    crate::calendar::check_timestamp(at).map(Datum::TimestampTz)
 }
 
 fn named_zone(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
@@ -165,6 +166,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("timezone", &[Ty::Interval, Z], Z, |_, a| {
         let Datum::Interval(by) = &a[0] else { panic!("an interval was expected") };
         crate::func::check_finite_zone(*by)?;
+        if by.months != 0 || by.days != 0 {
+            return Err(SqlError::invalid_parameter("interval time zone must not include months or days"));
+        }
         // PostgreSQL makes values of others that it can't read again.
         let offset = i32::try_from(by.us / US_PER_SECOND).ok().filter(|s| s.abs() < 16 * 3600);
         Ok(in_zone(&a[1], offset.ok_or_else(out_of_range)?))
