@@ -267,6 +267,11 @@ fn squares(vector: &Datum) -> f64 {
     f64::from(numbers(plain(vector).bytes()).map(|x| x * x).sum::<f32>())
 }
 
+/// The length is summed in doubles, where no square of a single overflows or vanishes.
+fn norm(vector: &Datum) -> f64 {
+    numbers(plain(vector).bytes()).map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt()
+}
+
 fn cosine(a: &[Datum]) -> Result<f64> {
     let similarity = sum(a, |x, y| x * y)? / (squares(&a[0]) * squares(&a[1])).sqrt();
     Ok(1.0 - similarity.clamp(-1.0, 1.0))
@@ -421,9 +426,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("cosine_distance", &[V, V], Float8, COSINE),
     own("inner_product", &[V, V], Float8, PRODUCT),
     own("vector_dims", &[V], Int4, |_, a| Ok(Datum::Int(numbers(plain(&a[0]).bytes()).len() as i64))),
-    own("vector_norm", &[V], Float8, |_, a| Ok(Datum::Float8(squares(&a[0]).sqrt()))),
+    own("vector_norm", &[V], Float8, |_, a| Ok(Datum::Float8(norm(&a[0])))),
     own("l2_normalize", &[V], V, |_, a| {
-        let norm = squares(&a[0]).sqrt();
+        let norm = norm(&a[0]);
         let scaled = |v: f32| if norm > 0.0 { (f64::from(v) / norm) as f32 } else { 0.0 };
         value(numbers(plain(&a[0]).bytes()).map(scaled))
     }),
