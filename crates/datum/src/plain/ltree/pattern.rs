@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{LEVELS_MAX, check_label, check_levels, is_label, syntax_error};
+use crate::characters::to_lower;
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
 
@@ -30,7 +31,7 @@ impl<'t> Word<'t> {
         let is_like = |own: &str, other: &str| {
             meridian_budget::tick(1 + own.len());
             if self.ignores_case {
-                fits(&own.to_lowercase(), &other.to_lowercase())
+                fits(&to_lower(own), &to_lower(other))
             } else {
                 fits(own, other)
             }
