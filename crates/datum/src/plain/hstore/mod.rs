@@ -241,7 +241,10 @@ fn has(pairs: &Pairs, key: &str) -> bool {
 const FETCH: ScalarFn = |_, a| Ok(of(&a[0]).remove(&Key::new(text(&a[1]))).flatten().into());
 const FETCH_ALL: ScalarFn = |_, a| {
     let pairs = of(&a[0]);
-    Ok(text_array(texts(&a[1]).map(|key| pairs.get(&Key::new(key?)).cloned().flatten())))
+    let values = texts(&a[1]).map(|key| pairs.get(&Key::new(key?)).cloned().flatten());
+    let dimensions = a[1].as_array().map(|keys| keys.dimensions().to_vec()).unwrap_or_default();
+    let array = ArrayValue::with_dimensions(DataType::Text, dimensions, values.map(Datum::from).collect());
+    Ok(Datum::Array(Arc::new(array)))
 };
 const EXISTS: ScalarFn = |_, a| Ok(Datum::Bool(has(&of(&a[0]), text(&a[1]))));
 const EXISTS_ANY: ScalarFn = |_, a| {
