@@ -45,23 +45,18 @@ fn out_of_range(text: &str) -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
 }
 
+fn after_currency(text: &str) -> &str {
+    let text = text.trim_start();
+    text.strip_prefix('$').unwrap_or(text).trim_start()
+}
+
 /// `cash_in`: a sign or parentheses, a currency sign, digits with commas, two more behind the point.
 fn read(text: &str) -> Result<i64> {
     let invalid = || SqlError::invalid_text("money", text);
-    let mut rest = text.trim_start();
-    let mut is_negative = false;
-    if let Some(after) = rest.strip_prefix('-') {
-        (is_negative, rest) = (true, after);
-    } else if let Some(after) = rest.strip_prefix('(') {
-        (is_negative, rest) = (true, after);
-    } else if let Some(after) = rest.strip_prefix('+') {
-        rest = after;
-    }
-    rest = rest.trim_start();
-    rest = rest.strip_prefix('$').unwrap_or(rest).trim_start();
-    if let Some(after) = rest.strip_prefix('-') {
-        (is_negative, rest) = (true, after);
-    }
+    // The currency may stand on either side of the sign.
+    let rest = after_currency(text);
+    let mut is_negative = rest.starts_with(['-', '(']);
+    let rest = after_currency(rest.strip_prefix(['-', '(', '+']).unwrap_or(rest));
     let mut value: i128 = 0;
     let mut behind_point: Option<u32> = None;
     let mut has_digits = false;
