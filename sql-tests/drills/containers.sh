@@ -10,6 +10,8 @@ needs jq 'Debian: jq'
 ip link set lo up
 CONTEXT=image "$root/deploy/oci/build" "$binary"
 mkdir -p image/root/{dev,proc,var/lib/meridian}
+# The containers share it, so it can stand in for a store of backups.
+mkdir -m 1777 tmp
 : >image/root/etc/hosts
 
 # Takes the place of the shell that calls it.
@@ -18,7 +20,7 @@ contained() { # N, variables and a command as for env
     local words=("${@:2}") variables=()
     while [[ ${words[0]} == *=* ]]; do variables+=("${words[0]}") words=("${words[@]:1}"); done
     exec unshare --mount sh -ec 'mount --bind -o ro image/root image/root; mount -t proc proc image/root/proc
-                                 mount --rbind /dev image/root/dev; mount -t tmpfs tmp image/root/tmp
+                                 mount --rbind /dev image/root/dev; mount --bind tmp image/root/tmp
                                  mount --bind "$0" image/root/var/lib/meridian; exec "$@"' "volume$1" \
         env -i PATH=/usr/bin "${variables[@]}" "$(command -v chroot)" --userspec=10001:10001 image/root "${words[@]//0.0.0.0/127.0.0.$1}"
 }
