@@ -79,6 +79,8 @@ fn pass_of(op: &TableAction, all: &[TableAction], table: &TableDesc) -> Pass {
         {
             Pass::ForeignKeys
         }
+        // The statement may add the key.
+        TableAction::SetKeyIndex { .. } => Pass::ForeignKeys,
         _ => Pass::Rest,
     }
 }
