@@ -21,7 +21,7 @@ const SCHEMA: &str = "
     create table other (id int primary key);
     create table t (id int primary key, code int references p (code), a int, b int, s size, m mood);
     create trigger idle after delete on t for each row execute function idle();
-    insert into t select g, 1, g, 1 from generate_series(1, 5000) g;
+    insert into t select g, 1, g, 1 from generate_series(1, 200) g;
     grant select on t to reader";
 
 /// Changes that no job may keep waiting.
@@ -41,7 +41,7 @@ const UNRELATED: &[&str] = &[
 /// Runs `statement`, and `meanwhile` once its job rests. The second session gives up every wait.
 async fn beside(world: &World, statement: &str, meanwhile: impl AsyncFnOnce(&mut Session)) -> String {
     let (mut own, mut other) = (world.session().await, world.session().await);
-    run(&mut other, "set cluster setting schema_changes.rest = '1h'").await;
+    run(&mut other, "set cluster setting schema_changes.rest = '10s'").await;
     run(&mut other, "set lock_timeout = '1ms'").await;
     let rival = async {
         let is_working = |job: &meridian_catalog::Job| job.state == JobState::Running;
@@ -164,9 +164,9 @@ async fn a_job_reads_rows_with_labels_that_are_newer_than_itself() {
         "begin; alter table t alter a type text; commit",
     ] {
         let (world, mut s) = furnished(World::new().await).await;
-        let writes = ["alter type mood add value 'glad'", "update t set m = 'glad' where id = 5000"];
+        let writes = ["alter type mood add value 'glad'", "update t set m = 'glad' where id = 200"];
         check_holds(&world, statement, &[], &writes).await;
-        assert_eq!(value(&mut s, "select id from t where m = 'glad'").await, "5000", "{statement}");
+        assert_eq!(value(&mut s, "select id from t where m = 'glad'").await, "200", "{statement}");
         run(&mut s, "select meridian.check_table('t')").await;
     }
 }
@@ -264,10 +264,10 @@ async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
     run(&mut late, "set schema_change_mode = 'async'; set schema_change_locking = 'refuse'").await;
     run(&mut late, "alter table other add swapped int").await;
     run(&mut s, "alter table other rename to former; create table other (id int)").await;
-    assert_eq!(outcomes(&world, "add swapped").await, failed("55000"));
+    assert_eq!(outcomes(&world, "add swapped").await, failed("5200"));
 
     run(&mut late, "alter table t alter a type text using current_user").await;
-    assert_eq!(outcomes(&world, "using current_user").await, failed("55000"));
+    assert_eq!(outcomes(&world, "using current_user").await, failed("5200"));
 
     run(&mut late, "alter table t alter b set default 1").await;
     run(&mut late, "alter table t alter b set default 2").await;

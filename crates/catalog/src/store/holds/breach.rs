@@ -200,7 +200,7 @@ fn bare_table(table: &TableDesc) -> Bytes {
     table.notes = Notes { lineage: std::mem::take(&mut table.notes.lineage), ..Notes::default() };
     table.owner.clear();
     (table.version, table.quiet_changes, table.valid_from) = (0, 0, Timestamp::ZERO);
-    (table.next_column, table.next_index) = (0, 0);
+    (table.next_column, table.next_index) = (u32::MAX, u32::MAX);
     table.foreign_keys.iter_mut().for_each(|key| key.flags = None);
     Descriptor::Table(Box::new(table)).encode(0)
 }
