@@ -16,6 +16,7 @@ use crate::notes::{Notes, Part};
 use crate::object::{Object, TypeKind};
 use crate::role::RoleId;
 use crate::snapshot::CatalogSnapshot;
+use crate::store::codec::encode_compared;
 use crate::store::{CatalogChange, Descriptor};
 
 /// What a commit is about to do, in the terms of holds.
@@ -200,9 +201,9 @@ fn bare_table(table: &TableDesc) -> Bytes {
     table.notes = Notes { lineage: std::mem::take(&mut table.notes.lineage), ..Notes::default() };
     table.owner.clear();
     (table.version, table.quiet_changes, table.valid_from) = (0, 0, Timestamp::ZERO);
-    (table.next_column, table.next_index) = (u32::MAX, u32::MAX);
+    (table.next_column, table.next_index) = (0, 0);
     table.foreign_keys.iter_mut().for_each(|key| key.flags = None);
-    Descriptor::Table(Box::new(table)).encode(0)
+    encode_compared(&table)
 }
 
 /// `true` if values or expressions that use the object may mean something else afterwards.
