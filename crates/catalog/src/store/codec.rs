@@ -256,12 +256,12 @@ pub(crate) fn data_type(oid: u32, modifier: i32) -> Result<DataType, CodecError>
     }
 }
 
-/// What a name stands for, as stored beside it.
 /// The record of a table that is only compared, and so need not keep its invariants.
 pub(super) fn encode_compared(table: &TableDesc) -> Bytes {
     table_record(table).encode_to_vec().into()
 }
 
+/// What a name stands for, as stored beside it.
 pub(crate) fn encode_name(descriptor: u32, index: Option<IndexId>) -> Bytes {
     NameRecord { descriptor, index: index.map(|i| i.0) }.encode_to_vec().into()
 }
