@@ -1,10 +1,11 @@
 //! A job holds all that it relies on (M-6), and knows its session by its mandate.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::{JobState, JobWork};
-use meridian_session::Session;
-use meridian_types::Gate;
+use meridian_session::{ClusterSettings, ServerSettings, Session};
+use meridian_types::{ClusterVersion, Gate};
 
 use super::backups::Place;
 use super::jobs::{all, settle};
@@ -258,7 +259,12 @@ async fn a_job_follows_its_role_by_id_and_not_to_a_namesake() {
 
 #[tokio::test]
 async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
-    let (world, mut s) = furnished(World::new().await).await;
+    // Mandates have settings once the node knows the cluster's version.
+    let version = Arc::new(ClusterVersion::default());
+    version.learn(Gate::Jobs4.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, version));
+    let settings = ServerSettings { cluster, ..ServerSettings::default() };
+    let (world, mut s) = furnished(World::with_settings(World::new().await.kv, settings).await).await;
     let mut late = world.session().await;
     let failed = |code: &str| [(JobState::Failed, Some(code.to_owned()))];
     run(&mut late, "set schema_change_mode = 'async'; set schema_change_locking = 'refuse'").await;
