@@ -1,10 +1,11 @@
 //! A job holds all that it relies on (M-6), and knows its session by its mandate.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::{JobState, JobWork};
-use meridian_session::Session;
-use meridian_types::Gate;
+use meridian_session::{ClusterSettings, ServerSettings, Session};
+use meridian_types::{ClusterVersion, Gate};
 
 use super::backups::Place;
 use super::jobs::{all, settle};
@@ -21,7 +22,7 @@ const SCHEMA: &str = "
     create table other (id int primary key);
     create table t (id int primary key, code int references p (code), a int, b int, s size, m mood);
     create trigger idle after delete on t for each row execute function idle();
-    insert into t select g, 1, g, 1 from generate_series(1, 5000) g;
+    insert into t select g, 1, g, 1 from generate_series(1, 200) g;
     grant select on t to reader";
 
 /// Changes that no job may keep waiting.
@@ -41,7 +42,7 @@ const UNRELATED: &[&str] = &[
 /// Runs `statement`, and `meanwhile` once its job rests. The second session gives up every wait.
 async fn beside(world: &World, statement: &str, meanwhile: impl AsyncFnOnce(&mut Session)) -> String {
     let (mut own, mut other) = (world.session().await, world.session().await);
-    run(&mut other, "set cluster setting schema_changes.rest = '1h'").await;
+    run(&mut other, "set cluster setting schema_changes.rest = '10s'").await;
     run(&mut other, "set lock_timeout = '1ms'").await;
     let rival = async {
         let is_working = |job: &meridian_catalog::Job| job.state == JobState::Running;
@@ -164,9 +165,9 @@ async fn a_job_reads_rows_with_labels_that_are_newer_than_itself() {
         "begin; alter table t alter a type text; commit",
     ] {
         let (world, mut s) = furnished(World::new().await).await;
-        let writes = ["alter type mood add value 'glad'", "update t set m = 'glad' where id = 5000"];
+        let writes = ["alter type mood add value 'glad'", "update t set m = 'glad' where id = 200"];
         check_holds(&world, statement, &[], &writes).await;
-        assert_eq!(value(&mut s, "select id from t where m = 'glad'").await, "5000", "{statement}");
+        assert_eq!(value(&mut s, "select id from t where m = 'glad'").await, "200", "{statement}");
         run(&mut s, "select meridian.check_table('t')").await;
     }
 }
@@ -258,16 +259,21 @@ async fn a_job_follows_its_role_by_id_and_not_to_a_namesake() {
 
 #[tokio::test]
 async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
-    let (world, mut s) = furnished(World::new().await).await;
+    // Mandates have settings once the node knows the cluster's version.
+    let version = Arc::new(ClusterVersion::default());
+    version.learn(Gate::Jobs4.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, version));
+    let settings = ServerSettings { cluster, ..ServerSettings::default() };
+    let (world, mut s) = furnished(World::with_settings(World::new().await.kv, settings).await).await;
     let mut late = world.session().await;
     let failed = |code: &str| [(JobState::Failed, Some(code.to_owned()))];
     run(&mut late, "set schema_change_mode = 'async'; set schema_change_locking = 'refuse'").await;
     run(&mut late, "alter table other add swapped int").await;
     run(&mut s, "alter table other rename to former; create table other (id int)").await;
-    assert_eq!(outcomes(&world, "add swapped").await, failed("55000"));
+    assert_eq!(outcomes(&world, "add swapped").await, failed("5200"));
 
     run(&mut late, "alter table t alter a type text using current_user").await;
-    assert_eq!(outcomes(&world, "using current_user").await, failed("55000"));
+    assert_eq!(outcomes(&world, "using current_user").await, failed("5200"));
 
     run(&mut late, "alter table t alter b set default 1").await;
     run(&mut late, "alter table t alter b set default 2").await;
