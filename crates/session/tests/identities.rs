@@ -100,3 +100,13 @@ async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
     assert_eq!(value(&mut root, query).await, "ay | 1 | 58");
     run(&mut root, view).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn brackets_of_similar_to_nest_once_all_nodes_agree() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    let query = "select ('_' similar to '[[:alpha:]_]')::int";
+    assert_eq!(value(&mut root, query).await, "0");
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
+    assert_eq!(value(&mut root, query).await, "1");
+}

@@ -5,6 +5,7 @@
 
 use super::access::{int, interval, stamp, text};
 use super::datetime::{add_to_instant, negated, shift_local, zone_named};
+use super::regexp::{Brackets, similar_to_escape, substring_similar};
 use super::registry::Ty::{Bool, Bytea, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz};
 use super::registry::{FunctionDef, def};
 use super::{bucket, encode, identifier, jsonb, string};
@@ -47,6 +48,9 @@ static EARLIER: &[FunctionDef] = &[
     def("jsonb_delete", &[Jsonb, Text], Jsonb, jsonb::without_keys).variadic(),
     def("parse_ident", &[Text], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
     def("parse_ident", &[Text, Bool], TextArray, |_, a| identifier::parsed_names(a, str::to_lowercase)),
+    def("similar_to_escape", &[Text], Text, |_, a| similar_to_escape(a, Brackets::Flat)),
+    def("similar_to_escape", &[Text, Text], Text, |_, a| similar_to_escape(a, Brackets::Flat)),
+    def("substring", &[Text, Text, Text], Text, |ctx, a| substring_similar(ctx, a, Brackets::Flat)),
     def("split_part", &[Text, Text, Int4], Text, |_, a| match (text(&a[1]), int(&a[2])) {
         ("", _) | (_, 0..) => string::split_part(a),
         (delimiter, n) => Ok(Datum::from(text(&a[0]).rsplit(delimiter).nth((-1 - n) as usize).unwrap_or(""))),

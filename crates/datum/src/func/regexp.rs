@@ -353,9 +353,18 @@ fn regexp_instr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     Ok(Datum::Int(span.map_or(0, place)))
 }
 
+/// Which `]` ends a bracket expression of a `SIMILAR TO` pattern.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Brackets {
+    /// As in a regular expression: not a leading one, nor that of a class such as `[:alpha:]`.
+    Nested,
+    /// The first one, as before cluster version 6.
+    Flat,
+}
+
 /// `SIMILAR TO`: the SQL pattern as an anchored regular expression. Two marks of an escape character and `"` set apart
 /// what `SUBSTRING` answers: what stands before them is matched as shortly as it can be.
-fn similar_to_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+pub(super) fn similar_to_escape(a: &[Datum], brackets: Brackets) -> Result<Datum> {
     let pattern = text(&a[0]);
     let escape = a.get(1).map_or("\\", text);
     if escape.chars().nth(1).is_some() {
@@ -365,7 +374,10 @@ fn similar_to_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let escape = escape.chars().next();
     let mut out = String::from("^(?:");
     let (mut escaped, mut in_class, mut marks) = (false, false, 0);
+    // Where in `out` the members of the open bracket expression begin, and what has been read of an inner `[:name:]`.
+    let (mut members, mut after_bracket, mut in_name) = (0, false, false);
     for c in pattern.chars() {
+        let may_begin_name = std::mem::take(&mut after_bracket);
         if escaped {
             escaped = false;
             if c == '"' && !in_class {
@@ -390,13 +402,16 @@ fn similar_to_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
             if c == '\\' {
                 out.push('\\');
             }
+            let is_inner = in_name || matches!(&out[members..], "" | "^");
+            in_class = c != ']' || brackets == Brackets::Nested && is_inner;
+            in_name = c != ']' && (in_name || may_begin_name && matches!(c, ':' | '.' | '='));
+            after_bracket = c == '[';
             out.push(c);
-            in_class = c != ']';
         } else {
             match c {
                 '[' => {
                     out.push(c);
-                    in_class = true;
+                    (in_class, members) = (true, out.len());
                 }
                 '%' => out.push_str(".*"),
                 '_' => out.push('.'),
@@ -414,14 +429,14 @@ fn similar_to_escape(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 /// `substring(text similar pattern escape character)`.
-fn substring_similar(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let pattern = similar_to_escape(ctx, &a[1..])?;
+pub(super) fn substring_similar(ctx: &EvalContext, a: &[Datum], brackets: Brackets) -> Result<Datum> {
+    let pattern = similar_to_escape(&a[1..], brackets)?;
     substring(ctx, &[a[0].clone(), pattern])
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("similar_to_escape", &[Text], Text, similar_to_escape),
-    def("similar_to_escape", &[Text, Text], Text, similar_to_escape),
+    def("similar_to_escape", &[Text], Text, |_, a| similar_to_escape(a, Brackets::Nested)),
+    def("similar_to_escape", &[Text, Text], Text, |_, a| similar_to_escape(a, Brackets::Nested)),
     def("regexp_replace", &[Text, Text, Text], Text, regexp_replace),
     def("regexp_replace", &[Text, Text, Text, Text], Text, regexp_replace),
     def("regexp_replace", &[Text, Text, Text, Int4], Text, regexp_replace_from),
@@ -448,5 +463,5 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("regexp_split_to_array", &[Text, Text], TextArray, regexp_split),
     def("regexp_split_to_array", &[Text, Text, Text], TextArray, regexp_split),
     def("substring", &[Text, Text], Text, substring),
-    def("substring", &[Text, Text, Text], Text, substring_similar),
+    def("substring", &[Text, Text, Text], Text, |ctx, a| substring_similar(ctx, a, Brackets::Nested)),
 ];
