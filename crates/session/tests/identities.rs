@@ -110,3 +110,13 @@ async fn brackets_of_similar_to_nest_once_all_nodes_agree() {
     world.factory.services().open_gate(Gate::Sql6).await.unwrap();
     assert_eq!(value(&mut root, query).await, "1");
 }
+
+#[tokio::test(start_paused = true)]
+async fn buckets_of_doubles_change_once_all_nodes_agree() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    let query = "select width_bucket(29::float8, 0, 100, 100)";
+    assert_eq!(value(&mut root, query).await, "29");
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
+    assert_eq!(value(&mut root, query).await, "30");
+}

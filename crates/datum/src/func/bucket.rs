@@ -40,9 +40,14 @@ fn bucket<T: PartialOrd + Copy>(
     if IntWidth::Int4.contains(bucket) { Ok(Datum::Int(bucket)) } else { Err(IntWidth::Int4.out_of_range()) }
 }
 
-pub(super) fn of_doubles(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+/// With `divides_first` it rounds as PostgreSQL 16 and later do, which put 29 into bucket 29 of 100 between 0 and 100.
+pub(super) fn of_doubles(a: &[Datum], divides_first: bool) -> Result<Datum> {
     let (operand, low, high, count) = (f8(&a[0]), f8(&a[1]), f8(&a[2]), int(&a[3]));
     bucket([operand, low, high], count, (f64::is_nan, f64::is_finite), || {
+        let scaled = count as f64 * (operand - low);
+        if !divides_first && scaled.is_finite() && (high - low).is_finite() {
+            return Ok((scaled / (high - low)) as i64);
+        }
         // The halves of two doubles are never too far apart for a double.
         let part = if (high - low).is_finite() { 1.0 } else { 0.5 };
         let share = (operand * part - low * part) / (high * part - low * part);
@@ -59,6 +64,8 @@ fn of_numerics(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, of_doubles),
+    def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, |ctx, a| {
+        of_doubles(a, ctx.postgres_version().is_18())
+    }),
     def("width_bucket", &[Numeric, Numeric, Numeric, Int4], Int4, of_numerics),
 ];

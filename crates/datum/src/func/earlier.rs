@@ -6,7 +6,7 @@
 use super::access::{int, interval, stamp, text};
 use super::datetime::{add_to_instant, negated, shift_local, zone_named};
 use super::regexp::{Brackets, similar_to_escape, substring_similar};
-use super::registry::Ty::{Bool, Bytea, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz};
+use super::registry::Ty::{Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz};
 use super::registry::{FunctionDef, def};
 use super::{bucket, encode, identifier, jsonb, string};
 use crate::calendar::{check_timestamp, is_infinite};
@@ -56,11 +56,10 @@ static EARLIER: &[FunctionDef] = &[
         (delimiter, n) => Ok(Datum::from(text(&a[0]).rsplit(delimiter).nth((-1 - n) as usize).unwrap_or(""))),
     }),
     def("width_bucket", &[Numeric, Numeric, Numeric, Int4], Int4, |ctx, a| {
-        bucket::of_doubles(
-            ctx,
-            &[double(ctx, &a[0])?, double(ctx, &a[1])?, double(ctx, &a[2])?, a[3].clone()],
-        )
+        let doubles = [double(ctx, &a[0])?, double(ctx, &a[1])?, double(ctx, &a[2])?, a[3].clone()];
+        bucket::of_doubles(&doubles, true)
     }),
+    def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, |_, a| bucket::of_doubles(a, true)),
 ];
 
 fn double(ctx: &EvalContext, numeric: &Datum) -> Result<Datum> {
