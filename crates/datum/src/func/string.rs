@@ -33,17 +33,22 @@ fn joined(a: &str, b: &str) -> Result<Datum> {
 }
 
 fn concat_any(ctx: &EvalContext, call: &ResolvedFunction, a: &[Datum]) -> Result<Datum> {
-    joined(&plain(ctx, &a[0], &call.arg_types[0]), &plain(ctx, &a[1], &call.arg_types[1]))
+    joined(&plain(ctx, &a[0], &call.arg_types[0])?, &plain(ctx, &a[1], &call.arg_types[1])?)
 }
 
 /// A value's text as a cast to `text` has it.
-fn plain(ctx: &EvalContext, d: &Datum, ty: &DataType) -> String {
-    match d {
+fn plain(ctx: &EvalContext, d: &Datum, ty: &DataType) -> Result<String> {
+    Ok(match d {
         Datum::Text(s) => s.to_string(),
         Datum::Char(s) => s.trim_end_matches(' ').to_owned(),
         Datum::Bool(b) => b.to_string(),
+        // The cast of an `inet` shows the mask that its output leaves out.
+        Datum::Plain(_) => match crate::plain::convert(ctx, d, ty, &DataType::Text) {
+            Some(cast) => to_text(ctx, &cast?, &DataType::Text),
+            None => to_text(ctx, d, ty),
+        },
         other => to_text(ctx, other, ty),
-    }
+    })
 }
 
 /// A double's text as its output function has it.
@@ -549,7 +554,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("quote_ident", &[Text], Text, |ctx, a| string(quote_identifier(ctx, text(&a[0])))),
     def("quote_literal", &[Text], Text, |_, a| string(quote_literal(text(&a[0])))),
     typed("quote_literal", &[Ty::AnyElement], Text, |ctx, call, a| {
-        string(quote_literal(&plain(ctx, &a[0], &call.arg_types[0])))
+        string(quote_literal(&plain(ctx, &a[0], &call.arg_types[0])?))
     })
     .stable(),
     def("quote_nullable", &[Text], Text, |_, a| {
@@ -560,7 +565,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         string(if a[0].is_null() {
             "NULL".to_owned()
         } else {
-            quote_literal(&plain(ctx, &a[0], &call.arg_types[0]))
+            quote_literal(&plain(ctx, &a[0], &call.arg_types[0])?)
         })
     })
     .on_null()
