@@ -91,6 +91,15 @@ impl ArrayValue {
         Self::of(element_type, dimensions, elements)
     }
 
+    /// The array, or `54000` if the subscript behind its last one is no `integer`. Its text might not read back then.
+    pub(crate) fn checked(self) -> Result<Self> {
+        if let Some(dimension) = self.dimensions.iter().find(|d| d.lower.checked_add(d.len).is_none()) {
+            let message = format!("array lower bound is too large: {}", dimension.lower);
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(self)
+    }
+
     /// Gives the element type to an array that a polymorphic function has made without knowing it.
     pub(crate) fn resolve(&mut self, element_type: DataType) {
         self.element_type = element_type;

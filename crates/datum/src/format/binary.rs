@@ -275,7 +275,7 @@ fn parse_array(mut bytes: &[u8], data_type: &DataType) -> Result<Datum> {
     if !bytes.is_empty() {
         return Err(SqlError::invalid_binary("incorrect binary data format in bind parameter"));
     }
-    Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(element_type, dimensions, elements))))
+    Ok(Datum::Array(Arc::new(ArrayValue::with_dimensions(element_type, dimensions, elements).checked()?)))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::state::SqlState;
 use crate::types::DataType;
 
 fn made(a: ArrayValue) -> Result<Datum> {
-    Ok(Datum::Array(Arc::new(a)))
+    Ok(Datum::Array(Arc::new(a.checked()?)))
 }
 
 fn append(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
