@@ -356,6 +356,7 @@ impl Sum {
             self.add_months(n / 10_000, 12)?;
             self.add_months(n / 100 % 100, 1)?;
             self.add_days(n % 100, 1)?;
+            self.add_fraction(first.fraction, US_PER_DAY)?;
             return Ok(after);
         }
         self.add(first, Unit::Months(12))?;
