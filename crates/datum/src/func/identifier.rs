@@ -86,7 +86,7 @@ fn unistr(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let mut high: Option<u32> = None;
     while let Some(at) = rest.find('\\') {
         let escape = &rest[at + 1..];
-        if high.is_some() && at > 0 {
+        if high.is_some() && (at > 0 || escape.starts_with('\\')) {
             return Err(lone());
         }
         out.push_str(&rest[..at]);
