@@ -176,3 +176,33 @@ async fn options_are_checked_and_yield_to_the_packets_own_parameters() {
         assert_eq!(open(options).await.err().unwrap().state.code(), state, "{options}");
     }
 }
+
+#[tokio::test]
+async fn fetch_and_execute_have_the_columns_of_what_bears_their_name_at_bind() {
+    for (first, sql, second) in [
+        ("declare k cursor for select 1", "fetch k", "close k; declare k cursor for select 'x', 2"),
+        ("select 1", "fetch k", "declare k cursor for select 'x', 2"),
+        ("prepare k as select 1", "execute k", "deallocate k; prepare k as select 'x', 2"),
+    ] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        run_block(&mut s, "begin").await;
+        run_block(&mut s, first).await;
+        s.parse("next", sql, &[]).await.unwrap();
+        run_block(&mut s, second).await;
+        assert!(execute(&mut s, "next", 0).await.starts_with("x | 2\n"), "{second}");
+        assert_eq!(s.describe_portal("").unwrap().unwrap().fields.len(), 2, "{second}");
+    }
+}
+
+#[tokio::test]
+async fn a_bound_fetch_refuses_a_later_cursor_with_other_columns() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "begin; declare k cursor for select 'x'").await;
+    s.parse("next", "fetch k", &[]).await.unwrap();
+    s.bind("bound", "next", NO_PARAMS).await.unwrap();
+    run_block(&mut s, "close k; declare k cursor for select 1").await;
+    let error = s.execute("bound", 0, &mut TextSink::default()).await.unwrap_err();
+    assert_eq!(error.state.code(), "0A000");
+}

@@ -24,6 +24,7 @@ use crate::protocol::extended::{cannot_be_run, duplicate_portal};
 use crate::protocol::statements::Prepared;
 use crate::run::portal::{Hold, Portal, PortalState};
 use crate::run::portals::Portals;
+use crate::run::replan::changed_result_type;
 use crate::run::rows::{Feed, Form};
 use crate::run::running::Running;
 use crate::session::Session;
@@ -163,6 +164,11 @@ impl Session {
         if portal.has_failed() {
             self.portals.insert(name, portal);
             return Err(cannot_be_run(name));
+        }
+        // Another cursor may have taken the name since Bind.
+        if !describes && rows.zip(portal.plan.rows.as_ref()).is_some_and(|(told, own)| !told.fits(own)) {
+            self.portals.insert(name, portal);
+            return Err(changed_result_type());
         }
         if self.txn.calls.is_nested() {
             portal.before_routine_moves();

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use async_trait::boxed;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{CodePage, DataType, Datum, SqlError, SqlState, client_text, parse_binary, parse_text};
-use meridian_plan::ParsedStatement;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{ParsedStatement, StatementPlan};
 
 use crate::api::{BindParams, Flow, Format, ResultSink, RowDescription, StatementDescription};
 use crate::cache::CachedPlan;
@@ -128,6 +129,28 @@ impl Session {
         Ok(plan.clone())
     }
 
+    /// FETCH and EXECUTE have the columns of the cursor or statement that bears their name at Bind.
+    fn with_present_result(
+        &self,
+        prepared: &Prepared,
+        plan: Arc<CachedPlan>,
+    ) -> Result<Arc<CachedPlan>, SqlError> {
+        let StatementPlan::Session(command) = &plan.planned.plan else { return Ok(plan) };
+        let present = match &**command {
+            SessionStatement::Fetch { name, is_move: false, .. } => self.txn.cursor_rows(&self.portals, name),
+            SessionStatement::Execute { name, explain: None, .. } => {
+                self.statements.by_name.get(name).and_then(|named| named.plan.lock().rows.clone())
+            }
+            _ => None,
+        };
+        if present.is_none() || present == plan.rows {
+            return Ok(plan);
+        }
+        let Some(fresh) = plan_again(self, &plan)?.map(Arc::new) else { return Ok(plan) };
+        *prepared.plan.lock() = fresh.clone();
+        Ok(fresh)
+    }
+
     /// `true` if the statement was parsed in this transaction, and the session has not changed what its text means.
     /// PostgreSQL lets no other session change its result then.
     fn is_just_parsed(&self, prepared: &Prepared) -> bool {
@@ -231,6 +254,7 @@ impl Session {
             None if prepared.is_late() || self.is_just_parsed(&prepared) => prepared.plan.lock().clone(),
             None => self.current_plan(&prepared)?,
         };
+        let plan = self.with_present_result(&prepared, plan)?;
         let types = &plan.planned.param_types;
         if bind.parameters.len() != types.len() {
             let message = format!(

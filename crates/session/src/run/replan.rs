@@ -48,6 +48,16 @@ impl Call {
 }
 
 impl RowDescription {
+    /// `true` if rows with the `actual` columns can be sent under this description.
+    pub(crate) fn fits(&self, actual: &RowDescription) -> bool {
+        let is_at = |(at, told): (usize, &Field)| {
+            let at = self.picked.as_ref().map_or(at, |places| places[at]);
+            actual.fields.get(at).is_some_and(|field| is_sent_alike(told, field))
+        };
+        (self.picked.is_some() || self.fields.len() == actual.fields.len())
+            && self.fields.iter().enumerate().all(is_at)
+    }
+
     /// The columns that the client was told, as they lie in the result of a `new` plan. In PostgreSQL the schema change
     /// would have waited for the statement, so the client gets neither its new columns nor its new names.
     ///
