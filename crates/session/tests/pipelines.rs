@@ -206,3 +206,13 @@ async fn a_bound_fetch_refuses_a_later_cursor_with_other_columns() {
     let error = s.execute("bound", 0, &mut TextSink::default()).await.unwrap_err();
     assert_eq!(error.state.code(), "0A000");
 }
+
+#[tokio::test]
+async fn fetch_does_not_pass_over_a_bound_write() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    run_block(&mut s, "begin").await;
+    s.parse("write", "insert into a values (2, 20) returning id", &[]).await.unwrap();
+    s.bind("bound", "write", NO_PARAMS).await.unwrap();
+    assert!(run_block(&mut s, "fetch bound").await.contains("0A000"));
+}

@@ -209,6 +209,10 @@ impl Session {
             let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;
             portal.state = PortalState::Running(Box::new(self.start_taped(begun, Some(false), false).await?));
         }
+        if matches!(portal.state, PortalState::New) {
+            return Err(SqlError::unsupported("FETCH or MOVE in a portal that is not a query")
+                .with_hint("Run the portal with the Execute message."));
+        }
         let Some(running) = portal.as_running() else { return Ok(0) };
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
             return Ok(running.is_on_row().into());
