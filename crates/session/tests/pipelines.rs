@@ -216,3 +216,14 @@ async fn fetch_does_not_pass_over_a_bound_write() {
     s.bind("bound", "write", NO_PARAMS).await.unwrap();
     assert!(run_block(&mut s, "fetch bound").await.contains("0A000"));
 }
+
+#[tokio::test]
+async fn modes_hold_for_the_rest_of_a_pipeline() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    let write = "insert into a values (2, 20)";
+    assert!(pipeline(&mut s, &["set transaction read only", write]).await.starts_with("ERROR 25006"));
+    run_block(&mut s, "create table c (id int primary key references a deferrable)").await;
+    let child_first = ["set constraints all deferred", "insert into c values (2)", write];
+    assert_eq!(pipeline(&mut s, &child_first).await, "INSERT 0 1\n");
+}

@@ -19,13 +19,15 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
         let t = &self.txn;
-        if t.is_block() {
+        if !t.is_block() {
+            self.client.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
+        }
+        // Despite the warning, the mode holds for the rest of a pipeline, as in PostgreSQL.
+        if t.is_block() || t.has_more {
             t.attempt.deferred.set(constraints, is_deferred);
             if !is_deferred {
                 self.check_deferred(false).await?;
             }
-        } else {
-            self.client.notice(sink, Severity::Warning, &only_in_block("SET CONSTRAINTS"));
         }
         Ok("SET CONSTRAINTS")
     }

@@ -402,7 +402,10 @@ impl Client {
     ) -> Result<&'static str, SqlError> {
         if !txn.is_block() {
             self.notice(sink, Severity::Warning, &only_in_block("SET TRANSACTION"));
-            return Ok("SET");
+            // Despite the warning, the modes hold for the rest of a pipeline, as in PostgreSQL.
+            if !txn.has_more {
+                return Ok("SET");
+            }
         }
         self.change_modes(txn, modes)
     }
