@@ -227,3 +227,16 @@ async fn modes_hold_for_the_rest_of_a_pipeline() {
     let child_first = ["set constraints all deferred", "insert into c values (2)", write];
     assert_eq!(pipeline(&mut s, &child_first).await, "INSERT 0 1\n");
 }
+
+#[tokio::test]
+async fn sql_does_not_close_the_unnamed_statement() {
+    for reset in ["deallocate all", "discard all"] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        s.parse("", "select 1", &[]).await.unwrap();
+        s.parse("reset", reset, &[]).await.unwrap();
+        execute(&mut s, "reset", 0).await;
+        sync(&mut s).await;
+        assert_eq!(execute(&mut s, "", 0).await, "1\nSELECT 1\n", "{reset}");
+    }
+}

@@ -308,7 +308,7 @@ impl Session {
             Discard::All => {
                 self.client.sequences.discard();
                 self.portals.clear();
-                self.statements.by_name.clear();
+                self.statements.close_named();
                 self.client.note_prepared(&mut self.statements);
                 self.plans.clear();
                 self.discard_temporary();

@@ -68,6 +68,11 @@ impl PreparedStatements {
         self.by_name.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }
 
+    /// The unnamed statement stays, because SQL cannot name it.
+    pub(crate) fn close_named(&mut self) {
+        self.by_name.retain(|name, _| name.is_empty());
+    }
+
     /// Estimated memory of the named statements, as of the last [`Self::recount`].
     pub(crate) fn bytes(&self) -> usize {
         self.bytes

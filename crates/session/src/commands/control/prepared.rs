@@ -141,7 +141,7 @@ impl Client {
     ) -> Result<&'static str, SqlError> {
         let tag = match name {
             None => {
-                statements.by_name.clear();
+                statements.close_named();
                 "DEALLOCATE ALL"
             }
             Some(name) if statements.by_name.remove(name).is_some() => "DEALLOCATE",
