@@ -93,8 +93,8 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<Timestamp> {
     };
     match parse_text(&EvalContext::default(), &whole, &DataType::TimestampTz).ok()? {
         Datum::TimestampTz(micros) if micros != i64::MAX && micros != i64::MIN => {
-            let unix_micros = u64::try_from(micros + POSTGRES_EPOCH_MICROS).ok()?;
-            Some(Timestamp::from_nanos(unix_micros * 1000 + nanos))
+            let unix_micros = u64::try_from(micros.checked_add(POSTGRES_EPOCH_MICROS)?).ok()?;
+            Some(Timestamp::from_nanos(unix_micros.checked_mul(1000)?.checked_add(nanos)?))
         }
         _ => None,
     }
@@ -143,6 +143,9 @@ mod tests {
         }
         for bad in ["", "weak", "exact", "exact ten", "max -1s", "strong 10s"] {
             assert!(parse(bad).is_err(), "{bad}");
+        }
+        for beyond in ["read_timestamp 2611-07-24", "min_read_timestamp 294276-01-01"] {
+            assert!(parse(beyond).is_err(), "{beyond}");
         }
     }
 }
