@@ -240,3 +240,11 @@ async fn sql_does_not_close_the_unnamed_statement() {
         assert_eq!(execute(&mut s, "", 0).await, "1\nSELECT 1\n", "{reset}");
     }
 }
+
+#[tokio::test]
+async fn a_custom_setting_may_have_the_letters_of_any_identifier() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "set app.état = 7").await;
+    assert_eq!(value(&mut s, "show app.état").await, "7");
+}

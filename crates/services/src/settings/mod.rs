@@ -172,8 +172,8 @@ fn is_reserved(name: &str) -> bool {
 fn is_custom(name: &str) -> bool {
     let Some((class, rest)) = name.split_once('.') else { return false };
     let is_word = |s: &str| {
-        s.bytes().next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_')
-            && s.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'$')
+        s.bytes().next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_' || !b.is_ascii())
+            && s.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'$' || !b.is_ascii())
     };
     is_word(class) && rest.split('.').all(is_word) && !is_reserved(name)
 }
