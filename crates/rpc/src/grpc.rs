@@ -29,7 +29,7 @@ use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::links::{PeerTurns, Socket, TcpLinks};
-use self::outgoing::Route;
+use self::outgoing::{CONFIRM_WITHIN, Route};
 use self::probing::Probing;
 use self::tunnels::{Detour, TUNNELS_MAX};
 use crate::addressee::Addressee;
@@ -107,6 +107,7 @@ pub struct GrpcTransport {
     process: u64,
     started: Instant,
     ways: RwLock<BTreeMap<NodeId, Arc<Way>>>,
+    book_changed: watch::Sender<()>,
     /// Ends the stream from each peer.
     incoming: Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>,
     links: OnceLock<Arc<TcpLinks>>,
@@ -131,6 +132,7 @@ impl GrpcTransport {
             process: RandomState::new().hash_one(()).max(1),
             started: Instant::now(),
             ways: RwLock::default(),
+            book_changed: watch::Sender::new(()),
             incoming: Mutex::default(),
             links: OnceLock::new(),
             peer_turns: Arc::default(),
@@ -238,6 +240,7 @@ impl GrpcTransport {
             return Err(self.refuse_version(NodeId::new(old.from), Version::FIRST, Version::FIRST));
         }
         let hello = first.hello.ok_or_else(|| Status::invalid_argument("first frame has no hello"))?;
+        self.await_entry(NodeId::new(hello.from)).await;
         let (from, route) = self.check_hello(&hello)?;
         if !route.confirm(hello.process).await {
             return Err(impostor(from, &route));
@@ -259,6 +262,13 @@ impl GrpcTransport {
         };
         self.disconnected(from);
         result
+    }
+
+    /// Waits a moment for a node that is not in the address book, since its join may be under way.
+    async fn await_entry(&self, node: NodeId) {
+        let mut book = self.book_changed.subscribe();
+        let entered = async { while self.address_of(node).is_none() && book.changed().await.is_ok() {} };
+        tokio::time::timeout(CONFIRM_WITHIN, entered).await.ok();
     }
 
     async fn read_frames(
@@ -371,6 +381,7 @@ impl Transport for GrpcTransport {
             ways.entry(peer.node).or_insert_with(|| self.connect(peer.node, peer));
         }
         drop(ways);
+        self.book_changed.send_replace(());
         self.close_links(|node| gone.contains(&node));
         self.probing.close(|node| gone.contains(&node));
     }
@@ -462,9 +473,12 @@ impl PeerEndpoint {
         Some(self.transport.get()?.identity())
     }
 
-    /// True if the process at a member's address was heard from lately.
+    /// True if the process at a member's address was heard from lately. The stream to it must stand too, because the
+    /// processes of older builds can't be told apart.
     pub fn hears(&self, node: NodeId) -> bool {
-        self.transport.get().is_some_and(|transport| transport.is_live(node))
+        let Some(transport) = self.transport.get() else { return false };
+        let is_reached = transport.ways.read().get(&node).is_some_and(|way| way.route.is_up());
+        is_reached && transport.is_live(node)
     }
 
     /// The addresses of the peers that have refused a stream since the last call, because they don't know where this

@@ -38,10 +38,10 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// An incoming stream waits this long until its sender's process has answered at the sender's address.
-const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
 
 /// A stream that has stood for this long was not refused.
-const ADMITTED_AFTER: Duration = CONFIRM_WITHIN.saturating_mul(2);
+const ADMITTED_AFTER: Duration = CONFIRM_WITHIN.saturating_mul(3);
 
 /// The stream of snapshots ends after this time without a message. Their senders give up sooner.
 const SNAPSHOTS_IDLE: Duration = Duration::from_secs(90);
@@ -91,6 +91,11 @@ impl Route {
         })
     }
 
+    /// True while the stream stands.
+    pub(super) fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Acquire)
+    }
+
     /// True if this process has last answered at the address.
     pub(super) fn leads_to(&self, process: u64) -> bool {
         *self.process.borrow() == Some(process)
@@ -98,7 +103,7 @@ impl Route {
 
     /// True if another process answers at the address right now.
     pub(super) fn contradicts(&self, process: u64) -> bool {
-        self.is_up.load(Ordering::Acquire) && !self.leads_to(process)
+        self.is_up() && !self.leads_to(process)
     }
 
     /// Waits a moment until the route [leads to](Route::leads_to) a process, which may have just started.
@@ -166,7 +171,7 @@ impl Route {
         detours: &watch::Sender<Option<NodeId>>,
         runtime: &tokio::runtime::Handle,
     ) -> Result<(), SendError> {
-        if !self.is_up.load(Ordering::Acquire) {
+        if !self.is_up() {
             return Err(SendError::Disconnected);
         }
         let mut used = self.snapshots_used.lock();
