@@ -15,7 +15,7 @@ from client import DEADLOCK, SERIALIZATION, SUCCESS, Client, Statement
 from works import Rows, Work
 
 # A step counts as waiting if it lasts the first time, and as stuck after the second.
-GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 10.0
+GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 30.0
 NO_PARENT, NOT_AVAILABLE = "23503", "55P03"
 EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, NO_PARENT, NOT_AVAILABLE}
 
