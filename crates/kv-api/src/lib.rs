@@ -81,8 +81,8 @@ pub trait Kv: Send + Sync {
     /// TrueTime on this node.
     fn now(&self) -> Result<TtInterval, KvError>;
 
-    /// [`Kv::now`], or a guess while the node is cut off from the keepers of the cluster's time. It may date a stale read
-    /// or be shown, but orders nothing.
+    /// [`Kv::now`], or a guess while the node is cut off from the keepers of the cluster's time. It may be shown, but
+    /// orders nothing.
     fn estimate(&self) -> Result<TtInterval, KvError> {
         self.now()
     }

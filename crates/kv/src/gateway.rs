@@ -200,11 +200,6 @@ impl Core {
         self.clock.now().ok_or_else(unsure)
     }
 
-    /// See [`Kv::estimate`].
-    pub(crate) fn estimate(&self) -> Result<TtInterval, KvError> {
-        self.now().or_else(|unsure| self.clock.guess().map(TtInterval::exact).ok_or(unsure))
-    }
-
     /// `TT.now().latest`, or [`Timestamp::MAX`] if the clock is unbounded.
     pub(crate) fn latest(&self) -> Timestamp {
         self.clock.now().map_or(Timestamp::MAX, |tt| tt.latest())
@@ -270,7 +265,7 @@ impl Core {
     /// `latest`: other nodes have other intervals, and this node's shrinks at each poll of the time masters. Reading
     /// without the wait would be correct too, but would let a reader delay the shard's commits.
     pub(crate) async fn catch_up(&self, at: Timestamp) -> Result<(), KvError> {
-        let lead: Duration = at.since(self.estimate()?.latest()).into();
+        let lead: Duration = at.since(self.now()?.latest()).into();
         if lead > crate::limits::CLOCK_LEAD_MAX {
             return Err(KvError::InFuture { at });
         }
@@ -375,7 +370,7 @@ impl Kv for Gateway {
     }
 
     fn estimate(&self) -> Result<TtInterval, KvError> {
-        self.core.estimate()
+        self.core.now().or_else(|unsure| self.core.clock.guess().map(TtInterval::exact).ok_or(unsure))
     }
 
     fn keeps_own_time(&self) -> bool {

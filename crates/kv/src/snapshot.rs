@@ -215,8 +215,7 @@ impl Snapshot {
         if chosen.is_some() {
             return Ok(());
         }
-        let now =
-            if self.options.bound == ReadBound::Strong { self.core.now() } else { self.core.estimate() }?;
+        let now = self.core.now()?;
         let closed = now.earliest().saturating_sub(CLOSED_LAG);
         let negotiated = self.negotiated.get().copied();
         let at = match self.options.bound {

@@ -572,7 +572,7 @@ impl Client {
         if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available(txn) {
             return Ok(None);
         }
-        let now = self.shared.kv.estimate().map_err(sql_error)?;
+        let now = self.shared.kv.now().map_err(sql_error)?;
         Ok(match staleness.bound(now) {
             ReadBound::At(at) => Some(at),
             ReadBound::Strong | ReadBound::AtLeast(_) => None,

@@ -157,7 +157,11 @@ impl NodeClock {
     pub(crate) fn stop_keeping(&self) {
         // A write that hangs must not hold up the stop.
         if self.sources().has_keepers() && !self.ceiling.is_locked() {
-            self.with_cluster(|cluster, moment| cluster.stop(moment.mono));
+            // The clock is unsure from here on, which is no news for the log.
+            self.with_clock(|clock, mono| {
+                clock.with_cluster(machine_time(), mono, |cluster, _| cluster.stop(mono));
+                self.shared.publish(clock.step(ClockInput::Kept, mono).snapshot);
+            });
             self.store_ceiling();
         }
     }

@@ -162,6 +162,8 @@ pub struct NodeClock {
     /// Locked during a write.
     ceiling: Mutex<Option<CeilingFile>>,
     storing_set: Mutex<()>,
+    /// The masters may never be needed, so their failures appear only in the reason of an unsure clock.
+    is_inherited: bool,
 }
 
 impl NodeClock {
@@ -195,6 +197,7 @@ impl NodeClock {
             stored: Mutex::default(),
             ceiling: Mutex::default(),
             storing_set: Mutex::default(),
+            is_inherited: policy.is_inherited,
         })
     }
 
@@ -222,6 +225,7 @@ impl NodeClock {
             stored: Mutex::default(),
             ceiling: Mutex::default(),
             storing_set: Mutex::default(),
+            is_inherited: false,
         })
     }
 
@@ -307,6 +311,7 @@ impl NodeClock {
         let known = &mut failures[id.0 as usize];
         if let Some(error) = error
             && known.is_empty()
+            && !self.is_inherited
         {
             tracing::warn!(%error, "no time");
         }

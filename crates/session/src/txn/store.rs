@@ -98,7 +98,7 @@ impl Txn {
             let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
                 None if staleness == Default::default() || planned.needs.has_lookups() => ReadBound::Strong,
-                None => self.stale_bound(staleness, floors, store.estimate().map_err(sql_error)?),
+                None => self.stale_bound(staleness, floors, store.now().map_err(sql_error)?),
             };
             let is_shared =
                 self.is_explicit() || (self.outlook != Outlook::Unknown && planned.as_of.is_none());

@@ -391,10 +391,13 @@ impl ClusterTime {
             return;
         }
         let now = self.snapshot(moment.utc, mono).and_then(|snapshot| snapshot.now(mono));
-        let target = self.target(mono);
+        let (target, has_stepped) = (self.target(mono), self.has_stepped(&self.set.current, mono));
         let Some(keeper) = &mut self.keeper else { return };
         if let Some(now) = now {
             keeper.see_reading(now, mono);
+        }
+        if has_stepped {
+            keeper.fall_silent();
         }
         keeper.steer(target, mono);
     }
