@@ -286,7 +286,13 @@ fn find_stored(stmt: &Statement, name: &Datum) -> Result<(TableRef, Option<Index
         Some((s, t)) => (Some(s), t),
         None => (None, name),
     };
-    match stmt.session.resolve(&stmt.catalog, schema, table) {
+    // The name may also be spelled as in SQL, as a `regclass` prints it.
+    let as_in_sql = || match meridian_introspection::split_name(name).ok()?.as_slice() {
+        [table] => stmt.session.resolve(&stmt.catalog, None, table),
+        [schema, table] => stmt.session.resolve(&stmt.catalog, Some(schema.as_str()), table),
+        _ => None,
+    };
+    match stmt.session.resolve(&stmt.catalog, schema, table).or_else(as_in_sql) {
         Some(Relation::Table(table)) => Ok((table, None)),
         Some(Relation::Index(table, index)) => Ok((table, Some(index))),
         _ => Err(no_relation(name)),
