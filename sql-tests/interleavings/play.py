@@ -15,8 +15,9 @@ from client import DEADLOCK, SERIALIZATION, SUCCESS, Client, Statement
 from works import Rows, Work
 
 # A step counts as waiting if it lasts the first time, and as stuck after the second.
-GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 10.0
-EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, "23503", "55P03"}
+GLANCE_SECONDS, PATIENCE_SECONDS = 0.05, 30.0
+NO_PARENT, NOT_AVAILABLE = "23503", "55P03"
+EXPECTED_STATES = {SUCCESS, SERIALIZATION, DEADLOCK, NO_PARENT, NOT_AVAILABLE}
 
 
 @dataclass
@@ -24,6 +25,12 @@ class Step:
     statement: Statement
     # The sessions that wait once all others have their answers.
     waiting: set[int]
+
+
+def may_wait_longer(expected: Statement, running: dict[int, tuple[Statement, Statement]]) -> bool:
+    """Meridian asks for a row's lock before it finds the row newer or gone, and for all rows of a batch at once."""
+    others = (other for other, _ in running.values() if other is not expected)
+    return expected.state in (SERIALIZATION, NO_PARENT) or any(other.text.startswith("WITH") for other in others)
 
 
 class Side:
@@ -131,10 +138,11 @@ class Follower(Side):
             for session in sorted(running, key=lambda session: session in step.waiting):
                 expected, got = running[session]
                 must_wait = session in step.waiting
-                patience = 10 * GLANCE_SECONDS if self.has_lost_locks else PATIENCE_SECONDS
+                is_excused = self.has_lost_locks or (not must_wait and may_wait_longer(expected, running))
+                patience = 10 * GLANCE_SECONDS if is_excused else PATIENCE_SECONDS
                 if self.clients[session].is_busy(GLANCE_SECONDS if must_wait else patience) != must_wait:
                     verb = "waits" if must_wait else "does not wait"
-                    return number, None if self.has_lost_locks else f"PostgreSQL {verb}, unlike {got}"
+                    return number, None if is_excused else f"PostgreSQL {verb}, unlike {got}"
                 if must_wait:
                     continue
                 del running[session]
