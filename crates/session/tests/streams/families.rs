@@ -1,11 +1,13 @@
 //! The log in the directories of families, and the labels by which replicas filter it.
 
+use std::sync::Arc;
+
 use meridian_exec::{record_logging_families, trim_change_log};
-use meridian_keys::change_log;
+use meridian_keys::change_log::{self, Minute};
 use meridian_kv_api::{ChangePosition, ChangesRequest, Kv, KvWrite, write_blindly};
-use meridian_session::Session;
+use meridian_session::{ClusterSettings, ServerSettings, Session};
 use meridian_stream::Lsn;
-use meridian_types::{Duration, Gate, Span, Timestamp};
+use meridian_types::{ClusterVersion, Duration, Gate, Span, Timestamp};
 
 use super::{PUBLICATION, changes, read, run, start, with_slot};
 use crate::World;
@@ -18,7 +20,12 @@ const TABLES: [&str; 3] = [
 ];
 
 async fn shops(gate: Gate, publications: &[&str]) -> (World, Session, Session) {
-    with_slot(World::at(gate).await, &[&TABLES[..], publications].concat()).await
+    let version = Arc::new(ClusterVersion::default());
+    version.learn(gate.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, version));
+    let settings = ServerSettings { cluster, ..ServerSettings::default() };
+    let world = World::with_settings(World::at(gate).await.kv, settings).await;
+    with_slot(world, &[&TABLES[..], publications].concat()).await
 }
 
 fn in_lanes(world: &World) -> usize {
@@ -49,13 +56,16 @@ async fn a_tenants_commit_leaves_the_lanes_alone_once_the_gate_is_open() {
 async fn commits_keep_their_order_across_tenants_lanes_pauses_and_layouts() {
     let (world, mut client, replica) = shops(Gate::Sql6, &[PUBLICATION]).await;
     let mut expected = Vec::new();
+    // The store's clock stands still after a pause, so the jobs come first.
     let between = [
+        ("ALTER TABLE sales SET NO INTERLEAVE", 0),
+        ("ALTER TABLE shops SET NO INTERLEAVE", 0),
+        ("ALTER TABLE shops SET INTERLEAVE IN shops", 0),
+        ("ALTER TABLE sales SET INTERLEAVE IN shops", 59),
+        ("SELECT 1", 2),
+        ("SELECT 1", 3 * 3_600),
+        ("SELECT 1", 200),
         ("SELECT 1", 0),
-        ("SELECT 1", 59),
-        ("ALTER TABLE sales SET NO INTERLEAVE", 2),
-        ("ALTER TABLE sales SET INTERLEAVE IN shops", 3 * 3_600),
-        ("ALTER TABLE shops SET NO INTERLEAVE", 200),
-        ("DROP TABLE sales", 0),
     ];
     for (id, (sql, seconds)) in between.into_iter().enumerate() {
         let shop = 9 - id;
@@ -127,7 +137,11 @@ async fn after_a_time_shift_the_last_hours_are_abandoned_again() {
 async fn the_log_of_a_dropped_family_is_read_and_then_trimmed() {
     let (world, mut client, replica) = shops(Gate::Sql6, &[PUBLICATION]).await;
     let (kv, services) = (world.kv.clone(), world.factory.services().clone());
-    let family = services.catalog.latest().families().next().unwrap().bounds();
+    let family = meridian_keys::TableId::new(services.catalog.latest().families().next().unwrap().id.0.into());
+    let first = Minute::of(kv.now().unwrap().earliest());
+    let stored = || -> usize {
+        [first, first.next_hour()].iter().map(|hour| kv.versions_in(&hour.heads_of_hour(family))).sum()
+    };
     record_logging_families(&kv, &services.catalog.latest(), HOUR, &mut Vec::new()).await.unwrap();
     run(&mut client, "INSERT INTO sales VALUES (1, 1)").await;
     run(&mut client, "DROP TABLE sales, shops").await;
@@ -137,8 +151,8 @@ async fn the_log_of_a_dropped_family_is_read_and_then_trimmed() {
         kv.advance(HOUR + HOUR);
     }
     assert_eq!(abandoned, [0, 1, 0]);
-    let stored = kv.versions_in(&family);
+    assert_eq!(stored(), 1);
     assert_eq!(changes((world, client, replica), &[]).await, ["I sales N:1,1"]);
     kv.set_horizon(kv.now().unwrap().latest());
-    assert_eq!((stored.min(1), kv.versions_in(&family)), (1, 0));
+    assert_eq!(stored(), 0);
 }
