@@ -12,7 +12,7 @@ use crate::inner::Inner;
 pub enum Planted {
     /// A node that went back in time votes on (breaks I-3: what it had accepted is forgotten).
     TrustFolder,
-    /// A tied request tells its twin that it has started while it still waits (breaks T-1).
+    /// A tied request tells its twin that it has started while it still waits (breaks C-2).
     StartedOnArrival,
     /// It does so although its replica cannot serve the timestamp yet (the read waits for the replica that lags).
     StartedBeforeSafeTime,

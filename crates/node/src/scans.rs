@@ -5,7 +5,7 @@
 //!                 +--the twin's `Started`--> `Yielded`
 //!                 +--the gateway's `Cancel`--> dropped
 //! ```
-//! **T-1: one of the twins runs.** Only a request that waits can yield, and only one that has left its queue sends
+//! **C-2: one of the twins runs.** Only a request that waits can yield, and only one that has left its queue sends
 //! `Started`. A request leaves its queue only once, under the queue's lock.
 
 use std::collections::VecDeque;

@@ -40,7 +40,7 @@
 //!
 //! *Links.* [`sick_links()`] checks that leaders give way on lossy links alone, and that a third node bridges a cut.
 //!
-//! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1). In [`cold_reads`] reads
+//! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (C-2). In [`cold_reads`] reads
 //! wait for the disk while their replicas are removed (I-8). [`snapshots()`] checks `pg_current_snapshot()` (O-4).
 //!
 //! *Disks.* In [`bad_blocks()`] blocks go bad and are repaired from other replicas (I-10).

@@ -1,4 +1,4 @@
-//! Checks T-1: a node without a replica scans with tied requests, while a replica lags or its answers stall.
+//! Checks C-2: a node without a replica scans with tied requests, while a replica lags or its answers stall.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,7 @@ pub fn ties(seed: u64, planted: Planted) -> Result<u64, Violation> {
         (0..3_000).for_each(|_| world.step());
         scan(&mut world, gateway, 300, None)?;
         if counter(&world, gateway, "ties_unserved") > 0 {
-            return Err("T-1: both twins have yielded".to_owned());
+            return Err("C-2: both twins have yielded".to_owned());
         }
         let started = |world: &World, node: &NodeId| counter(world, *node, "ties_started");
         let leader = *replicas.iter().max_by_key(|node| started(&world, node)).expect("there are replicas");

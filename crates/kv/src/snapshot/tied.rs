@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Ties {
     pub(crate) sent: AtomicU64,
-    /// Both twins have yielded, which T-1 rules out.
+    /// Both twins have yielded, which C-2 rules out.
     pub(crate) unserved: AtomicU64,
 }
 

@@ -41,7 +41,7 @@ fn rows_that_commit_above_their_timestamps_are_found() {
 
 #[test]
 fn wrong_ties_are_found() {
-    hunt(ties, in_store(Store::StartedOnArrival), "T-1");
+    hunt(ties, in_store(Store::StartedOnArrival), "C-2");
     hunt(ties, in_store(Store::StartedBeforeSafeTime), "above its safe time");
     hunt(ties, in_gateway(Gateway::YieldedIsEmpty), "a tied scan gives");
     hunt(ties, in_gateway(Gateway::NoTimerAfterYield), "hangs");
