@@ -176,3 +176,75 @@ async fn options_are_checked_and_yield_to_the_packets_own_parameters() {
         assert_eq!(open(options).await.err().unwrap().state.code(), state, "{options}");
     }
 }
+
+#[tokio::test]
+async fn fetch_and_execute_have_the_columns_of_what_bears_their_name_at_bind() {
+    for (first, sql, second) in [
+        ("declare k cursor for select 1", "fetch k", "close k; declare k cursor for select 'x', 2"),
+        ("select 1", "fetch k", "declare k cursor for select 'x', 2"),
+        ("prepare k as select 1", "execute k", "deallocate k; prepare k as select 'x', 2"),
+    ] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        run_block(&mut s, "begin").await;
+        run_block(&mut s, first).await;
+        s.parse("next", sql, &[]).await.unwrap();
+        run_block(&mut s, second).await;
+        assert!(execute(&mut s, "next", 0).await.starts_with("x | 2\n"), "{second}");
+        assert_eq!(s.describe_portal("").unwrap().unwrap().fields.len(), 2, "{second}");
+    }
+}
+
+#[tokio::test]
+async fn a_bound_fetch_refuses_a_later_cursor_with_other_columns() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "begin; declare k cursor for select 'x'").await;
+    s.parse("next", "fetch k", &[]).await.unwrap();
+    s.bind("bound", "next", NO_PARAMS).await.unwrap();
+    run_block(&mut s, "close k; declare k cursor for select 1").await;
+    let error = s.execute("bound", 0, &mut TextSink::default()).await.unwrap_err();
+    assert_eq!(error.state.code(), "0A000");
+}
+
+#[tokio::test]
+async fn fetch_does_not_pass_over_a_bound_write() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    run_block(&mut s, "begin").await;
+    s.parse("write", "insert into a values (2, 20) returning id", &[]).await.unwrap();
+    s.bind("bound", "write", NO_PARAMS).await.unwrap();
+    assert!(run_block(&mut s, "fetch bound").await.contains("0A000"));
+}
+
+#[tokio::test]
+async fn modes_hold_for_the_rest_of_a_pipeline() {
+    let world = World::new().await;
+    let mut s = shop(&world).await;
+    let write = "insert into a values (2, 20)";
+    assert!(pipeline(&mut s, &["set transaction read only", write]).await.starts_with("ERROR 25006"));
+    run_block(&mut s, "create table c (id int primary key references a deferrable)").await;
+    let child_first = ["set constraints all deferred", "insert into c values (2)", write];
+    assert_eq!(pipeline(&mut s, &child_first).await, "INSERT 0 1\n");
+}
+
+#[tokio::test]
+async fn sql_does_not_close_the_unnamed_statement() {
+    for reset in ["deallocate all", "discard all"] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        s.parse("", "select 1", &[]).await.unwrap();
+        s.parse("reset", reset, &[]).await.unwrap();
+        execute(&mut s, "reset", 0).await;
+        sync(&mut s).await;
+        assert_eq!(execute(&mut s, "", 0).await, "1\nSELECT 1\n", "{reset}");
+    }
+}
+
+#[tokio::test]
+async fn a_custom_setting_may_have_the_letters_of_any_identifier() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "set app.état = 7").await;
+    assert_eq!(value(&mut s, "show app.état").await, "7");
+}
