@@ -12,8 +12,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_datum::Result;
 use meridian_kv_api::{
-    FragmentPage, KvError, KvTxn, KvWrite, Locking, ScanPage, ScanRequest, Sight, SpansRequest,
+    FragmentPage, KvError, KvTxn, KvWrite, Locking, Reads, ScanPage, ScanRequest, Sight, SpansRequest,
 };
+use meridian_plan::Accesses;
 use meridian_tuning::shortcut;
 use meridian_types::{Gate, Key, Span, Timestamp};
 use parking_lot::Mutex;
@@ -139,10 +140,34 @@ impl Statement {
         Sighted { txn: &*self.txn, sight: self.sight() }
     }
 
-    /// `false` if the statement should read all its input before the first write. Older leaders cannot hide the writes
-    /// of a load, so the store would refuse a later read of a written table.
+    /// `false` if older leaders cannot hide the writes of a load. The store then refuses a later read of a written table.
+    pub(crate) fn keeps_sight_in_load(&self) -> bool {
+        self.catalog.has(Gate::Replication6)
+    }
+
+    /// `false` if the statement should read all its input before the first write. The rows are the same either way, but
+    /// its writes may make the transaction a load, whose reads can need locks.
     pub(crate) fn writes_while_reading(&self) -> bool {
-        self.catalog.has(Gate::Replication6) && WRITE_ALONG.is_allowed()
+        self.keeps_sight_in_load() && !self.load_would_lock_input() && WRITE_ALONG.is_allowed()
+    }
+
+    /// A load locks what it reads of tables with earlier writes, which no snapshot shows. At SERIALIZABLE it locks all
+    /// that it reads, which is accepted for the scan of a single table.
+    fn load_would_lock_input(&self) -> bool {
+        let has_written = self.txn.written_bytes() > 0 || self.txn.is_large();
+        let locks_all = self.txn.reads() == Reads::Proved;
+        if !has_written && !locks_all {
+            return false;
+        }
+        // The plan does not tell which tables a function reads.
+        if self.planned.runs_routines {
+            return true;
+        }
+        let accesses = Accesses::of(&self.planned);
+        let tables = || accesses.reads.iter().map(|read| read.table).filter(|table| !table.id.is_temporary());
+        let first = tables().next().map(|table| table.id);
+        (locks_all && tables().any(|table| Some(table.id) != first))
+            || (has_written && tables().flat_map(|table| table.storage_spans()).any(|span| self.txn.may_have_written(&span)))
     }
 
     pub(crate) async fn write(&self, writes: Vec<KvWrite>) -> Result<()> {

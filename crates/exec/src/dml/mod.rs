@@ -1,7 +1,8 @@
 //! INSERT, UPDATE, DELETE and MERGE: constraints, index maintenance, triggers and RETURNING.
 //!
 //! A statement does not [see](crate::sight) its own writes, so it writes its rows batch by batch as it reads them, or
-//! one by one if its [`pace`] demands that. Only an UPDATE whose rows may trade unique values reads all of them first.
+//! one by one if its [`pace`] demands that. It reads all of them first if they may trade unique values, or if
+//! later reads could need locks.
 //!
 //! All rows take the same steps ([`pipeline`]). NOT NULL and CHECK are tested in memory. Uniqueness takes one
 //! locking read per batch of rows.

@@ -136,7 +136,7 @@ async fn as_rows_were_read(stmt: &Statement, values: &[StandIn], locking: Lockin
         _ => Locking::SHARED,
     };
     // Below cluster version 6 the store would refuse the sight of a load, and the checksums tell other versions apart.
-    let locking = if stmt.writes_while_reading() { stmt.rows().locking(locking) } else { locking };
+    let locking = if stmt.keeps_sight_in_load() { stmt.rows().locking(locking) } else { locking };
     Source::Txn(&*stmt.txn, locking).read(values).await
 }
 
