@@ -146,7 +146,7 @@ impl Member {
             && site.is_arbiter().await?
         {
             return refuse(
-                "the arbiter of a pair of sites needs UTC: run `meridian standby arbiter --none` there",
+                "the arbiter of a pair of sites needs UTC: run `meridian standby arbiter --none` there, and wait five minutes",
             );
         }
         let shards = self.cluster.descriptors().await?;
@@ -166,12 +166,16 @@ impl Member {
         is_confirmed: bool,
     ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
         Box::pin(async move {
-            if !self.node.clock().sources().depends_on(lost) {
+            // A keeper may have left the cluster before its successor took over.
+            let (set, known) = (self.node.clock().sources(), self.node.known_nodes());
+            let departed = set.keepers().filter(|keeper| !known.contains(keeper));
+            let absent: Vec<NodeId> = lost.iter().copied().chain(departed).collect();
+            if !set.depends_on(&absent) {
                 return self.cluster.recover_from(lost, is_confirmed).await;
             }
             let has_shards = self.cluster.needs_recovery(lost).await?;
             if is_confirmed {
-                self.recover_time(lost).await?;
+                self.recover_time(&absent).await?;
             }
             let mut lines = vec!["the time: goes on from the surviving keepers, after about 10 s".to_owned()];
             if has_shards {

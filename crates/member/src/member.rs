@@ -561,10 +561,12 @@ impl Member {
             if !is_vacated {
                 return self.cluster.move_some_away(node).await.map(Some);
             }
-            // The keepers of time follow the system shard's voters within seconds. A dead one keeps no time, and
-            // may be holding up that change.
+            // The keepers of time follow the system shard's voters within seconds. A change from UTC waits for
+            // every node, so it must not keep a dead one in the cluster.
+            let set = self.node.clock().sources();
             let is_running = node == self.me.node || self.node.is_live(node);
-            if is_running && self.node.clock().sources().keepers().any(|keeper| keeper == node) {
+            let is_next = set.next().is_some_and(|next| next.keepers().contains(&node));
+            if set.current.keepers().contains(&node) || is_running && is_next {
                 tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
                 return Ok(Some(0));
             }

@@ -8,13 +8,16 @@ use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions,
 use meridian_rpc::site::proto::view_request::Wish;
 use meridian_rpc::site::proto::{ViewReply, ViewRequest};
 use meridian_standby::view::{View, decide};
-use meridian_types::Gate;
+use meridian_types::{Duration, Gate};
 use parking_lot::Mutex;
 
 use crate::roles::eventually;
 use crate::{Site, SiteError};
 
 pub(crate) use wire::message;
+
+/// A view counts as used for this long after its last renewal.
+const IN_USE_FOR: Duration = Duration::from_secs(300);
 
 /// The longest name of a row or a site.
 const NAME_BYTES_MAX: usize = 64;
@@ -58,16 +61,19 @@ pub(crate) async fn handle(site: &Site, message: ViewRequest) -> Result<ViewRepl
 }
 
 impl Site {
-    /// True if this cluster is the view service of some pair.
+    /// True if a pair has used this view service in the last five minutes. Rows outlive their pairs, so older ones do
+    /// not count.
     ///
     /// # Errors
     /// The system shard can't be read.
     pub async fn is_arbiter(&self) -> Result<bool, KvError> {
+        let since = self.gateway.now()?.earliest().saturating_sub(IN_USE_FOR);
+        let is_in_use = |view: View| !view.is_dissolved && view.renewed >= since;
         let strong = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let (txn, mut rest) = (self.gateway.begin_read_only(strong), Some(SystemKey::views()));
         while let Some(span) = rest {
             let page = txn.scan(ScanRequest { span, reverse: false, limit: 100, locking: Locking::SHARED }).await?;
-            if page.rows.into_iter().any(|(_, row)| View::decode(&row).is_some_and(|view| !view.is_dissolved)) {
+            if page.rows.into_iter().any(|(_, row)| View::decode(&row).is_some_and(is_in_use)) {
                 return Ok(true);
             }
             rest = page.resume;
