@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv_api::{Kv, KvError, KvWrite, SiteRole};
-use meridian_node::{Node, Source, SourceSet, Stage};
+use meridian_node::{Node, Source, SourceSet};
 use meridian_rpc::ShardClient;
 use meridian_rpc::admin::{BootstrapRequest, UtcUse};
 use meridian_shard::ShardDescriptor;

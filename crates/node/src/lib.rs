@@ -76,7 +76,7 @@ pub use housekeeping::CLOSE_AHEAD_INTERVAL;
 pub use load::LoadLimit;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::{give_way, give_way_as};
-pub use meridian_truetime::{Source, SourceSet, Stage};
+pub use meridian_truetime::{Source, SourceSet};
 pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
 pub use peers::marks::{has_drawn, heard_marks};
