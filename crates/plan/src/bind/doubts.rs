@@ -79,7 +79,7 @@ impl Reading {
         Ok(Reading { times: findings.times(), has_guessed: binder.resolver.has_guessed })
     }
 
-    fn of_text(findings: impl IntoIterator<Item = Box<Findings>>) -> Reading {
+    fn of_text(findings: impl IntoIterator<Item = Findings>) -> Reading {
         Reading { times: findings.into_iter().flat_map(|own| own.times()).collect(), has_guessed: false }
     }
 }
@@ -116,7 +116,7 @@ impl Survey<'_> {
         for policy in &table.notes.security.policies {
             self.examine("policy", &policy.name, &|ctx| {
                 let texts = policy.using.iter().chain(&policy.check);
-                let all = texts.map(|sql| Binder::new(ctx, "").kept_findings(sql, table));
+                let all = texts.map(|sql| Binder::new(ctx, "").kept_findings(sql, table).map(|own| *own));
                 all.collect::<Result<Vec<_>>>().map(Reading::of_text)
             });
         }
@@ -206,7 +206,7 @@ impl Survey<'_> {
             let bound = binder
                 .defining()
                 .within(sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())));
-            Ok(Reading::of_text([bound?.1]))
+            Ok(Reading::of_text([*bound?.1]))
         });
     }
 

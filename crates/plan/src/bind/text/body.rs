@@ -31,12 +31,12 @@ fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<State
 pub(in crate::bind) fn body_findings(
     ctx: &PlanContext<'_>,
     routine: &RoutineDesc,
-) -> Result<Vec<Box<Findings>>> {
+) -> Result<Vec<Findings>> {
     let variables = crate::bind::inline::variables_of(routine, None);
     let (types, names) = (variables.types(), BodyNames::new(routine, ctx.search_path));
     let ctx = names.context(PlanContext { param_types: &types, variables: &variables, ..ctx.clone() });
     let statements = parse(&routine.code())?;
-    statements.iter().filter(|own| stored_tree(own).is_some()).map(|own| Ok(bind(&ctx, own)?.1)).collect()
+    statements.iter().filter(|own| stored_tree(own).is_some()).map(|own| Ok(*bind(&ctx, own)?.1)).collect()
 }
 
 fn stored_tree(statement: &ParsedStatement) -> Option<&Statement> {
