@@ -39,8 +39,7 @@ impl Authority {
         if let Some(path) = [&key_path, &path].into_iter().find(|path| path.symlink_metadata().is_ok()) {
             return Err(unusable(path, "it exists, and stays: make a new authority in another folder"));
         }
-        let (key, mut parameters) =
-            (new_key()?, parameters("Meridian authority", Vec::new(), days)?);
+        let (key, mut parameters) = (new_key()?, parameters("Meridian authority", Vec::new(), days)?);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = parameters.self_signed(&key)?;

@@ -167,7 +167,10 @@ impl Statement {
         let tables = || accesses.reads.iter().map(|read| read.table).filter(|table| !table.id.is_temporary());
         let first = tables().next().map(|table| table.id);
         (locks_all && tables().any(|table| Some(table.id) != first))
-            || (has_written && tables().flat_map(|table| table.storage_spans()).any(|span| self.txn.may_have_written(&span)))
+            || (has_written
+                && tables()
+                    .flat_map(|table| table.storage_spans())
+                    .any(|span| self.txn.may_have_written(&span)))
     }
 
     pub(crate) async fn write(&self, writes: Vec<KvWrite>) -> Result<()> {

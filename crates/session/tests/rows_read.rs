@@ -129,12 +129,16 @@ async fn a_range_of_ctids_costs_its_own_rows() {
         ("(n int)", "g", "> '(1,0)'", 953),
         ("(id text primary key)", "g", ">= '(1,1)'", 0),
     ] {
-        number(&format!("create table t {columns}; insert into t select {values} from generate_series(1, 3000) g")).await;
+        number(&format!(
+            "create table t {columns}; insert into t select {values} from generate_series(1, 3000) g"
+        ))
+        .await;
         for mode in ["force_custom_plan", "force_generic_plan"] {
             number(&format!("set plan_cache_mode = {mode}; deallocate all")).await;
             let (before, bound) = range.split_once('\'').unwrap();
             let (bound, after) = bound.split_once('\'').unwrap();
-            number(&format!("prepare part (tid) as select count(*) from t where ctid {before} $1 {after}")).await;
+            number(&format!("prepare part (tid) as select count(*) from t where ctid {before} $1 {after}"))
+                .await;
             let first = number(read).await.unwrap();
             assert_eq!(number(&format!("execute part ('{bound}')")).await, Some(expected), "{columns}");
             assert_eq!(number(read).await.unwrap() - first, expected, "{columns}, {mode}");

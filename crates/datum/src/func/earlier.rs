@@ -6,7 +6,9 @@
 use super::access::{int, interval, stamp, text};
 use super::datetime::{add_to_instant, negated, shift_local, zone_named};
 use super::regexp::{Brackets, similar_to_escape, substring_similar};
-use super::registry::Ty::{Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz};
+use super::registry::Ty::{
+    Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz,
+};
 use super::registry::{FunctionDef, def};
 use super::{bucket, encode, identifier, jsonb, string};
 use crate::calendar::{check_timestamp, is_infinite};

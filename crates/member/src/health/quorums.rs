@@ -54,7 +54,8 @@ impl<'a> Census<'a> {
     fn time_at_stake(&self, node: NodeId) -> Option<String> {
         let keeping = |node: &NodeId| self.statuses.get(node)?.clock.keeping.as_ref();
         let keepers = &keeping(&node)?.keepers;
-        let answers = |other: &&NodeId| **other != node && keeping(other).is_some_and(|k| k.silence.is_empty());
+        let answers =
+            |other: &&NodeId| **other != node && keeping(other).is_some_and(|k| k.silence.is_empty());
         let left = keepers.iter().filter(answers).count();
         (keepers.len() >= VOTERS && keepers.contains(&node) && 2 * left <= keepers.len())
             .then(|| format!("without this node only {left} of {} keepers of time answer", keepers.len()))
@@ -212,7 +213,8 @@ mod tests {
         let mut nodes = cluster(4, &[1, 2, 4], &[3]);
         for node in [1, 2, 4] {
             let keepers = [1, 2, 3].map(NodeId::new).to_vec();
-            status(&mut nodes, node).clock.keeping = Some(KeepingStatus { keepers, ..KeepingStatus::default() });
+            status(&mut nodes, node).clock.keeping =
+                Some(KeepingStatus { keepers, ..KeepingStatus::default() });
         }
         assert!(at_stake(&nodes, 1).ends_with("only 1 of 3 keepers of time answer"));
         assert_eq!(at_stake(&nodes, 4), "");

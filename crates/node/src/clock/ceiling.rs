@@ -106,7 +106,11 @@ mod tests {
         assert_eq!(file.load(Duration::ZERO), None);
         [100, 200, 300].into_iter().for_each(|clock| file.store(memory(clock)).unwrap());
         assert_eq!(open(7).load(Duration::ZERO), Some(memory(300)));
-        assert_eq!(open(7).load(Duration::from_nanos(40)), Some(KeeperMemory { is_quiet: true, ..memory(260) }), "after a time shift");
+        assert_eq!(
+            open(7).load(Duration::from_nanos(40)),
+            Some(KeeperMemory { is_quiet: true, ..memory(260) }),
+            "after a time shift"
+        );
         assert_eq!(open(8).load(Duration::ZERO), None);
         file.open().unwrap().write_all_at(&[0xff], BLOCK as u64 + 40).unwrap();
         assert_eq!(open(7).load(Duration::ZERO), Some(memory(200)), "after a torn write");

@@ -65,7 +65,12 @@ impl NodeClock {
             tracing::warn!(
                 "the file `clock` is missing or damaged: this keeper goes on from its stored past"
             );
-            memory = Some(KeeperMemory { clock: past, ceiling: past + CEILING_LEAD, refused: None, is_quiet: false });
+            memory = Some(KeeperMemory {
+                clock: past,
+                ceiling: past + CEILING_LEAD,
+                refused: None,
+                is_quiet: false,
+            });
         }
         self.with_clock(|clock, mono| clock.join(node, salt, set, memory, mono));
         Ok(())

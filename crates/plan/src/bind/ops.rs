@@ -550,7 +550,9 @@ impl Binder<'_> {
         }
         let schema = super::operator::operator_schema(op);
         if self.user_operator(schema.as_deref(), &symbol, &[l.ty(), element.clone()]).at(at)?.is_some() {
-            return Err(SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at));
+            return Err(
+                SqlError::unsupported("an operator of one's own before ANY or ALL of an array").at(at)
+            );
         }
         self.with_elements(all, &symbol, l, array, element, at)
     }

@@ -7,7 +7,7 @@ use super::expr::{Clause, Cx, position, strip_nested};
 use super::scope::Scope;
 use super::{At, Binder, COUNT};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Rel};
+use crate::logical::{ColId, Conjuncts, Rel};
 use crate::physical::{FrameBound, FrameExclusion, FrameUnit, WindowCall, WindowFrame, WindowFunction};
 
 /// Descending, and NULLs first; their default follows the direction.

@@ -45,7 +45,8 @@ impl VolatileCalls {
     fn add_expr(&mut self, e: &Expr, lasts: bool) {
         match e {
             Expr::Unplanned(u) => {
-                let is_known = |own: &Arc<SharedResult>| self.shared.iter().any(|seen| Arc::ptr_eq(seen, own));
+                let is_known =
+                    |own: &Arc<SharedResult>| self.shared.iter().any(|seen| Arc::ptr_eq(seen, own));
                 if !u.shared.as_ref().is_some_and(is_known) {
                     self.shared.extend(u.shared.clone());
                     self.add_tree(&u.rel, lasts);
@@ -69,7 +70,8 @@ impl VolatileCalls {
     /// XX000, with the function.
     pub(crate) fn validate(&self, rewritten: &Rel) -> Result<()> {
         let after = VolatileCalls::of(rewritten);
-        let places = |calls: &VolatileCalls, function: &str| calls.places.get(function).copied().unwrap_or_default();
+        let places =
+            |calls: &VolatileCalls, function: &str| calls.places.get(function).copied().unwrap_or_default();
         for function in self.places.keys().chain(after.places.keys()) {
             let (before, now) = (places(self, function), places(&after, function).all);
             if !(before.lasting..=before.all).contains(&now) {

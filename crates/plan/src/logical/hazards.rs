@@ -96,7 +96,10 @@ impl Expr {
             | Expr::Array { .. }
             | Expr::Subscript { .. }
             | Expr::Row { .. }
-            | Expr::Const(..) | Expr::Column { .. } | Expr::Outer { .. } | Expr::Param { .. } => Hazards::NONE,
+            | Expr::Const(..)
+            | Expr::Column { .. }
+            | Expr::Outer { .. }
+            | Expr::Param { .. } => Hazards::NONE,
         }
     }
 

@@ -20,8 +20,8 @@ use meridian_datum::DataType;
 use meridian_kv_api::Locking;
 
 pub(crate) use self::barrier::{Barriers, is_harmless, is_leakproof, lookup_conditions};
-pub(crate) use self::cols::ColSet;
 pub(crate) use self::calls::VolatileCalls;
+pub(crate) use self::cols::ColSet;
 pub(crate) use self::conjuncts::{Conjuncts, Crossing};
 use crate::expr::{Expr, SharedResult};
 use crate::optimize::Place;

@@ -12,7 +12,7 @@ use super::partial::{self, Row, all_implied, implied};
 use super::spans::{self, IndexSpans};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Order};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Order};
 use crate::optimize::{Estimator, cost, said_by_all_arms};
 use crate::physical::{IndexJoin, Operator, Plan, Scan, SpanBound, SpanKey, Spans};
 
@@ -163,7 +163,12 @@ impl Lowerer<'_> {
     }
 
     /// Costs a path through each usable index.
-    pub(super) fn paths<'t>(&self, get: &'t Get, conds: &Conjuncts, demand: &Demand) -> Result<Vec<Path<'t>>> {
+    pub(super) fn paths<'t>(
+        &self,
+        get: &'t Get,
+        conds: &Conjuncts,
+        demand: &Demand,
+    ) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
         let virtuals = self.virtuals(get)?;
         let mut paths: Vec<Path<'t>> = Vec::new();

@@ -7,7 +7,7 @@ use meridian_datum::collation::{Collator, is_key};
 
 use crate::collated::{as_key, key, searched};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Get};
+use crate::logical::{ColId, Conjuncts, Get};
 use crate::optimize::strip_relabel;
 use crate::same::same_expr;
 

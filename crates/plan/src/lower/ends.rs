@@ -99,8 +99,8 @@ impl Lowerer<'_> {
             .as_column()
             .and_then(|col| get.ordinal(col))
             .is_none_or(|ordinal| get.table.is_nullable(ordinal));
-        let conds =
-            conds.assuming(is_nullable.then(|| Expr::IsNull { input: Box::new(known.clone()), negated: true }));
+        let conds = conds
+            .assuming(is_nullable.then(|| Expr::IsNull { input: Box::new(known.clone()), negated: true }));
         let demand = Demand {
             order: vec![order(by)],
             must_sort: true,

@@ -11,7 +11,7 @@ use super::lock_rows::unused_col;
 use super::{Demand, Lowered, Lowerer, arrange, plan};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel, UnplannedKind};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Rel, UnplannedKind};
 use crate::physical::{Apply, JoinKind, Operator};
 
 tunable! {

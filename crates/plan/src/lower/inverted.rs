@@ -11,7 +11,7 @@ use super::access::types_of;
 use super::spans::is_value;
 use super::{Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Order};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Order};
 use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Plan, Scan, Sought, Spans};
 

@@ -12,7 +12,7 @@ use super::merge::Merging;
 use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Order, Rel, lookup_conditions};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Order, Rel, lookup_conditions};
 use crate::optimize::{cost, looked_up, said_by_all_arms};
 use crate::physical::{Apply, EntryFilter, HashJoin, JoinKind, LookupJoin, NestedLoopJoin, Operator};
 use crate::same::same_expr;
@@ -496,8 +496,8 @@ impl Lowerer<'_> {
         }
         let chosen = conds.early_copies(|cond| {
             let mut read: Vec<usize> = cond.cols().iter().filter_map(|col| get.ordinal(col)).collect();
-            let is_on_entry =
-                read.iter().all(|at| stored.contains(at)) && read.iter().any(|at| !stored[..fixed].contains(at));
+            let is_on_entry = read.iter().all(|at| stored.contains(at))
+                && read.iter().any(|at| !stored[..fixed].contains(at));
             if is_on_entry {
                 read.retain(|at| !columns.contains(at));
                 columns.extend(read);

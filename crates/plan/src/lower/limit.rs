@@ -15,7 +15,7 @@ use super::{Demand, Lowered, Lowerer, count, lost_column, position};
 use crate::PlanMethod;
 use crate::bounds::last_row;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Order, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Order, Rel};
 use crate::optimize::Input;
 use crate::physical::{FrameBound, JoinKind, Operator, Plan, WindowCall, WindowFunction};
 use crate::same::same_expr;

@@ -15,7 +15,7 @@ use meridian_kv_api::{LockWait, ReadLock};
 
 use super::{Demand, Lowered, Lowerer, arrange, plan, spans};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, LogicalSetOp, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, LogicalSetOp, Rel};
 use crate::optimize::UNGUIDED;
 use crate::physical::{LockRows, Operator, RowMark, SetOpKind};
 
@@ -206,7 +206,8 @@ impl Marker {
 
     /// Partitions with like keys share their marks. Any other mark is NULL in the rows of the other side.
     fn of_union(&mut self, s: &mut LogicalSetOp) -> Vec<RowMark> {
-        let (left, mut right) = (self.marks(&mut s.left, Conjuncts::empty()), self.marks(&mut s.right, Conjuncts::empty()));
+        let (left, mut right) =
+            (self.marks(&mut s.left, Conjuncts::empty()), self.marks(&mut s.right, Conjuncts::empty()));
         let nulls = |mark: &RowMark| mark.row.iter().map(|e| Expr::null(e.ty())).collect::<Vec<_>>();
         let mut pairs = Vec::new();
         for mark in left {

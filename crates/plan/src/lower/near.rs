@@ -12,7 +12,7 @@ use super::partial::{self, Row, all_implied};
 use super::spans::{IndexSpans, is_value};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColSet, Get, Order};
+use crate::logical::{ColSet, Conjuncts, Get, Order};
 use crate::optimize::{cost, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Scan, Sought, Spans};
 use crate::same::same_expr;

@@ -11,7 +11,7 @@ use super::{Demand, Lowered, Lowerer, access_cost, arrange, filtered, union};
 use crate::PlanMethod;
 use crate::bind::{conjunction, disjunction};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel, is_harmless};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Rel, is_harmless};
 use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{JoinKind, Operator};
 

@@ -11,7 +11,7 @@ use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{DataType, Datum, Result};
 
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Get, Order};
+use crate::logical::{ColId, Conjuncts, Get, Order};
 use crate::optimize::{simplify, strip_relabel};
 use crate::same::same_expr;
 

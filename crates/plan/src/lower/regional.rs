@@ -6,7 +6,7 @@ use meridian_datum::Result;
 use super::Lowerer;
 use super::spans::IndexSpans;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Get};
+use crate::logical::{ColId, Conjuncts, Get};
 use crate::physical::Spans;
 use crate::regional::fixed_columns;
 

@@ -6,7 +6,9 @@ use super::near::Near;
 use super::{Demand, Lowered, Lowerer, plan, position, project};
 use crate::PlanMethod;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel};
+use crate::logical::{
+    ColId, ColSet, Conjuncts, LogicalAggregate, LogicalRecursive, LogicalSetOp, Order, Rel,
+};
 use crate::optimize::Input;
 use crate::physical::{
     Aggregate, AggregateCall, FrameBound, Operator, RecursiveUnion, SetOpKind, SortKey, TableFunction,

@@ -10,7 +10,7 @@ use meridian_tuning::tunable;
 
 use super::facts::{Fact, Facts, Known};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Get};
+use crate::logical::{ColId, Conjuncts, Get};
 use crate::optimize::Guide;
 use crate::physical::{SpanBound, SpanKey, SpanRange, Spans};
 

@@ -8,7 +8,7 @@ use super::{Demand, Lowered, Lowerer, union};
 use crate::PlanMethod;
 use crate::bind::disjunction;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, Get, Rel};
+use crate::logical::{ColId, Conjuncts, Get, Rel};
 use crate::optimize::cost;
 
 tunable! {

@@ -9,7 +9,7 @@ use meridian_datum::Datum;
 use super::join_order::said_by_all_arms;
 use super::selectivity::{Input, is_unique};
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, Rel};
 use crate::physical::{JoinKind, SetOpKind};
 
 /// Rows of a table that nobody has counted.

@@ -14,7 +14,7 @@ use super::guide::Guide;
 use super::sample::{kept_by, others, settled};
 use crate::bounds::Pattern;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId};
+use crate::logical::{ColId, Conjuncts};
 use crate::same::same_expr;
 use crate::steering::CustomSetting;
 

@@ -18,7 +18,7 @@ use super::time_range::time_range;
 use super::{Estimator, strip_relabel};
 use crate::collated;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Get, LogicalSetOp, Order, Rel, is_harmless};
+use crate::logical::{ColId, ColSet, Conjuncts, Get, LogicalSetOp, Order, Rel, is_harmless};
 
 tunable! {
     /// Values of a list that a parameter is compared with.

@@ -4,7 +4,7 @@ use super::push_down::{rejects_nulls, split};
 use super::simplify::is_row;
 use super::strip_relabel;
 use crate::expr::Expr;
-use crate::logical::{Conjuncts, ColId, ColSet, Rel};
+use crate::logical::{ColId, ColSet, Conjuncts, Rel};
 use crate::lower::partial::comparable;
 use crate::physical::{AggregateCall, Aggregation, JoinKind};
 

@@ -78,7 +78,9 @@ async fn a_snapshot_beside_a_slot_warns_once() {
 async fn the_system_identifier_follows_the_lineage_but_not_for_subscriptions() {
     let world = World::new().await;
     let mut replica = replicating(&world).await;
-    let identify = async |session: &mut Session| value(session, "IDENTIFY_SYSTEM").await.split(' ').next().unwrap().to_owned();
+    let identify = async |session: &mut Session| {
+        value(session, "IDENTIFY_SYSTEM").await.split(' ').next().unwrap().to_owned()
+    };
     let first = identify(&mut replica).await;
     assert_eq!(first, value(&mut replica, "SELECT system_identifier FROM pg_control_system()").await);
     world.kv.change_site(|site| site.lineage += 1);
@@ -92,7 +94,10 @@ async fn the_system_identifier_follows_the_lineage_but_not_for_subscriptions() {
 async fn the_plugins_and_dense_ids_wait_for_version_6() {
     let world = World::at(Gate::Sql5).await;
     let mut a = world.session().await;
-    let later = ["SELECT pg_create_logical_replication_slot('s', 'wal2json')", "ALTER DATABASE defaultdb SET transaction_ids = dense"];
+    let later = [
+        "SELECT pg_create_logical_replication_slot('s', 'wal2json')",
+        "ALTER DATABASE defaultdb SET transaction_ids = dense",
+    ];
     for sql in later {
         assert!(run_block(&mut a, sql).await.contains("ERROR 0A000"), "{sql}");
     }

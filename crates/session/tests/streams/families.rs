@@ -124,7 +124,8 @@ async fn a_replica_sends_only_the_heads_of_the_readers_publications() {
 #[tokio::test]
 async fn after_a_time_shift_the_last_hours_are_abandoned_again() {
     let (world, mut client, _replica) = shops(Gate::Sql6, &[PUBLICATION]).await;
-    let (kv, catalog, day) = (&world.kv, world.factory.services().catalog.latest(), Duration::from_secs(86_400));
+    let (kv, catalog, day) =
+        (&world.kv, world.factory.services().catalog.latest(), Duration::from_secs(86_400));
     record_logging_families(kv, &catalog, day, &mut Vec::new()).await.unwrap();
     run(&mut client, "INSERT INTO sales VALUES (1, 1)").await;
     kv.advance(HOUR + HOUR);
@@ -137,7 +138,8 @@ async fn after_a_time_shift_the_last_hours_are_abandoned_again() {
 async fn the_log_of_a_dropped_family_is_read_and_then_trimmed() {
     let (world, mut client, replica) = shops(Gate::Sql6, &[PUBLICATION]).await;
     let (kv, services) = (world.kv.clone(), world.factory.services().clone());
-    let family = meridian_keys::TableId::new(services.catalog.latest().families().next().unwrap().id.0.into());
+    let family =
+        meridian_keys::TableId::new(services.catalog.latest().families().next().unwrap().id.0.into());
     let first = Minute::of(kv.now().unwrap().earliest());
     let stored = || -> usize {
         [first, first.next_hour()].iter().map(|hour| kv.versions_in(&hour.heads_of_hour(family))).sum()

@@ -72,7 +72,8 @@ impl Site {
         let strong = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let (txn, mut rest) = (self.gateway.begin_read_only(strong), Some(SystemKey::views()));
         while let Some(span) = rest {
-            let page = txn.scan(ScanRequest { span, reverse: false, limit: 100, locking: Locking::SHARED }).await?;
+            let page =
+                txn.scan(ScanRequest { span, reverse: false, limit: 100, locking: Locking::SHARED }).await?;
             if page.rows.into_iter().any(|(_, row)| View::decode(&row).is_some_and(is_in_use)) {
                 return Ok(true);
             }

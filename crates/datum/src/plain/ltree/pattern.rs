@@ -30,11 +30,7 @@ impl<'t> Word<'t> {
             |own: &str, other: &str| if self.is_prefix { other.starts_with(own) } else { own == other };
         let is_like = |own: &str, other: &str| {
             meridian_budget::tick(1 + own.len());
-            if self.ignores_case {
-                fits(&to_lower(own), &to_lower(other))
-            } else {
-                fits(own, other)
-            }
+            if self.ignores_case { fits(&to_lower(own), &to_lower(other)) } else { fits(own, other) }
         };
         if !self.by_parts {
             return is_like(self.label, label);

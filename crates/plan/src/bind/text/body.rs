@@ -28,10 +28,7 @@ fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<State
 }
 
 /// Binds the queries and writes of a stored body again.
-pub(in crate::bind) fn body_findings(
-    ctx: &PlanContext<'_>,
-    routine: &RoutineDesc,
-) -> Result<Vec<Findings>> {
+pub(in crate::bind) fn body_findings(ctx: &PlanContext<'_>, routine: &RoutineDesc) -> Result<Vec<Findings>> {
     let variables = crate::bind::inline::variables_of(routine, None);
     let (types, names) = (variables.types(), BodyNames::new(routine, ctx.search_path));
     let ctx = names.context(PlanContext { param_types: &types, variables: &variables, ..ctx.clone() });
