@@ -3,7 +3,7 @@
 //! Pages follow keys, so the outermost key of each [run](meridian_datum::plain::KeyRun) decides.
 
 use futures::future::try_join_all;
-use meridian_catalog::{Direction, TableDesc, TableId};
+use meridian_catalog::{Direction, Part, Privileges, TableDesc, TableId};
 use meridian_datum::plain::{KeyRun, KeyShape};
 use meridian_datum::{DataType, Datum, Result};
 use meridian_introspection::{CatalogFunction, PAGE_BYTES};
@@ -32,6 +32,11 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
     else {
         return Ok(estimate);
     };
+    // The pages tell of the keys, so only a role that could copy the table gets them.
+    let may_read = stmt.authority().may(catalog, table.id.into(), Part::Whole).has(Privileges::SELECT);
+    if !table.id.is_temporary() && (!may_read || catalog.is_elsewhere(table.id.0, session.database())) {
+        return Ok(estimate);
+    }
     // A serializable transaction must not conflict with inserts because it has asked for a size. Only its own view has
     // the rows that it has written.
     let txn = &*stmt.txn;
@@ -41,6 +46,9 @@ pub(crate) async fn relation_size(stmt: &Statement, args: &[Datum]) -> Result<Da
         stmt.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false })
     });
     let pages = stmt.cancel.guard(pages(stmt, apart.as_deref().unwrap_or(txn), table)).await??;
+    // Policies may hide the outermost row, so the pages give only its magnitude.
+    let is_blurred = table.notes.security.enabled && pages > 0;
+    let pages = if is_blurred { pages.next_power_of_two().min(u32::MAX.into()) } else { pages };
     Ok(Datum::Int(bytes.max((pages * PAGE_BYTES) as i64)))
 }
 

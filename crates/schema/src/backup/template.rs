@@ -9,9 +9,9 @@ use meridian_datum::{Result, SqlError, SqlState};
 
 use crate::DdlServices;
 
-/// The hints that a copy does not take from its template.
+/// The hints that a copy does not take from its template. Jobs store their values in this order, so new ones go last.
 const OWN_HINTS: [Hint; 6] =
-    [Hint::WholeLog, Hint::DenseIds, Hint::Closed, Hint::Connections, Hint::Settings, Hint::Template];
+    [Hint::Closed, Hint::Connections, Hint::Settings, Hint::Template, Hint::WholeLog, Hint::DenseIds];
 
 impl DdlServices {
     /// Copies a database as it is now. Its sessions may go on.

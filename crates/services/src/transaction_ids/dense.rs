@@ -3,7 +3,7 @@
 //! It is stored like a sequence's, under the database's id. Each *era*, which is the time between a switch to dense ids
 //! and the next switch, begins above the clock's ids. So ids ascend across the switch.
 
-use meridian_catalog::{Counter, CounterSite, DatabaseId, ObjectId, StoredCounter};
+use meridian_catalog::{CatalogCache, Counter, CounterSite, DatabaseId, ObjectId, StoredCounter};
 use meridian_datum::Result;
 use meridian_exec::{outdated_plan, sql_error, transact_sql};
 use meridian_kv_api::{Attempts, Kv, KvWrite, Locking, ReadBound, ReadOnlyOptions};
@@ -17,7 +17,7 @@ const HEAD_START: Duration = Duration::from_secs(2);
 /// PostgreSQL gives no transaction an id whose low 32 bits are below this.
 const FIRST_NORMAL: i64 = 3;
 
-/// One era of a database's counter.
+/// One era of a database's counter. Numbers have no order, because a restored database brings its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Era {
     pub(super) database: DatabaseId,
@@ -44,15 +44,20 @@ impl Era {
     }
 
     /// Takes `count` ids in a transaction of its own, and returns the one before them.
-    pub(super) async fn draw(self, kv: &dyn Kv, count: usize) -> Result<i64> {
+    pub(super) async fn draw(self, kv: &dyn Kv, catalog: &CatalogCache, count: usize) -> Result<i64> {
         transact_sql(kv, Attempts::IDEMPOTENT, |txn| async move {
             let before =
                 match Self::counter(txn.get(self.key(), Locking::EXCLUSIVE).await.map_err(sql_error)?)? {
                     Some(counter) if counter.changes == self.number => counter.last,
-                    Some(counter) if counter.changes > self.number => return Err(outdated_plan()),
                     earlier => {
+                        // A node that has not heard of a switch must not bring a former era back.
+                        let now = kv.now().map_err(sql_error)?.latest();
+                        let present = catalog.at(now).await.map_err(|error| error.into_sql(sql_error))?;
+                        if present.database_by_id(self.database).and_then(|d| d.dense_era()) != Some(self.number) {
+                            return Err(outdated_plan());
+                        }
                         // Until this commit, snapshots take their `xmax` from the clock.
-                        let start = kv.now().map_err(sql_error)?.latest() + HEAD_START;
+                        let start = now + HEAD_START;
                         txn.limit_commit_timestamp(start);
                         last_id_at(start).max(earlier.map_or(0, |counter| counter.last))
                     }

@@ -146,7 +146,7 @@ impl TransactionIds {
     async fn draw_waiting(&self, era: Era) -> Result<()> {
         let mut waiting = self.state.lock().drawing.clone();
         waiting.retain(|_, (own, _)| *own == era);
-        let mut number = era.draw(&*self.kv, waiting.len()).await?;
+        let mut number = era.draw(&*self.kv, &self.catalog, waiting.len()).await?;
         let mut state = self.state.lock();
         for (id, wait) in waiting {
             number = dense::after(number);
