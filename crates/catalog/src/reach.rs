@@ -62,9 +62,49 @@ fn words_in(body: &str) -> impl Iterator<Item = String> {
     words.map(str::to_ascii_lowercase)
 }
 
-/// `true` if a body has the key words of a statement that writes or locks rows, also within a string for EXECUTE.
+/// A body without its comments, and without its string constants unless they are kept.
+fn code_of(body: &str, keeps_strings: bool) -> String {
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let (mut code, mut rest) = (String::new(), body);
+    while let Some(first) = rest.chars().next() {
+        let through =
+            |from: usize, end: &str| rest[from..].find(end).map_or(rest.len(), |at| from + at + end.len());
+        let (length, is_kept) = match first {
+            '-' if rest.starts_with("--") => (through(2, "\n"), false),
+            '/' if rest.starts_with("/*") => (through(2, "*/"), false),
+            '"' => (through(1, "\""), true),
+            '\'' => (through(1, "'"), keeps_strings),
+            'e' | 'E' if rest[1..].starts_with('\'') => (escape_string_length(rest), keeps_strings),
+            '$' => match rest[1..].split_once('$').filter(|(tag, _)| tag.chars().all(is_word)) {
+                Some((tag, _)) => (through(tag.len() + 2, &rest[..tag.len() + 2]), keeps_strings),
+                None => (1, true),
+            },
+            _ if is_word(first) => (rest.find(|c: char| !is_word(c) && c != '$').unwrap_or(rest.len()), true),
+            _ => (first.len_utf8(), true),
+        };
+        code.push_str(if is_kept { &rest[..length] } else { " " });
+        rest = &rest[length..];
+    }
+    code
+}
+
+/// The bytes of the constant `E'...'` with which `text` begins.
+fn escape_string_length(text: &str) -> usize {
+    let mut is_escaped = false;
+    for (at, c) in text.char_indices().skip(2) {
+        if c == '\'' && !is_escaped {
+            return at + 1;
+        }
+        is_escaped = c == '\\' && !is_escaped;
+    }
+    text.len()
+}
+
+/// `true` if a body has the key words of a statement that writes or locks rows. Strings count only beside EXECUTE.
 fn has_writes(body: &str) -> bool {
-    let words: Vec<String> = words_in(body).filter(|word| !word.is_empty()).collect();
+    let is_dynamic = words_in(&code_of(body, false)).any(|word| word == "execute");
+    let code = code_of(body, is_dynamic);
+    let words: Vec<String> = words_in(&code).filter(|word| !word.is_empty()).collect();
     (1..words.len()).any(|next| match (words[next - 1].as_str(), words[next].as_str()) {
         ("insert" | "merge", "into") | ("delete", "from") | ("for", "update" | "share") | ("truncate", _) => {
             true
@@ -166,5 +206,28 @@ impl CatalogSnapshot {
             self.note_names(&routine.body, &mut reach, &mut open);
         }
         reach
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_writes;
+
+    #[test]
+    fn only_statements_count_as_writes() {
+        for body in [
+            "begin raise exception 'cannot truncate negative values'; end",
+            "-- delete from the front\nselect $1 /* for update */",
+            r"select E'it\'s for update', $a$insert into$a$, $$truncate it$$ -- execute",
+        ] {
+            assert!(!has_writes(body), "{body}");
+        }
+        for body in [
+            "-- it's a counter\nupdate c set n = $1 || $2 returning n",
+            r#"select '\', '--', "it's" from t for update"#,
+            "begin execute 'delete from ' || $1; end",
+        ] {
+            assert!(has_writes(body), "{body}");
+        }
     }
 }
