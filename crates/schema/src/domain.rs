@@ -87,15 +87,6 @@ fn as_violation(altered: &AlteredDomain, error: SqlError) -> SqlError {
     }
 }
 
-/// The check that refuses new NULLs while SET NOT NULL looks for old ones.
-fn not_null_check() -> DomainCheck {
-    DomainCheck {
-        name: "meridian_not_null".to_owned(),
-        expr: "(VALUE IS NOT NULL)".to_owned(),
-        validated: false,
-    }
-}
-
 /// Changes a domain outside of transaction blocks.
 pub(crate) async fn online(
     services: &DdlServices,
@@ -103,7 +94,7 @@ pub(crate) async fn online(
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
     let sets_not_null = is_not_null(&altered.after) && !is_not_null(&altered.before);
-    let stand_in = not_null_check();
+    let stand_in = DomainCheck::not_null();
     let was_valid = |check: &DomainCheck| checks_of(&altered.before).contains(check);
     let new = checks_of(&altered.after).iter().find(|check| check.validated && !was_valid(check));
     let is_new =

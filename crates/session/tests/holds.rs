@@ -14,7 +14,8 @@ use super::{World, run_block};
 
 const SCHEMA: &str = "
     create role reader; create role bystander;
-    create type size as (w int); create type mood as enum ('calm'); create domain small as int;
+    create type size as (w int); create type mood as enum ('calm');
+    create domain small as int constraint positive check (value > 0);
     create function twice(int) returns int immutable language sql as 'select 2 * $1';
     create function four(int) returns int immutable language sql as 'select twice(twice($1))';
     create function idle() returns trigger language plpgsql as 'begin return new; end';
@@ -92,8 +93,10 @@ async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
                 "alter table p drop constraint by_code cascade",
                 "alter type size add attribute h int",
                 "drop domain small",
+                "alter domain small add check (value < 9)",
             ],
             &[
+                "alter domain small drop constraint positive",
                 "create or replace function idle() returns trigger language plpgsql as 'begin return old; end'",
             ],
         ),
@@ -277,8 +280,11 @@ async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
 
     run(&mut late, "alter table t alter b set default 1").await;
     run(&mut late, "alter table t alter b set default 2").await;
+    run(&mut s, "create schema apart; create table apart.t (b int)").await;
+    run(&mut late, "alter table apart.t alter b set default 3").await;
     let services = world.factory.services().job_services().unwrap();
     let adopted = services.adopt_jobs(0).await.unwrap();
-    let statements: Vec<&str> = adopted.iter().map(|job| job.statement.as_str()).collect();
-    assert_eq!(statements, ["alter table t alter b set default 1"]);
+    let mut statements: Vec<&str> = adopted.iter().map(|job| job.statement.as_str()).collect();
+    statements.sort_unstable();
+    assert_eq!(statements, ["alter table apart.t alter b set default 3", "alter table t alter b set default 1"]);
 }

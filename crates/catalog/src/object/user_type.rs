@@ -90,6 +90,17 @@ pub struct DomainCheck {
     pub validated: bool,
 }
 
+impl DomainCheck {
+    /// The check that refuses new NULLs while SET NOT NULL looks for old ones.
+    pub fn not_null() -> DomainCheck {
+        DomainCheck {
+            name: "meridian_not_null".to_owned(),
+            expr: "(VALUE IS NOT NULL)".to_owned(),
+            validated: false,
+        }
+    }
+}
+
 /// Where a label is added to an enum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LabelPosition<'a> {

@@ -70,9 +70,17 @@ impl DdlServices {
 pub(super) fn has_predecessor(job: &Job, jobs: &[Job]) -> bool {
     let is_pending =
         |job: &Job| job.work == JobWork::Statement && job.start_at.is_none() && !job.state.is_over();
-    is_pending(job)
-        && jobs.iter().filter(|other| is_pending(other)).any(|other| {
-            (&other.session.database, &other.table_name) == (&job.session.database, &job.table_name)
-                && (other.created, other.id) < (job.created, job.id)
-        })
+    let is_earlier = |other: &Job| is_pending(other) && (other.created, other.id) < (job.created, job.id);
+    is_pending(job) && jobs.iter().any(|other| is_earlier(other) && share_a_table(job, other))
+}
+
+fn share_a_table(one: &Job, other: &Job) -> bool {
+    let tables = |job: &Job| decode::<Subjects>(job.plan.clone()).map(|plan| plan.tables).unwrap_or_default();
+    let (ones, others) = (tables(one), tables(other));
+    if ones.is_empty() || others.is_empty() {
+        // A job of an earlier release has only its table's name.
+        return !one.table_name.is_empty()
+            && (&one.session.database, &one.table_name) == (&other.session.database, &other.table_name);
+    }
+    ones.keys().any(|id| others.contains_key(id))
 }

@@ -13,7 +13,7 @@ use super::{Hold, Holds, references_of};
 use crate::descriptor::TableDesc;
 use crate::ids::{ColumnId, ObjectId};
 use crate::notes::{Notes, Part};
-use crate::object::{Object, TypeKind};
+use crate::object::{DomainCheck, DomainDesc, Object, TypeKind};
 use crate::role::RoleId;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::codec::encode_compared;
@@ -215,10 +215,19 @@ fn is_redefined(old: &Object, new: &Object) -> bool {
         (Object::Sequence(_), Object::Sequence(_)) => return false,
         (Object::Type(old), Object::Type(new)) => match (&old.kind, &mut Arc::make_mut(new).kind) {
             (TypeKind::Enum(old), TypeKind::Enum(new)) => new.retain(|label| old.contains(label)),
-            (TypeKind::Domain(old), TypeKind::Domain(new)) => new.default.clone_from(&old.default),
+            (TypeKind::Domain(old), TypeKind::Domain(new)) if asks_no_more(old, new) => new.clone_from(old),
             _ => {}
         },
         _ => {}
     }
     Descriptor::Object(old.clone()).encode(0) != Descriptor::Object(new).encode(0)
+}
+
+/// `true` if every new value of a domain stays one. The end of ALTER DOMAIN is such a change, and must not wait.
+fn asks_no_more(old: &DomainDesc, new: &DomainDesc) -> bool {
+    let was_enforced = |check: &DomainCheck| old.checks.iter().any(|known| known.expr == check.expr);
+    let refused_null = old.not_null || old.checks.contains(&DomainCheck::not_null());
+    (old.base.oid(), old.base.type_modifier()) == (new.base.oid(), new.base.type_modifier())
+        && (refused_null || !new.not_null)
+        && new.checks.iter().all(was_enforced)
 }
