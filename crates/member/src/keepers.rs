@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest, SiteRole};
-use meridian_node::{Node, Source, SourceSet, Stage};
+use meridian_kv_api::{Kv, KvError, KvWrite, SiteRole};
+use meridian_node::{Node, Source, SourceSet};
 use meridian_rpc::ShardClient;
 use meridian_rpc::admin::{BootstrapRequest, UtcUse};
 use meridian_shard::ShardDescriptor;
@@ -70,11 +70,17 @@ async fn decide(gateway: &Gateway, node: &Node, proposed: SourceSet) -> Result<(
 
 /// While this node leads the system shard, it carries each change to its end, and keeps the keepers equal to the voters.
 pub(crate) async fn lead(gateway: Gateway, node: Arc<Node>) {
+    // The number of the set at the last look, and when it was first seen.
+    let mut seen = (0, Instant::now());
     loop {
         let set = node.clock().sources();
         let is_leading = set.has_keepers() && node.leads(SYSTEM_GROUP);
+        if set.number != seen.0 || !is_leading {
+            seen = (set.number, Instant::now());
+        }
         if let Some(system) = is_leading.then(|| node.replica_status(SYSTEM_GROUP)).flatten() {
-            let wanted = match set.next().unwrap_or(&set.current) {
+            let next = set.next().filter(|_| seen.1.elapsed() < PREPARED_WITHIN);
+            let wanted = match next.unwrap_or(&set.current) {
                 Source::Utc => Source::Utc,
                 Source::Keepers(_) => Source::keepers_of(voters(&system.descriptor)),
             };
@@ -102,26 +108,18 @@ impl Member {
         Box::pin(async move {
             let (clock, begun) = (self.node.clock(), Instant::now());
             let is_wanted = |source: &Source| (*source == Source::Utc) == is_utc;
-            let mut awaited = Vec::new();
+            let (mut awaited, mut has_begun) = (Vec::new(), false);
             while begun.elapsed() < DONE_WITHIN {
                 let set = clock.sources();
                 if is_wanted(&set.current) && set.next().is_none_or(is_wanted) {
                     return Ok(());
                 }
-                awaited = clock.awaited(&self.node.known_nodes());
-                if matches!(set.stage, Stage::Joint(_)) {
-                    // The system shard's leader completes it.
-                } else if begun.elapsed() > PREPARED_WITHIN {
-                    let Some(back) = set.aimed_at(set.current.clone()) else {
-                        return refuse("another command has changed the source of time meanwhile");
-                    };
-                    let number = back.number;
-                    decide(&self.gateway, &self.node, back).await?;
-                    let now = clock.sources();
-                    if now.number == number && now.stage == Stage::Settled {
-                        return refuse(not_ready(is_utc, &awaited));
-                    }
-                } else if !set.next().is_some_and(is_wanted) {
+                if set.next().is_some_and(is_wanted) {
+                    // The system shard's leader completes the change, or gives it up.
+                    (awaited, has_begun) = (clock.awaited(&self.node.known_nodes()), true);
+                } else if has_begun {
+                    return refuse(not_ready(is_utc, &awaited));
+                } else {
                     let wanted = if is_utc { Source::Utc } else { self.own_time().await? };
                     if let Some(next) = set.aimed_at(wanted) {
                         decide(&self.gateway, &self.node, next).await?;
@@ -144,12 +142,11 @@ impl Member {
         if self.catalog.latest().autonomous().next().is_some() {
             return refuse("regional autonomy needs UTC: turn it off for every database first");
         }
-        let strong = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-        let views =
-            ScanRequest { span: SystemKey::views(), reverse: false, limit: 1, locking: Locking::SHARED };
-        if !self.gateway.begin_read_only(strong).scan(views).await?.rows.is_empty() {
+        if let Some(site) = &self.site
+            && site.is_arbiter().await?
+        {
             return refuse(
-                "the arbiter of a pair of sites needs UTC: run `meridian standby arbiter --none` there",
+                "the arbiter of a pair of sites needs UTC: run `meridian standby arbiter --none` there, and wait five minutes",
             );
         }
         let shards = self.cluster.descriptors().await?;
@@ -169,12 +166,16 @@ impl Member {
         is_confirmed: bool,
     ) -> BoxFuture<'a, Result<Vec<String>, KvError>> {
         Box::pin(async move {
-            if !self.node.clock().sources().depends_on(lost) {
+            // A keeper may have left the cluster before its successor took over.
+            let (set, known) = (self.node.clock().sources(), self.node.known_nodes());
+            let departed = set.keepers().filter(|keeper| !known.contains(keeper));
+            let absent: Vec<NodeId> = lost.iter().copied().chain(departed).collect();
+            if !set.depends_on(&absent) {
                 return self.cluster.recover_from(lost, is_confirmed).await;
             }
             let has_shards = self.cluster.needs_recovery(lost).await?;
             if is_confirmed {
-                self.recover_time(lost).await?;
+                self.recover_time(&absent).await?;
             }
             let mut lines = vec!["the time: goes on from the surviving keepers, after about 10 s".to_owned()];
             if has_shards {

@@ -43,6 +43,8 @@ enum Stem {
 impl Stem {
     fn stem(self, word: &str) -> String {
         match self {
+            // PostgreSQL's release reads `ё` as `е`, which is how most texts spell it.
+            Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
             Stem::Older(language) => rust_stemmers::Stemmer::create(language).stem(word).into_owned(),
             Stem::Newer(language) => snowball_stemmers_rs::Stemmer::create(language).stem(word).into_owned(),
         }
@@ -185,7 +187,9 @@ impl Config {
         if word.len() > STEMMED_BYTES_MAX {
             return Lexized::Lexeme(word);
         }
-        Lexized::Lexeme(stemmer.stem(&word))
+        // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
+        let stem = stemmer.stem(&word);
+        Lexized::Lexeme(if stem.is_empty() { word } else { stem })
     }
 
     /// The configuration with this number.

@@ -65,7 +65,12 @@ impl NodeClock {
             tracing::warn!(
                 "the file `clock` is missing or damaged: this keeper goes on from its stored past"
             );
-            memory = Some(KeeperMemory { clock: past, ceiling: past + CEILING_LEAD, refused: None, is_quiet: false });
+            memory = Some(KeeperMemory {
+                clock: past,
+                ceiling: past + CEILING_LEAD,
+                refused: None,
+                is_quiet: false,
+            });
         }
         self.with_clock(|clock, mono| clock.join(node, salt, set, memory, mono));
         Ok(())
@@ -157,7 +162,11 @@ impl NodeClock {
     pub(crate) fn stop_keeping(&self) {
         // A write that hangs must not hold up the stop.
         if self.sources().has_keepers() && !self.ceiling.is_locked() {
-            self.with_cluster(|cluster, moment| cluster.stop(moment.mono));
+            // The clock is unsure from here on, which is no news for the log.
+            self.with_clock(|clock, mono| {
+                clock.with_cluster(machine_time(), mono, |cluster, _| cluster.stop(mono));
+                self.shared.publish(clock.step(ClockInput::Kept, mono).snapshot);
+            });
             self.store_ceiling();
         }
     }

@@ -308,7 +308,7 @@ impl Session {
             Discard::All => {
                 self.client.sequences.discard();
                 self.portals.clear();
-                self.statements.by_name.clear();
+                self.statements.close_named();
                 self.client.note_prepared(&mut self.statements);
                 self.plans.clear();
                 self.discard_temporary();
@@ -402,7 +402,10 @@ impl Client {
     ) -> Result<&'static str, SqlError> {
         if !txn.is_block() {
             self.notice(sink, Severity::Warning, &only_in_block("SET TRANSACTION"));
-            return Ok("SET");
+            // Despite the warning, the modes hold for the rest of a pipeline, as in PostgreSQL.
+            if !txn.has_more {
+                return Ok("SET");
+            }
         }
         self.change_modes(txn, modes)
     }

@@ -24,6 +24,7 @@ use crate::protocol::extended::{cannot_be_run, duplicate_portal};
 use crate::protocol::statements::Prepared;
 use crate::run::portal::{Hold, Portal, PortalState};
 use crate::run::portals::Portals;
+use crate::run::replan::changed_result_type;
 use crate::run::rows::{Feed, Form};
 use crate::run::running::Running;
 use crate::session::Session;
@@ -164,6 +165,11 @@ impl Session {
             self.portals.insert(name, portal);
             return Err(cannot_be_run(name));
         }
+        // Another cursor may have taken the name since Bind.
+        if !describes && rows.zip(portal.plan.rows.as_ref()).is_some_and(|(told, own)| !told.fits(own)) {
+            self.portals.insert(name, portal);
+            return Err(changed_result_type());
+        }
         if self.txn.calls.is_nested() {
             portal.before_routine_moves();
         }
@@ -202,6 +208,10 @@ impl Session {
             self.client.note_commits_apart(&self.txn, &portal.plan.planned);
             let begun = self.begin(&portal.plan.planned, portal.params.clone()).await?;
             portal.state = PortalState::Running(Box::new(self.start_taped(begun, Some(false), false).await?));
+        }
+        if matches!(portal.state, PortalState::New) {
+            return Err(SqlError::unsupported("FETCH or MOVE in a portal that is not a query")
+                .with_hint("Run the portal with the Execute message."));
         }
         let Some(running) = portal.as_running() else { return Ok(0) };
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
