@@ -96,7 +96,8 @@ spec:
             periodSeconds: 2
           lifecycle:
             # Pools must retire their connections within this time: see docs/operate/load-balancing.md.
-            preStop: {exec: {command: [meridian, node, drain, --sessions=45s]}}
+            # The pod goes in any case, so a refused drain would only cut its transactions.
+            preStop: {exec: {command: [meridian, node, drain, --sessions=45s, --force]}}
           # There is no limit on processor time, since a node that is held up for seconds loses its leases.
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
