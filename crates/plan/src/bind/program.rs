@@ -248,6 +248,7 @@ impl Compiler<'_> {
         });
         self.reads.set(reads);
         self.uses.borrow_mut().extend(&binder.effects.uses);
+        self.uses.borrow_mut().extend(binder.resolver.types_used.take());
         if needs_more { None } else { Lowerer::new(ctx.snapshot).expr_over(&value, &cols).ok() }
     }
 
@@ -310,6 +311,7 @@ impl Compiler<'_> {
                     return None;
                 }
                 let VariableType::Value(ty) = plan_type(&c.ctx, ty).ok()? else { return None };
+                c.uses.borrow_mut().extend(ty.user_type().map(|own| meridian_catalog::ObjectId(own.oid)));
                 let first = match value {
                     Some(sql) => c.value(&sql.text, &ty)?,
                     // A domain may refuse NULL.

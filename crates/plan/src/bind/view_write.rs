@@ -331,14 +331,14 @@ impl Binder<'_> {
         let written = self.written.clone();
         let of_view = written.as_ref().and_then(|w| {
             let ordinal = w.table.ordinal(column.id);
-            w.layers.iter().find_map(|layer| layer.default(ordinal))
+            w.layers.iter().find_map(|layer| Some((layer.default(ordinal)?, layer.view.head.id)))
         });
         match of_view {
-            Some(text) => {
+            Some((text, view)) => {
                 if column.generated {
                     super::insert::check_insertable(column, None)?;
                 }
-                self.stored_default(text, table.id.into(), column)
+                self.stored_default(text, view, column)
             }
             None => self.default_of(table, column),
         }
@@ -348,9 +348,12 @@ impl Binder<'_> {
     pub(super) fn assigned_default(&mut self, table: &TableRef, column: &ColumnDesc) -> Result<Expr> {
         let written = self.written.clone().filter(|_| !column.generated && column.identity.is_none());
         let Some(written) = written else { return self.default_of(table, column) };
-        let of_view = written.layers[0].default(written.table.ordinal(column.id)).map(str::to_owned);
-        match of_view.or_else(|| self.resolver.domain_default(&column.ty)) {
-            Some(text) => self.stored_default(&text, table.id.into(), column),
+        let layer = &written.layers[0];
+        let of_view = layer.default(written.table.ordinal(column.id));
+        let of_domain =
+            || Some((self.resolver.domain_default(&column.ty)?, ObjectId(column.ty.user_type()?.oid)));
+        match of_view.map(|text| (text.to_owned(), layer.view.head.id)).or_else(of_domain) {
+            Some((text, home)) => self.stored_default(&text, home, column),
             None => self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0),
         }
     }

@@ -4,12 +4,15 @@
 //! and after a change, and must reach the same objects.
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, Object, ObjectId, Part, ROUTINE_MARK, RoutineDesc, SchemaDesc, TableDesc,
+    CatalogSnapshot, ColumnDesc, Object, ObjectId, Part, ROUTINE_MARK, RoutineDesc, SchemaDesc, SchemaId,
+    TableDesc,
 };
 use meridian_datum::{Result, SqlError, SqlState, is_function};
 
 use super::DdlBinder;
+use super::unnumbered::mentions;
 use crate::bind::definition::definition_of;
+use crate::bind::inline::own_path;
 use crate::bind::stored::reached_by;
 use crate::ddl::{Ddl, Dropped};
 
@@ -50,6 +53,23 @@ pub(super) fn keeps_old_values(table: &TableDesc, column: &ColumnDesc) -> bool {
         && !table.is_available()
 }
 
+/// `true` if the quoted body of a `reached` function has an object's name, and its schema on the search path. With
+/// `behind`, that schema must come earlier on the path.
+fn is_named(snapshot: &CatalogSnapshot, reached: &[ObjectId], object: &Object, behind: Option<SchemaId>) -> bool {
+    let name_of = |schema: SchemaId| snapshot.schema_by_id(schema).map(|own| own.name.clone());
+    reached.iter().any(|id| {
+        let Some(Object::Routine(routine)) = snapshot.object(*id) else { return false };
+        let usual = || name_of(routine.head.schema).into_iter().chain(["public".to_owned()]).collect();
+        let path: Vec<String> = own_path(routine).unwrap_or_else(usual);
+        let place = |schema: SchemaId| name_of(schema).and_then(|name| path.iter().position(|own| *own == name));
+        let is_on_path = match (place(object.head().schema), behind) {
+            (Some(own), Some(earlier)) => place(earlier).is_some_and(|earlier| earlier < own),
+            (own, _) => own.is_some(),
+        };
+        is_on_path && routine.atomic.is_none() && mentions(&routine.body, &object.head().name)
+    })
+}
+
 fn callers(snapshot: &CatalogSnapshot) -> impl Iterator<Item = Caller<'_>> {
     snapshot.tables_that_call().flat_map(|table| {
         let texts = table.computed_texts().filter(|(_, text)| text.contains(ROUTINE_MARK));
@@ -88,6 +108,11 @@ impl DdlBinder<'_> {
         if snapshot.tables_that_call().next().is_none() {
             return Ok(());
         }
+        match ddl {
+            Ddl::CreateObject(new) => self.keep_namesakes(new)?,
+            Ddl::ReplaceObject(new) if self.is_renamed(new) => self.keep_namesakes(new)?,
+            _ => {}
+        }
         let (after, change) = match ddl {
             Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => return self.keep_reached(dropped),
             Ddl::CreateObject(new) if self.may_capture(new) => {
@@ -114,6 +139,32 @@ impl DdlBinder<'_> {
         changed.map_or(Ok(()), |caller| Err(self.would_change(&change, &caller)))
     }
 
+    /// Refuses a type, a collation or an object of text search that would hide one in a later schema of a body's path.
+    fn keep_namesakes(&self, new: &Object) -> Result<()> {
+        if !matches!(new, Object::Type(_) | Object::Collation(_) | Object::TextSearch(_)) {
+            return Ok(());
+        }
+        let (snapshot, head) = (self.ctx.snapshot, new.head());
+        let is_namesake = |old: &&Object| {
+            old.space() == new.space()
+                && old.head().name == head.name
+                && old.id() != head.id
+                && snapshot.database_of(old) == snapshot.database_of(new)
+        };
+        let namesakes: Vec<&Object> = snapshot.objects().filter(is_namesake).collect();
+        let is_here = |caller: &Caller<'_>| {
+            snapshot.schema_by_id(caller.table.schema).map(|own| own.database) == snapshot.database_of(new)
+        };
+        let would_lose = |caller: &Caller<'_>| {
+            let reached = caller.reach(snapshot).unwrap_or_default();
+            namesakes.iter().any(|old| is_named(snapshot, &reached, old, Some(head.schema)))
+        };
+        let changed = callers(snapshot)
+            .find(|caller| !namesakes.is_empty() && is_here(caller) && caller.is_computed_again() && would_lose(caller));
+        let change = format!("have {} {} in this schema", new.kind(), head.name);
+        changed.map_or(Ok(()), |caller| Err(self.would_change(&change, &caller)))
+    }
+
     /// CASCADE does not help: in PostgreSQL it leaves such an index alone, so a script does not expect to lose it.
     fn keep_reached(&self, dropped: &Dropped) -> Result<()> {
         if !dropped.objects.iter().any(may_be_reached) {
@@ -129,7 +180,12 @@ impl DdlBinder<'_> {
         for caller in callers(self.ctx.snapshot).filter(|caller| caller.is_computed_again() && !goes(caller))
         {
             let reached = caller.reach(self.ctx.snapshot).unwrap_or_default();
-            if let Some(object) = dropped.objects.iter().find(|object| reached.contains(&object.id())) {
+            // Binding notes no use of a collation.
+            let is_reached = |object: &&Object| match object {
+                Object::Collation(_) => is_named(self.ctx.snapshot, &reached, object, None),
+                _ => reached.contains(&object.id()),
+            };
+            if let Some(object) = dropped.objects.iter().find(is_reached) {
                 let change = format!("drop {}", self.describe((object.id(), Part::Whole)));
                 return Err(self.would_change(&change, &caller));
             }
