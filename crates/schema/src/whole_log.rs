@@ -2,8 +2,8 @@
 
 use async_trait::boxed;
 use meridian_catalog::{CatalogChange, DatabaseId, LoggedSlot};
-use meridian_datum::{Result, SqlState};
-use meridian_exec::sql_error;
+use meridian_datum::Result;
+use meridian_exec::{is_retry, sql_error};
 
 use crate::{ATTEMPTS_MAX, DdlServices};
 
@@ -32,7 +32,7 @@ impl DdlServices {
             let planned = DdlServices { planned_on: Some(catalog.version()), ..self.clone() };
             attempts += 1;
             match planned.change(vec![CatalogChange::ReplaceDatabase(old.with_logged_slots(&slots))]).await {
-                Err(error) if error.state == SqlState::SERIALIZATION_FAILURE && attempts < ATTEMPTS_MAX => {}
+                Err(error) if is_retry(&error) && attempts < ATTEMPTS_MAX => {}
                 changed => return changed.map(drop),
             }
         }
