@@ -1,7 +1,9 @@
 //! What connectors rely on beside `pgoutput`: the logging of all tables, dense ids, and the system identifier.
 
-use meridian_session::Session;
-use meridian_types::Gate;
+use std::sync::Arc;
+
+use meridian_session::{ClusterSettings, ServerSettings, Session};
+use meridian_types::{ClusterVersion, Gate};
 
 use super::{World, replicating, run};
 use crate::run_block;
@@ -10,6 +12,14 @@ const CHANGES: &str = "SELECT string_agg(data, '; ') FROM pg_logical_slot_get_ch
 
 async fn value(session: &mut Session, sql: &str) -> String {
     run(session, sql).await.lines().nth(1).unwrap().to_owned()
+}
+
+/// A cluster whose node knows the version too, as snapshots need.
+async fn upgraded() -> World {
+    let version = Arc::new(ClusterVersion::default());
+    version.learn(Gate::Sql6.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, version));
+    World::with_settings(World::new().await.kv, ServerSettings { cluster, ..ServerSettings::default() }).await
 }
 
 async fn logs_all_tables(world: &World) -> bool {
@@ -46,7 +56,7 @@ async fn a_new_slot_has_the_rows_of_a_transaction_that_was_open() {
 
 #[tokio::test]
 async fn snapshots_list_dense_ids_and_no_id_crosses_the_switch() {
-    let world = World::new().await;
+    let world = upgraded().await;
     let (mut a, mut b) = (world.session().await, world.session().await);
     run(&mut a, "CREATE TABLE t (id int PRIMARY KEY)").await;
     run(&mut a, "BEGIN; INSERT INTO t VALUES (1); SELECT txid_current()").await;
@@ -64,7 +74,7 @@ async fn snapshots_list_dense_ids_and_no_id_crosses_the_switch() {
 
 #[tokio::test]
 async fn a_snapshot_beside_a_slot_warns_once() {
-    let world = World::new().await;
+    let world = upgraded().await;
     let mut a = world.session().await;
     run(&mut a, "CREATE PUBLICATION everything FOR ALL TABLES").await;
     let snapshot = "SELECT pg_current_snapshot()";
