@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::findings::Findings;
 use crate::server::Server;
 use crate::sides::Sides;
-use crate::sql::{LABEL, USER_SCHEMA, ident, outside_extensions, user_relations};
+use crate::sql::{FIRST_USER_OID, LABEL, USER_SCHEMA, ident, outside_extensions, user_relations};
 
 /// System tables, each with a condition on its row `o`, whose objects Meridian does not support.
 const UNSUPPORTED: [(&str, &str); 14] = [
@@ -29,9 +29,6 @@ const UNSUPPORTED: [(&str, &str); 14] = [
          AND o.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_proc'::regclass AND deptype = 'i')",
     ),
 ];
-
-/// PostgreSQL gives smaller oids to its own objects.
-pub(crate) const FIRST_USER_OID: u32 = 16_384;
 
 /// Describes each object in a line that is the same on both sides. Objects that partitions inherit are left out,
 /// because each server names them by itself.

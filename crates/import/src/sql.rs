@@ -1,5 +1,8 @@
 //! Pieces of statements.
 
+/// PostgreSQL gives smaller oids to its own objects.
+pub(crate) const FIRST_USER_OID: u32 = 16_384;
+
 /// A quoted name.
 pub(crate) fn ident(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))

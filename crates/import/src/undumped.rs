@@ -2,9 +2,8 @@
 
 use crate::error::Result;
 use crate::findings::Findings;
-use crate::objects::FIRST_USER_OID;
 use crate::server::Server;
-use crate::sql::outside_extensions;
+use crate::sql::{FIRST_USER_OID, outside_extensions};
 
 /// A system table, its column of the schema, and a condition on its row `o` that leaves out the parts of other objects.
 type Catalog = (&'static str, &'static str, &'static str);
