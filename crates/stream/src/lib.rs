@@ -14,6 +14,7 @@
 //! transaction's rows are below the place of its commit, though not above those of earlier commits.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod details;
 mod frames;
 mod lsn;
 mod merge;
@@ -25,6 +26,7 @@ mod plugin;
 mod test_decoding;
 mod wal2json;
 
+pub use details::{ColumnDetails, TableDetails, TypeWords};
 pub use frames::{FeedbackError, Reply, keepalive, parse_reply, xlog_data};
 pub use lsn::{Lsn, postgres_micros};
 pub use merge::{Merge, Next, Piece, SourceChange};
@@ -32,6 +34,6 @@ pub use messages::{Encoder, Relation, RelationColumn, ReplicaIdentity, TypeName,
 pub use order::{Freed, RowChange, UniqueValues, in_order, order_updates};
 pub use output::{Output, StreamMessage};
 pub use pgoutput::PgOutput;
-pub use plugin::{ColumnDetails, Plugin, TableDetails, TypeWords};
+pub use plugin::Plugin;
 pub use test_decoding::TestDecoding;
 pub use wal2json::Wal2Json;

@@ -6,8 +6,8 @@ use bytes::BufMut;
 use meridian_datum::{DataType, Datum, EvalContext, write_binary, write_text};
 use meridian_types::Timestamp;
 
+use crate::details::TableDetails;
 use crate::lsn::{Lsn, postgres_micros};
-use crate::plugin::TableDetails;
 
 /// Types with a greater object id are not known to every server, so the subscriber is told their names.
 const LAST_KNOWN_OID: u32 = 9_999;

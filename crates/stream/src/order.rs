@@ -192,7 +192,7 @@ mod tests {
             identity: ReplicaIdentity::Default,
             columns: Vec::new(),
             types: Vec::new(),
-            details: crate::plugin::TableDetails::default(),
+            details: crate::details::TableDetails::default(),
         })
     }
 

@@ -3,9 +3,10 @@
 use meridian_datum::Datum;
 
 use super::{Change, Members, NULL, Wal2Json, message, string, type_string};
+use crate::details::{ColumnDetails, TypeWords};
 use crate::lsn::Lsn;
 use crate::messages::{RelationColumn, ReplicaIdentity};
-use crate::plugin::{ColumnDetails, Event, Position, Sink, TypeWords, cells, time_of};
+use crate::plugin::{Event, Position, Sink, cells, time_of};
 
 type Cell<'a> = (&'a RelationColumn, &'a ColumnDetails, &'a Datum);
 

@@ -2,9 +2,10 @@
 
 use super::options::Action;
 use super::{Change, Members, NULL, Wal2Json, message, string, type_string};
+use crate::details::ColumnDetails;
 use crate::lsn::Lsn;
 use crate::messages::RelationColumn;
-use crate::plugin::{ColumnDetails, Event, Position, Sink, cells, time_of};
+use crate::plugin::{Event, Position, Sink, cells, time_of};
 
 fn object(members: &Members) -> String {
     let members: Vec<String> = members.iter().map(|(name, value)| format!("\"{name}\":{value}")).collect();
