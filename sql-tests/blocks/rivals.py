@@ -146,10 +146,12 @@ def play(random: Random, meridian: Meridian, change: str, method: str, ending: s
         db.execute(neighbours.SCHEMA)
         sql(last, f"SET CLUSTER SETTING schema_changes.rest = '{REST_SECONDS}s'")
         migration = threads.submit(migrate, last, change, method)
-        job = stop_at(db, random.choice((0, 0, 1, 1, 2)), migration.done)
+        step = random.choice((0, 0, 1, 1, 2))
+        job = stop_at(db, step, migration.done)
         db.execute(f"SET lock_timeout = '{REST_SECONDS * 700}ms'")
-        # A client's block keeps its tables to itself.
-        unrelated = random.choice(neighbours.UNRELATED + neighbours.GRANTS * (method != "in a block"))
+        # A client's block keeps its tables to itself. So does a change of a partitioned table until its first scaffold.
+        is_claimed = method == "in a block" or (step == 0 and "whole" in change)
+        unrelated = random.choice(neighbours.UNRELATED + neighbours.GRANTS * (not is_claimed))
         passed = Outcome(unrelated, state_after(db, unrelated))
         db.execute("RESET lock_timeout")
         sent = [threads.submit(send, first, texts) for texts in rivals]
