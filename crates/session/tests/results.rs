@@ -120,6 +120,8 @@ async fn each_answer_is_that_of_its_timestamp() {
 async fn a_read_only_block_at_read_committed_gets_results_of_each_statements_snapshot() {
     let world = node(None).await;
     let (mut reader, mut writer) = (world.session().await, world.session().await);
+    // This node has not read its settings, and would run every level as SERIALIZABLE.
+    ok(&mut writer, "SET CLUSTER SETTING isolation.weakest = 'read committed'").await;
     ok(&mut reader, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY").await;
     for expected in ["78", "79"] {
         let hits = count(&world, "hits");

@@ -138,6 +138,11 @@ impl Portals {
     }
 }
 
+/// `true` for a schema change or a command of the session, which no operator runs.
+pub(crate) fn is_command(planned: &PlannedStatement) -> bool {
+    matches!(planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_))
+}
+
 /// `true` for COPY FROM STDIN.
 pub(crate) fn copies_in(planned: &PlannedStatement) -> bool {
     let StatementPlan::Session(statement) = &planned.plan else { return false };

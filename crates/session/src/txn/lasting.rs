@@ -1,12 +1,13 @@
 //! The state that outlasts a ROLLBACK, but not a retry: `currval`, the counts of advisory locks, and the seed.
 
 use meridian_datum::DrawState;
-use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_plan::PlannedStatement;
 use meridian_services::advisory::LockCounts;
 use meridian_services::sequences::CurrentValues;
 use meridian_services::settings::SettingsMark;
 
 use crate::client::Client;
+use crate::run::step_kind::is_command;
 
 /// A moment of that state. Taking one copies only pointers.
 pub(crate) struct Lasting {
@@ -47,7 +48,7 @@ impl Client {
     pub(crate) fn mark_statement(&self, planned: &PlannedStatement) -> StatementMark {
         let settings = self.settings.lock().mark();
         let (drawn, outside_calls) = (self.sequences.drawn_count(), self.view.outside_calls());
-        let is_command = matches!(planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_));
+        let is_command = is_command(planned);
         StatementMark { lasting: self.mark_lasting(), settings, drawn, outside_calls, is_command }
     }
 
