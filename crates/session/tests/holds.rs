@@ -286,5 +286,8 @@ async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
     let adopted = services.adopt_jobs(0).await.unwrap();
     let mut statements: Vec<&str> = adopted.iter().map(|job| job.statement.as_str()).collect();
     statements.sort_unstable();
-    assert_eq!(statements, ["alter table apart.t alter b set default 3", "alter table t alter b set default 1"]);
+    assert_eq!(
+        statements,
+        ["alter table apart.t alter b set default 3", "alter table t alter b set default 1"]
+    );
 }

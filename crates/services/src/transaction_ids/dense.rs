@@ -53,7 +53,9 @@ impl Era {
                         // A node that has not heard of a switch must not bring a former era back.
                         let now = kv.now().map_err(sql_error)?.latest();
                         let present = catalog.at(now).await.map_err(|error| error.into_sql(sql_error))?;
-                        if present.database_by_id(self.database).and_then(|d| d.dense_era()) != Some(self.number) {
+                        if present.database_by_id(self.database).and_then(|d| d.dense_era())
+                            != Some(self.number)
+                        {
                             return Err(outdated_plan());
                         }
                         // Until this commit, snapshots take their `xmax` from the clock.

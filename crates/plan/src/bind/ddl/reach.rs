@@ -55,13 +55,19 @@ pub(super) fn keeps_old_values(table: &TableDesc, column: &ColumnDesc) -> bool {
 
 /// `true` if the quoted body of a `reached` function has an object's name, and its schema on the search path. With
 /// `behind`, that schema must come earlier on the path.
-fn is_named(snapshot: &CatalogSnapshot, reached: &[ObjectId], object: &Object, behind: Option<SchemaId>) -> bool {
+fn is_named(
+    snapshot: &CatalogSnapshot,
+    reached: &[ObjectId],
+    object: &Object,
+    behind: Option<SchemaId>,
+) -> bool {
     let name_of = |schema: SchemaId| snapshot.schema_by_id(schema).map(|own| own.name.clone());
     reached.iter().any(|id| {
         let Some(Object::Routine(routine)) = snapshot.object(*id) else { return false };
         let usual = || name_of(routine.head.schema).into_iter().chain(["public".to_owned()]).collect();
         let path: Vec<String> = own_path(routine).unwrap_or_else(usual);
-        let place = |schema: SchemaId| name_of(schema).and_then(|name| path.iter().position(|own| *own == name));
+        let place =
+            |schema: SchemaId| name_of(schema).and_then(|name| path.iter().position(|own| *own == name));
         let is_on_path = match (place(object.head().schema), behind) {
             (Some(own), Some(earlier)) => place(earlier).is_some_and(|earlier| earlier < own),
             (own, _) => own.is_some(),
@@ -159,8 +165,9 @@ impl DdlBinder<'_> {
             let reached = caller.reach(snapshot).unwrap_or_default();
             namesakes.iter().any(|old| is_named(snapshot, &reached, old, Some(head.schema)))
         };
-        let changed = callers(snapshot)
-            .find(|caller| !namesakes.is_empty() && is_here(caller) && caller.is_computed_again() && would_lose(caller));
+        let changed = callers(snapshot).find(|caller| {
+            !namesakes.is_empty() && is_here(caller) && caller.is_computed_again() && would_lose(caller)
+        });
         let change = format!("have {} {} in this schema", new.kind(), head.name);
         changed.map_or(Ok(()), |caller| Err(self.would_change(&change, &caller)))
     }
