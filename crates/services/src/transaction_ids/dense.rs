@@ -58,7 +58,7 @@ impl Era {
                         {
                             return Err(outdated_plan());
                         }
-                        // Until this commit, snapshots take their `xmax` from the clock.
+                        // The era begins above every id and every `xmax` that the clock has given.
                         let start = now + HEAD_START;
                         txn.limit_commit_timestamp(start);
                         last_id_at(start).max(earlier.map_or(0, |counter| counter.last))

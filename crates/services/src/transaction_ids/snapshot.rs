@@ -115,7 +115,15 @@ async fn take(
     let is_autonomous = catalog.autonomous().any(|(id, ..)| id.0 == oid);
     let request = Request { database: database.to_owned(), at: at.as_nanos(), is_autonomous };
     // The counter is read first. A node then knows every draw that is below it, or says that it does not yet.
-    let next_dense = next_dense_id(shared, database, at).await?;
+    let mut next_dense = None;
+    if let Some(era) = era_at(shared, database, at).await? {
+        next_dense = era.next_at(&*shared.kv, at).await?;
+        if next_dense.is_none() {
+            // An `xmax` of the clock would not compare with the era's ids in 32 bits, so the counter starts now.
+            era.draw(&*shared.kv, &shared.catalog, 0).await?;
+            return Ok(None);
+        }
+    }
     let ask_all = async {
         let nodes = shared.cluster.committers(at, is_autonomous).await.map_err(sql_error)?;
         let mut asked = Vec::new();
@@ -144,13 +152,10 @@ async fn take(
     Ok(Some([open.first().copied().unwrap_or(xmax), xmax].into_iter().chain(open).collect()))
 }
 
-/// The least dense id that had not been drawn at `at`; `None` if ids followed the clock until then.
-async fn next_dense_id(shared: &Services, database: &str, at: Timestamp) -> Result<Option<i64>, SqlError> {
+/// The era of a database's dense ids at a timestamp; `None` if its ids followed the clock.
+async fn era_at(shared: &Services, database: &str, at: Timestamp) -> Result<Option<Era>, SqlError> {
     let catalog = shared.catalog.at(at).await.map_err(|error| error.into_sql(sql_error))?;
-    match catalog.database(database).and_then(|d| Some(Era { database: d.id, number: d.dense_era()? })) {
-        Some(era) => era.next_at(&*shared.kv, at).await,
-        None => Ok(None),
-    }
+    Ok(catalog.database(database).and_then(|d| Some(Era { database: d.id, number: d.dense_era()? })))
 }
 
 /// Tells a session once that a subscriber of its database could not compare a stream's ids with this snapshot.
