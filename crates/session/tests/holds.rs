@@ -273,10 +273,10 @@ async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
     run(&mut late, "set schema_change_mode = 'async'; set schema_change_locking = 'refuse'").await;
     run(&mut late, "alter table other add swapped int").await;
     run(&mut s, "alter table other rename to former; create table other (id int)").await;
-    assert_eq!(outcomes(&world, "add swapped").await, failed("5200"));
+    assert_eq!(outcomes(&world, "add swapped").await, failed("55000"));
 
     run(&mut late, "alter table t alter a type text using current_user").await;
-    assert_eq!(outcomes(&world, "using current_user").await, failed("5200"));
+    assert_eq!(outcomes(&world, "using current_user").await, failed("55000"));
 
     run(&mut late, "alter table t alter b set default 1").await;
     run(&mut late, "alter table t alter b set default 2").await;
