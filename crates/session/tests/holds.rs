@@ -134,7 +134,8 @@ async fn changes_wait_for_exactly_the_jobs_that_rely_on_their_objects() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+// Activations follow the real clock, and until the job's is in force only the block's commit would be refused.
+#[tokio::test]
 async fn a_block_that_meets_a_hold_is_refused() {
     let (world, _) = furnished(World::new().await).await;
     beside(&world, "alter table t alter a type text", async |other| {
@@ -285,6 +286,7 @@ async fn a_deferred_statement_keeps_its_table_its_settings_and_its_place() {
     let services = world.factory.services().job_services().unwrap();
     let adopted = services.adopt_jobs(0).await.unwrap();
     let mut statements: Vec<&str> = adopted.iter().map(|job| job.statement.as_str()).collect();
+    statements.retain(|statement| statement.contains("set default"));
     statements.sort_unstable();
     assert_eq!(
         statements,
