@@ -523,7 +523,6 @@ impl State {
             | Request::Unseal { .. }
             | Request::Hold { .. }
             | Request::VoteClosed { .. }
-            | Request::Describe
             | Request::Release { .. }
             | Request::Rebuild
             | Request::Rewrite { .. }
@@ -536,6 +535,8 @@ impl State {
             | Request::WithLocks(_)
             | Request::FollowLocks { .. }
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
+            // A gateway asks this to measure its distance from a replica.
+            Request::Describe => Err(ShardError::Overloaded),
             Request::TransferLeader { to } => {
                 self.leaders.insert(g, to);
                 Ok(Response::Done)

@@ -104,25 +104,26 @@ async fn statement(txn: &dyn KvTxn, rows: &mut Rows, rng: &mut SeededRng, seed: 
 
 #[tokio::test(start_paused = true)]
 async fn sights_savepoints_and_undone_statements_agree_with_copies_of_the_rows() {
-    for seed in 0..40 {
-        let ((fake, gateway), mut rng, mut rows) = (warm_cluster().await, SeededRng::new(seed), Rows::new());
-        open_the_gate(&gateway);
-        for _ in 0..2 {
-            let txn = begin(&gateway);
-            let outer = rng.chance(1, 2).then(|| txn.savepoint());
-            for _ in 0..3 {
-                statement(&*txn, &mut rows, &mut rng, seed).await;
-            }
-            outer.into_iter().for_each(|mark| txn.release(mark));
-            txn.begin_statement();
-            assert_eq!(txn.held_bytes(), txn.written_bytes(), "seed {seed}: replaced values are freed");
-            txn.commit().await.unwrap();
-            settle().await;
-            for name in (0..KEYS).map(key) {
-                let stored = fake.value(std::str::from_utf8(name.as_bytes()).unwrap());
-                assert_eq!(stored.as_ref(), rows.get(&name), "seed {seed}");
-            }
+    for seed in 0..80 {
+        let ((_fake, gateway), mut rng, mut rows) = (warm_cluster().await, SeededRng::new(seed), Rows::new());
+        let first = begin(&gateway);
+        for _ in 0..rng.below(KEYS) {
+            write(&*first, &mut rows, &mut rng).await;
         }
+        // The fake serves only the commits of earlier versions, so the gate opens after this one.
+        first.commit().await.unwrap();
+        settle().await;
+        open_the_gate(&gateway);
+
+        let txn = begin(&gateway);
+        let outer = rng.chance(1, 2).then(|| txn.savepoint());
+        for _ in 0..3 {
+            statement(&*txn, &mut rows, &mut rng, seed).await;
+        }
+        outer.into_iter().for_each(|mark| txn.release(mark));
+        txn.begin_statement();
+        check(&*txn, Sight::Latest, &rows, &mut rng, seed).await;
+        assert_eq!(txn.held_bytes(), txn.written_bytes(), "seed {seed}: replaced values are freed");
     }
 }
 

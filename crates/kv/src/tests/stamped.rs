@@ -6,7 +6,7 @@ use meridian_kv_api::{Batching, KvError, KvTxn, Locking, RetryReason, ScanReques
 use meridian_shard::{AbortReason, ShardError};
 use meridian_types::{Key, Timestamp};
 
-use super::fake::{Fake, begin, k, put, span, warm_cluster};
+use super::fake::{Fake, begin, k, put, span, v, warm_cluster};
 
 const TICK: std::time::Duration = std::time::Duration::from_millis(1);
 
@@ -54,6 +54,17 @@ async fn a_miss_reaches_a_caller_that_can_run_again() {
     about_to_miss(&fake, &*txn, false).await;
     assert_eq!(txn.commit().await, Err(KvError::Retry { reason: RetryReason::NoTimestamp }));
     assert_eq!(fake.value("c"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_stamps_the_rows_again() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    about_to_miss(&fake, &*txn, true).await;
+    let at = txn.commit().await.unwrap().unwrap();
+    super::fake::settle().await;
+    assert_eq!(fake.value("b"), Some(v(&at.as_nanos().to_string())));
+    assert_eq!((fake.value("b?"), fake.value("c")), (None, Some(v("mine"))));
 }
 
 #[tokio::test(start_paused = true)]
