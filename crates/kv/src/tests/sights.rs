@@ -1,12 +1,14 @@
 //! A sight shows what a copy of the rows from its opening would show, wherever the writes are by now.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_kv_api::{KvTxn, KvWrite, Locking, Savepoint, ScanRequest, Sight};
-use meridian_types::{Key, SeededRng, Span};
+use meridian_kv_api::{KvError, KvTxn, KvWrite, Locking, Savepoint, ScanRequest, Sight};
+use meridian_types::{ClusterVersion, Gate, Key, SeededRng, Span};
 
-use super::fake::{begin, settle, warm_cluster};
+use super::fake::{begin, k, put, settle, v, warm_cluster};
+use crate::Gateway;
 
 type Rows = BTreeMap<Key, Bytes>;
 
@@ -15,6 +17,13 @@ const KEYS: u64 = 12;
 /// The keys lie in two shards.
 fn key(number: u64) -> Key {
     Key::copy_from(&[b'c' + number as u8])
+}
+
+/// From this version on, leaders can read below a layer of a load.
+fn open_the_gate(gateway: &Gateway) {
+    let known = ClusterVersion::default();
+    known.learn(Gate::Replication6.version()).unwrap();
+    gateway.set_version(Arc::new(known));
 }
 
 /// A nested statement or an exception handler, with the rows at its start.
@@ -95,23 +104,42 @@ async fn statement(txn: &dyn KvTxn, rows: &mut Rows, rng: &mut SeededRng, seed: 
 
 #[tokio::test(start_paused = true)]
 async fn sights_savepoints_and_undone_statements_agree_with_copies_of_the_rows() {
-    for seed in 0..40 {
-        let ((fake, gateway), mut rng, mut rows) = (warm_cluster().await, SeededRng::new(seed), Rows::new());
-        for _ in 0..2 {
-            let txn = begin(&gateway);
-            let outer = rng.chance(1, 2).then(|| txn.savepoint());
-            for _ in 0..3 {
-                statement(&*txn, &mut rows, &mut rng, seed).await;
-            }
-            outer.into_iter().for_each(|mark| txn.release(mark));
-            txn.begin_statement();
-            assert_eq!(txn.held_bytes(), txn.written_bytes(), "seed {seed}: replaced values are freed");
-            txn.commit().await.unwrap();
-            settle().await;
-            for name in (0..KEYS).map(key) {
-                let stored = fake.value(std::str::from_utf8(name.as_bytes()).unwrap());
-                assert_eq!(stored.as_ref(), rows.get(&name), "seed {seed}");
-            }
+    for seed in 0..80 {
+        let ((_fake, gateway), mut rng, mut rows) = (warm_cluster().await, SeededRng::new(seed), Rows::new());
+        let first = begin(&gateway);
+        for _ in 0..rng.below(KEYS) {
+            write(&*first, &mut rows, &mut rng).await;
         }
+        // The fake serves only the commits of earlier versions, so the gate opens after this one.
+        first.commit().await.unwrap();
+        settle().await;
+        open_the_gate(&gateway);
+
+        let txn = begin(&gateway);
+        let outer = rng.chance(1, 2).then(|| txn.savepoint());
+        for _ in 0..3 {
+            statement(&*txn, &mut rows, &mut rng, seed).await;
+        }
+        outer.into_iter().for_each(|mark| txn.release(mark));
+        txn.begin_statement();
+        check(&*txn, Sight::Latest, &rows, &mut rng, seed).await;
+        assert_eq!(txn.held_bytes(), txn.written_bytes(), "seed {seed}: replaced values are freed");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sight_outlasts_the_buffer_if_all_leaders_heed_layers() {
+    let (_fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    txn.write(put("b", "earlier")).await.unwrap();
+    let sighted = Locking { sight: txn.open_sight(), ..Locking::SHARED };
+    txn.write(put("b", "later")).await.unwrap();
+    assert_eq!(txn.get(k("b"), sighted).await, Ok(Some(v("earlier"))));
+
+    txn.send_buffer().await.unwrap();
+    assert_eq!(txn.get(k("b"), sighted).await, Err(KvError::SightOvertaken));
+
+    open_the_gate(&gateway);
+    assert_eq!(txn.get(k("b"), sighted).await, Ok(Some(v("earlier"))));
+    assert_eq!(txn.get(k("b"), Locking::SHARED).await, Ok(Some(v("later"))));
 }
