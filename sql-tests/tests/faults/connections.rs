@@ -180,7 +180,9 @@ async fn the_rules_see_the_client_that_a_balancer_names() {
     std::fs::write(&rules, "host all all 192.0.2.7/32 trust\nhost all all all reject\n").unwrap();
     cluster.kill(0);
     cluster.restart_with(0, &["--proxy-from", "127.0.0.1", "--hba", rules.to_str().unwrap()]);
-    cluster.wait_ready(0).await;
+    // The rules let in no client of this machine, so only HTTP can tell.
+    let is_ready = || async { cluster.http(0, "/readyz").is_some_and(|page| page.contains(" 200 ")) };
+    eventually("the node is ready", Duration::from_secs(60), is_ready).await;
     let answer = |node: usize, client: &str| {
         let mut stream = TcpStream::connect(("127.0.0.1", cluster.pg_port(node))).unwrap();
         let header = format!("PROXY TCP4 {client} 127.0.0.1 4000 5432\r\n");
