@@ -18,7 +18,7 @@ use super::cluster::*;
 use crate::{Node, NodeClock, NodeConfig, NodeOptions, Threads, machine_time};
 
 /// These tests have no operators.
-struct NoAdmin;
+struct NoAdmin(NodeId);
 
 fn nobody<T>() -> Result<T, AdminError> {
     Err(AdminError::NotInitialised)
@@ -26,6 +26,9 @@ fn nobody<T>() -> Result<T, AdminError> {
 
 #[async_trait]
 impl AdminHandler for NoAdmin {
+    fn addressee(&self) -> Option<meridian_rpc::Addressee> {
+        Some(meridian_rpc::Addressee { cluster: ClusterId::new(9), node: self.0 })
+    }
     async fn recover(&self, _: Vec<NodeId>, _: RecoverOptions) -> Result<Vec<String>, AdminError> {
         nobody()
     }
@@ -133,7 +136,8 @@ impl Remote {
         );
         let endpoint = Arc::new(PeerEndpoint::default());
         endpoint.set(transport.clone());
-        let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: None };
+        let services =
+            NodeServices { peers: endpoint, admin: Arc::new(NoAdmin(node_id(i))), site: None, time: None };
         self.runtime.spawn(async move {
             let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
             serve_node(listener, services, &Security::none(), std::future::pending()).await
