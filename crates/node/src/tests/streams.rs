@@ -100,15 +100,7 @@ impl Remote {
         for i in [2, 1, 0] {
             remote.node(i).bootstrap_group(&descriptor, i == 0).unwrap();
         }
-        // The first campaign is lost if it comes before the streams, and then any node may win.
-        eventually("the first node leads", || {
-            let leader = (0..3).find(|i| remote.node(*i).leads(GROUP))?;
-            if leader != 0 {
-                let request = Request::TransferLeader { to: node_id(0) };
-                remote.runtime.block_on(remote.node(leader).call(node_id(leader), GROUP, request)).ok()?;
-            }
-            remote.node(0).replica_status(GROUP)?.is_leader.then_some(())
-        });
+        eventually("the first node leads", || remote.node(0).replica_status(GROUP)?.is_leader.then_some(()));
         remote
     }
 
