@@ -3,10 +3,11 @@
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
-use super::Binder;
 use super::collation::{marked_like, unmarked};
 use super::stars::with_marked_rows;
 use super::text::{Findings, Rows, expression_text};
+use super::{Binder, BoundQuery, Scope};
+use crate::expr::Expr;
 use crate::parse::is_deep_expression;
 
 impl Binder<'_> {
@@ -23,16 +24,21 @@ impl Binder<'_> {
         Ok((bound?, findings))
     }
 
+    /// Binds the query of a view.
+    pub(super) fn query_with_findings(&mut self, query: &ast::Query) -> Result<(BoundQuery, Box<Findings>)> {
+        self.with_findings(|b| b.query(query, &Scope::default()).inspect(|bound| b.note_query_tree(bound)))
+    }
+
     /// The text that [`Self::load`] will read. `bind` binds the expression in its place, where it names `rows`, and
-    /// where an untyped literal gets the type `ty`.
-    pub(super) fn define<T>(
+    /// where an untyped literal gets the type `ty`. It must number the columns alike each time.
+    pub(super) fn define(
         &mut self,
         e: &ast::Expr,
         (rows, ty): (Rows, &DataType),
-        mut bind: impl FnMut(&mut Self, &ast::Expr) -> Result<T>,
+        mut bind: impl FnMut(&mut Self, &ast::Expr) -> Result<Expr>,
     ) -> Result<String> {
         let e = &with_marked_rows(e);
-        let (_, findings) = self.with_findings(|b| bind(b, e))?;
+        let (_, findings) = self.with_findings(|b| bind(b, e).map(|bound| b.note_tree(&bound, &Some)))?;
         let ctx = self.ctx;
         let print = |is_lean| expression_text(ctx, &findings, (unmarked(e), ty), rows, is_lean);
         let mut text = print(false)?;
@@ -41,7 +47,8 @@ impl Binder<'_> {
             text = print(true)?;
         }
         let text = marked_like(e, text);
-        let again = self.with_findings(|b| b.load(&text, None, &mut bind));
+        let again =
+            self.with_findings(|b| b.load(&text, None, &mut bind).map(|bound| b.note_tree(&bound, &Some)));
         findings.check_read_back(&again.map_err(SqlError::without_position)?.1)?;
         Ok(text)
     }

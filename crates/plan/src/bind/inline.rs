@@ -175,10 +175,11 @@ impl Binder<'_> {
         }
         let [statement] = statements.as_slice() else { return None };
         let schema = snapshot.schema_by_id(desc.head.schema)?;
-        // Stored SQL has no search path.
+        // Stored SQL has no search path, also while it is being defined.
+        let is_stored = self.findings.is_some() || self.ctx.callers_path().is_empty();
         let path = match own_path(desc) {
             Some(path) => path,
-            None if self.ctx.callers_path().is_empty() => vec![schema.name.clone(), "public".to_owned()],
+            None if is_stored => vec![schema.name.clone(), "public".to_owned()],
             None => self.ctx.callers_path().to_vec(),
         };
         let path = self.resolver.authority().open_path(snapshot, self.ctx.database, self.ctx.user, path);

@@ -36,7 +36,11 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = self.kept_scope(sql, table, &cols);
         let bound = self.defining().within_expression(sql, |b, e| {
-            b.with_findings(|b| b.expr(e, &mut Cx::new(&scope, Clause::Policy)))
+            b.with_findings(|b| {
+                let bound = b.expr(e, &mut Cx::new(&scope, Clause::Policy))?;
+                b.note_tree(&bound, &|col| cols.iter().position(|own| *own == col));
+                Ok(())
+            })
         });
         Ok(bound.map_err(SqlError::without_position)?.1)
     }

@@ -133,7 +133,9 @@ impl FromScope {
 impl Binder<'_> {
     /// Adds a condition on the key to `ctid = value` if the key is one integer, so that no scan is needed.
     pub(super) fn with_key_of_ctid(&mut self, condition: Expr, at: u32) -> Result<Expr> {
-        if let Expr::Call { function, args } = &condition
+        // A definition must read back as the same tree, although its text has `=` for a list of one `ctid`.
+        if self.findings.is_none()
+            && let Expr::Call { function, args } = &condition
             && let [Expr::Call { function: left, args: key }, value @ (Expr::Const(..) | Expr::Param { .. })] =
                 args.as_slice()
             && function.def.name == "="

@@ -145,7 +145,10 @@ impl Binder<'_> {
             ("upper", [_]) => self.cased(&UPPER, function, args, derived)?,
             ("initcap", [_]) => self.cased(&INITCAP, function, args, derived)?,
             ("casefold", [_]) => self.cased(&CASEFOLD, function, args, derived)?,
-            ("=", [_, _]) if self.draft.collations.in_filter => self.equality(function, args)?,
+            // The added condition serves only plans. The text of a definition would lose it in an array.
+            ("=", [_, _]) if self.draft.collations.in_filter && self.findings.is_none() => {
+                self.equality(function, args)?
+            }
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
             ("string_to_array", [_, Expr::Const(Datum::Null, _)]) => self.folded(function, args),

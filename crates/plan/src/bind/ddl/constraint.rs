@@ -205,8 +205,9 @@ impl DdlBinder<'_> {
         d: &mut Definition,
     ) -> Result<()> {
         let bound = self.with_binder(|b| b.row_condition(e, d))?;
-        let expr =
-            self.with_binder(|b| b.define(e, (Rows::Table, &DataType::Bool), |b, e| b.row_condition(e, d)))?;
+        let expr = self.with_binder(|b| {
+            b.define(e, (Rows::Table, &DataType::Bool), |b, e| Ok(b.row_condition(e, d)?.0))
+        })?;
         Self::add_check(name, (expr, bound), not_valid, enforced, d)
     }
 

@@ -138,8 +138,11 @@ impl DdlBinder<'_> {
         let row = self.with_binder(|b| b.target_scope(table, None, &cols));
         let e = &crate::bind::stars::with_marked_rows(e);
         let scope = Scope { from: row.clone(), ..Scope::default() };
-        let (bound, findings) =
-            self.with_findings(|b| b.defining().condition(e, &mut Cx::new(&scope, clause)))?;
+        let (bound, findings) = self.with_findings(|b| {
+            let bound = b.defining().condition(e, &mut Cx::new(&scope, clause))?;
+            b.note_tree(&bound, &|col| cols.iter().position(|own| *own == col));
+            Ok(bound)
+        })?;
         let sql = self.with_binder(|b| {
             b.text_over_row((e, &meridian_datum::DataType::Bool), &findings, table.id.into(), &row.tables[0])
         })?;

@@ -9,7 +9,6 @@ use sqlparser::ast;
 
 use super::DdlBinder;
 use crate::bind::resolver::undefined_schema;
-use crate::bind::scope::Scope;
 use crate::bind::{At, undefined_table};
 use crate::ddl::{Ddl, NewColumn};
 use crate::parse::{AlterView, CreateView, TableName, ViewAction};
@@ -77,7 +76,7 @@ impl DdlBinder<'_> {
     ) -> Result<(Vec<ViewColumn>, meridian_catalog::Sql, Vec<Option<String>>)> {
         let query = v.query.query().ok_or_else(|| SqlError::internal("a view has a query"))?;
         let query = &crate::bind::stars::with_marked_rows(query);
-        let (bound, findings) = self.with_findings(|b| b.defining().query(query, &Scope::default()))?;
+        let (bound, findings) = self.with_binder(|b| b.defining().query_with_findings(query))?;
         let invalid = |state, message: String| Err(SqlError::new(state, message));
         if bound.rel.has_modify() || self.draft.ctes.iter().any(crate::logical::Rel::has_modify) {
             let message = "views must not contain data-modifying statements in WITH".to_owned();
@@ -111,9 +110,7 @@ impl DdlBinder<'_> {
             sql.origins = bound.columns.iter().map(origin).collect();
         }
         // The text has to read back as the same query before anything depends on it.
-        let again = self.with_binder(|b| {
-            b.defining().within(&sql, |b, query| b.with_findings(|b| b.query(query, &Scope::default())))
-        });
+        let again = self.with_binder(|b| b.defining().within(&sql, |b, query| b.query_with_findings(query)));
         let (again, its_findings) = again.map_err(SqlError::without_position)?;
         self.draft.size.view(&again.rel)?;
         findings.check_read_back(&its_findings)?;

@@ -20,9 +20,13 @@ fn bind(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<(Box<State
         stored_tree(statement).ok_or_else(|| SqlError::unsupported("this statement in a stored body"))?;
     let tree = Box::new(with_marked_rows(tree));
     let scope = Scope { from: variables_scope(ctx.variables), ..Scope::default() };
-    let (_, findings) = Binder::for_statement(ctx, statement).defining().with_findings(|b| match &*tree {
-        Statement::Query(query) => b.query(query, &scope),
-        write => b.write(write, &scope),
+    let (_, findings) = Binder::for_statement(ctx, statement).defining().with_findings(|b| {
+        let bound = match &*tree {
+            Statement::Query(query) => b.query(query, &scope)?,
+            write => b.write(write, &scope)?,
+        };
+        b.note_query_tree(&bound);
+        Ok(())
     })?;
     Ok((tree, findings))
 }

@@ -4,7 +4,7 @@
 //! the tree is walked again: expressions become what PostgreSQL's parser would make of them ([`expr`], [`operators`],
 //! [`calls`]), with implied casts spelled out and constants read, and are printed ([`node`]) under names that are unique
 //! ([`names`]). [`query`], [`select`] and [`from`] print the clauses, [`columns`] the lists of aliases, and [`body`] and
-//! [`write`] the body of a routine. [`read_back`] checks the result.
+//! [`write`] the body of a routine. [`read_back`] and [`tree`] check the result.
 //!
 //! Invariant: the printer has no binder, and looks up no name.
 //!
@@ -27,6 +27,7 @@ mod query;
 mod read_back;
 mod select;
 mod spanner;
+mod tree;
 mod write;
 
 use meridian_catalog::{ObjectId, Part, Sql};

@@ -1,7 +1,7 @@
 //! Checks that a printed text means what its statement meant, before anything depends on it.
 //!
-//! The text is loaded as its users will load it, and the binder must make each of its first decisions again. Bound trees
-//! are not compared, because PostgreSQL's spelling gives other trees of the same meaning, as for `NOT IN`.
+//! The text is loaded as its users will load it, and the binder must make each of its first decisions again. It must
+//! also build the same [tree](super::tree) from them.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +25,15 @@ enum Decision {
 
 /// The decisions that were made for a whole definition.
 #[derive(Debug, Default)]
-pub(super) struct Decisions(BTreeSet<Decision>);
+pub(super) struct Decisions {
+    made: BTreeSet<Decision>,
+    /// The digest of the bound tree. The expressions of extended statistics have none.
+    pub(super) tree: Option<u64>,
+}
 
 impl Decisions {
     pub(super) fn note(&mut self, choice: &Choice) {
-        self.0.extend(match choice {
+        self.made.extend(match choice {
             Choice::Column(found) if found.column.origin.1 > 0 => {
                 Some(Decision::Column(found.column.origin.0, found.column.origin.1))
             }
@@ -62,7 +66,7 @@ impl Findings {
         // Digits of a second may be cut later instead, which gives the same value.
         if matches!(ty, T::Date | T::Timestamp | T::TimestampTz) || ty.same_type(&T::Interval) {
             let text = to_text(&EvalContext::default(), value, &ty.of_values());
-            self.decisions.0.insert(Decision::Time(text));
+            self.decisions.made.insert(Decision::Time(text));
         }
     }
 
@@ -70,13 +74,14 @@ impl Findings {
     pub(in crate::bind) fn times(&self) -> Vec<String> {
         let text =
             |decision: &Decision| if let Decision::Time(text) = decision { Some(text.clone()) } else { None };
-        self.decisions.0.iter().filter_map(text).collect()
+        self.decisions.made.iter().filter_map(text).collect()
     }
 
-    /// Fails with 0A000 unless the findings of the loaded text, `again`, have all decisions of these.
+    /// Fails with 0A000 unless the findings of the loaded text, `again`, have all decisions of these, and their tree.
     pub(in crate::bind) fn check_read_back(&self, again: &Findings) -> Result<()> {
-        let lost = match self.decisions.0.difference(&again.decisions.0).next() {
-            None => return Ok(()),
+        let lost = match self.decisions.made.difference(&again.decisions.made).next() {
+            None if self.decisions.tree.is_none_or(|own| again.decisions.tree == Some(own)) => return Ok(()),
+            None => "combine its parts in the same way".to_owned(),
             Some(Decision::Column(..)) => "read one of its columns".to_owned(),
             Some(Decision::BuiltIn(name, types)) => format!("call {name}({})", types.join(", ")),
             Some(Decision::Routine(_)) => "call one of its functions".to_owned(),
