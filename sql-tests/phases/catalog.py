@@ -138,6 +138,8 @@ def scripts(server: Path) -> Iterator[Phase]:
 
     yield Phase("build of 0.5", DRILLS, "sql-tests/release-before", SPARE)
     yield drill("rolling upgrade", 'upgrade "$(sql-tests/release-before)"', 0.6, after=["build of 0.5"])
+    damaged = 'damaged "$(sql-tests/release-before)"'
+    yield drill("what 0.5 has damaged", damaged, 0.6, ["docs/reference/differences.md"], after=["build of 0.5"])
     # The last release that knows no encryption must refuse an encrypted folder, and an encrypted backup.
     before = "sql-tests/release-before 86d919e"
     yield Phase("build of 0.3", DRILLS, before, SPARE)
