@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The instructions that one node runs for a select and an update by key, counted by callgrind.
+"""The instructions that one node runs for a select and an update by key, for planning and for PL/pgSQL, by callgrind.
 
     instructions.py BINARY... [--profiles FOLDER]
 
@@ -19,8 +19,30 @@ PORT = 16900
 URL = f"postgresql://root@127.0.0.1:{PORT + 1}/defaultdb"
 PEER, TIME_MASTER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 3}"
 TRANSACTIONS = 1000
-STATEMENTS = {"select": "SELECT v FROM t WHERE k = :k", "update": "UPDATE t SET v = v + 1 WHERE k = :k"}
-SCHEMA = "CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 50) g"
+REPORT = (
+    "SELECT a.v, count(*) FROM t a JOIN t b ON b.k = a.v LEFT JOIN t c ON c.v = b.v WHERE a.k > :k AND b.v IN (1, 2) "
+    "AND EXISTS (SELECT FROM t d WHERE d.k = a.k + 1) GROUP BY a.v ORDER BY 2 LIMIT 5"
+)
+# Each statement has its protocol. EXPLAIN in the simple one is parsed and planned each time, and runs nothing.
+STATEMENTS = {
+    "select by key": ("prepared", "SELECT v FROM t WHERE k = :k"),
+    "update by key": ("prepared", "UPDATE t SET v = v + 1 WHERE k = :k"),
+    "plan of a select by key": ("simple", "EXPLAIN (COSTS OFF) SELECT v FROM t WHERE k = :k"),
+    "plan of a report": ("simple", f"EXPLAIN (COSTS OFF) {REPORT}"),
+    "routine": ("prepared", "SELECT total(:k)"),
+}
+SCHEMA = """
+CREATE TABLE t (k int PRIMARY KEY, v int); INSERT INTO t SELECT g, 0 FROM generate_series(1, 50) g;
+CREATE FUNCTION total(id int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE r t; amount numeric(9, 2) := 0; seen int[];
+BEGIN
+    SELECT * INTO r FROM t WHERE k = id;
+    FOR i IN 1..20 LOOP
+        amount := amount + i * r.k;
+        IF i % 2 = 0 THEN seen := seen || i; END IF;
+    END LOOP;
+    RETURN amount || ' ' || cardinality(seen);
+END $$"""
 
 
 def call(*command: object) -> None:
@@ -46,11 +68,11 @@ def instructions(profile: Path) -> int:
     return int(found[1]) if found else 0
 
 
-def count(pid: int, folder: Path, statement: str) -> Path:
+def count(pid: int, folder: Path, protocol: str, statement: str) -> Path:
     """Returns the profile of the connection's thread."""
     script = folder / "script.sql"
     script.write_text(f"\\set k random(1, 50)\n{statement}\n")
-    pgbench = ("pgbench", "--no-vacuum", "--protocol=prepared", "--random-seed=1", "--file", script, URL)
+    pgbench = ("pgbench", "--no-vacuum", f"--protocol={protocol}", "--random-seed=1", "--file", script, URL)
     call(*pgbench, "--transactions", 200)
     earlier = set(folder.glob("profile.*"))
     call("callgrind_control", "--zero", pid)
@@ -71,11 +93,11 @@ def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
             patiently(binary, "init", "--host", PEER)
             patiently("psql", URL, "-c", SCHEMA)
             call("callgrind_control", "--instr=on", node.pid)
-            for name, statement in STATEMENTS.items():
-                profile = count(node.pid, folder, statement)
+            for name, (protocol, statement) in STATEMENTS.items():
+                profile = count(node.pid, folder, protocol, statement)
                 print(f"| {binary.name} | {name} | {instructions(profile) // TRANSACTIONS:,} |", flush=True)
                 if profiles:
-                    shutil.copy(profile, profiles / f"{binary.name}.{name}")
+                    shutil.copy(profile, profiles / f"{binary.name}.{name.replace(' ', '-')}")
         finally:
             node.kill()
             master.kill()
@@ -86,7 +108,7 @@ def main() -> None:
     parser.add_argument("binaries", nargs="+", type=Path)
     parser.add_argument("--profiles", type=Path, help="keeps the profiles there, for callgrind_annotate")
     options = parser.parse_args()
-    print("| binary | statement by key | instructions |\n|---|---|---|")
+    print("| binary | statement | instructions |\n|---|---|---|")
     for binary in options.binaries:
         with tempfile.TemporaryDirectory() as folder:
             measure(binary.resolve(), Path(folder), options.profiles)
