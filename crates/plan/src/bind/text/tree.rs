@@ -149,7 +149,7 @@ impl Form {
         call.negated_if(is_negated)
     }
 
-    /// An equality of sort keys. A list has the keys of its constants, and an array has the constants themselves, so only
+    /// An equality of sort keys. A list has the keys of its constants, and an array has the constants, so only
     /// the left side counts.
     fn of_keys(left: &Form, is_negated: bool) -> Form {
         Form::of(("keys", left.digest())).negated_if(is_negated)
@@ -209,7 +209,7 @@ struct Tree<'t> {
     ctes: &'t [Rel],
     cte_digests: HashMap<usize, u64>,
     columns: HashMap<ColId, Form>,
-    /// The number of sources of rows so far, in this query and in those around it. It tells the sides of a self-join apart.
+    /// The number of sources of rows so far, in this query and around it. It tells the sides of a self-join apart.
     sources: usize,
 }
 
