@@ -140,6 +140,46 @@ fn no_params() -> BindParams<'static> {
 }
 
 #[tokio::test]
+async fn a_portal_shows_no_write_from_after_its_bind() {
+    let (world, mut s) = world().await;
+    let update = "update t set y = 9 where x = 2";
+    last(&mut s, &[&format!("prepare change as {update}")]).await;
+    for level in ["serializable", "read committed"] {
+        for query in ["select y from t where x = 2", "select max(y) from t where x < 3"] {
+            for change in [update, "delete from t", "execute change", &format!("do 'begin {update}; end'")] {
+                last(&mut s, &[&format!("begin isolation level {level}")]).await;
+                s.parse("", query, &[]).await.unwrap();
+                s.bind("p", "", no_params()).await.unwrap();
+                assert!(last(&mut s, &[change]).await.ends_with("(T)\n"), "{change}");
+                // The replay must start the portal before the write too.
+                assert!(world.kv.wound(s.attempt_id().unwrap()));
+                assert_eq!(last(&mut s, &["insert into t values (7, 7)"]).await, "INSERT 0 1\n(T)\n");
+                let mut sink = TextSink::default();
+                s.execute("p", 0, &mut sink).await.unwrap();
+                assert_eq!(sink.out, "2\nSELECT 1\n", "{level}: {query}: {change}");
+                last(&mut s, &["rollback"]).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_portal_of_a_pipeline_shows_no_write_from_after_its_bind() {
+    let (_world, mut s) = world().await;
+    for (name, sql) in [("read", "select sum(y) from t"), ("write", "update t set y = 0")] {
+        s.parse("", sql, &[]).await.unwrap();
+        s.bind(name, "", no_params()).await.unwrap();
+    }
+    let mut sink = TextSink::default();
+    s.expect_sync(false);
+    for name in ["write", "read"] {
+        s.execute(name, 0, &mut sink).await.unwrap();
+    }
+    s.sync(&mut sink).await.unwrap();
+    assert_eq!(sink.out, "UPDATE 3\n6\nSELECT 1\n");
+}
+
+#[tokio::test]
 async fn a_portal_is_moved_before_it_is_executed() {
     let (_world, mut s) = world().await;
     last(&mut s, &["begin"]).await;

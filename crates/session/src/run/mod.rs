@@ -10,6 +10,7 @@
 pub(crate) mod again;
 pub(crate) mod answer;
 pub(crate) mod begin;
+mod bound;
 mod copy;
 pub(crate) mod late_locks;
 mod meter;
@@ -68,6 +69,11 @@ impl Session {
         mut request: Request,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
+        if let Request::Run(call) = &mut request
+            && self.overtakes_portal(&call.plan.planned)
+        {
+            self.start_portals(call, sink).await?;
+        }
         let start = sink.position();
         let meter = self.start_meter(&request)?;
         let part = self.part_of(&request, sink);

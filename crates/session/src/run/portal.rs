@@ -232,6 +232,7 @@ impl Portal {
 #[derive(Clone)]
 pub(crate) struct Suspension {
     pub(crate) name: String,
+    /// With 0 the statement only starts.
     pub(crate) max_rows: u32,
     pub(crate) prepared: Arc<Prepared>,
     /// The number that Bind has given it.

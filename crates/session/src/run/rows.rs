@@ -221,7 +221,9 @@ impl Session {
         let mut portal =
             Portal::running(suspension.prepared.clone(), call.plan.clone(), running, Hold::Transaction);
         (portal.rows, portal.serial) = (call.rows.clone(), suspension.serial);
-        self.send_part(&suspension.name, &mut portal, suspension.max_rows, sink).await?;
+        if suspension.max_rows > 0 {
+            self.send_part(&suspension.name, &mut portal, suspension.max_rows, sink).await?;
+        }
         self.portals.insert(&suspension.name, portal);
         Ok(())
     }

@@ -156,6 +156,7 @@ impl Session {
                     self.admit(&call.plan.planned, sink)?;
                     // Awaiting a future copies it. Only point statements are not boxed, which keeps that copy small.
                     match call.plan.point.is_some()
+                        && call.suspends.is_none()
                         && !crate::walk::applies(&self.client, &self.txn, &call.plan)
                     {
                         true => self.run_point(call, sink).await,
