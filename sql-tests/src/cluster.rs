@@ -82,6 +82,8 @@ pub struct Cluster {
 
 const NODES: usize = 3;
 
+const LOAD_THRESHOLD: &str = "kv/src/limits.rs:HELD_BYTES_MAX";
+
 /// The memory of a node that stands for a machine.
 const MACHINE_MEMORY_MB: u32 = 3072;
 
@@ -113,6 +115,23 @@ impl Cluster {
         };
         cluster.begin(!matches!(kind, ClusterKind::Demo | ClusterKind::World)).await;
         cluster
+    }
+
+    /// A demo whose transactions become loads after 1,500 bytes of writes.
+    pub async fn start_with_small_loads(name: &str) -> Cluster {
+        let mut cluster = Self::demo(new_folder(name), "none");
+        cluster.environment = vec![
+            ("MERIDIAN_VARIANTS", format!("small,only={LOAD_THRESHOLD}").into()),
+            ("MERIDIAN_CROSSINGS", cluster.data.join("crossings")),
+        ];
+        cluster.begin(false).await;
+        cluster
+    }
+
+    /// `true` if ten transactions or more have outgrown their buffers since [`Self::start_with_small_loads`].
+    pub fn has_had_loads(&self) -> bool {
+        let crossings = std::fs::read_to_string(self.data.join("crossings")).unwrap_or_default();
+        crossings.contains(&format!("{LOAD_THRESHOLD} 10\n"))
     }
 
     /// A cluster of processes whose nodes have further flags.

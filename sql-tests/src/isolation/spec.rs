@@ -135,6 +135,24 @@ impl Spec {
         specs
     }
 
+    /// Adds a step to each interleaving. Its position rotates, and the session of the next step sends it.
+    #[must_use]
+    pub fn with_roaming_step(mut self, name: &str, sql: &str) -> Spec {
+        for session in &mut self.sessions {
+            session.steps.push(Step { name: name.to_owned(), sql: sql.to_owned() });
+        }
+        // With fewer interleavings than steps, some run again, so that every position has its turn.
+        let count = self.permutations.iter().map(Vec::len).fold(self.permutations.len(), usize::max);
+        let extended = self.permutations.iter().cycle().take(count).enumerate().map(|(number, steps)| {
+            let (mut steps, at) = (steps.clone(), number % steps.len());
+            let session = steps[at].session;
+            steps.insert(at, StepId { session, step: self.sessions[session].steps.len() - 1 });
+            steps
+        });
+        self.permutations = extended.collect();
+        self
+    }
+
     /// How many interleavings it has.
     pub fn interleavings(&self) -> usize {
         self.permutations.len()

@@ -11,37 +11,60 @@ const REPEATABLE_READ: [&str; 5] = ["g1c", "g1c-predicate", "g2", "g2-item", "g2
 const READ_COMMITTED: [&str; 8] =
     ["g-single", "g-single-predicate", "g-single-write", "g1b", "otv", "p4", "p4-predicate", "pmp"];
 
+/// The weaker levels, each with the specs that show an anomaly there.
+fn weaker_levels() -> [(&'static str, Vec<&'static str>); 2] {
+    [
+        ("READ COMMITTED", [&REPEATABLE_READ[..], &READ_COMMITTED[..]].concat()),
+        ("REPEATABLE READ", REPEATABLE_READ.to_vec()),
+    ]
+}
+
+/// Runs all specs at a level. Returns the sorted names of those with an interleaving that is not serializable.
+async fn anomalies(cluster: &Cluster, level: &str, vary: fn(Spec) -> Spec) -> Vec<String> {
+    let urls: Vec<String> = (0..3).map(|node| cluster.url(node)).collect();
+    let mut shown = Vec::new();
+    for file in super::files_in(&package_folder().join("isolation"), "spec") {
+        let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+        let text = std::fs::read_to_string(&file).unwrap();
+        let spec =
+            vary(Spec::parse(&text.replace("BEGIN;", &format!("BEGIN ISOLATION LEVEL {level};"))).unwrap());
+        let reports = super::run_routed(&urls, &name, &spec, Conflicts::Hidden).await;
+        assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
+        for report in &reports {
+            assert!(report.committed + report.given_up > 0, "{name} at {level}:\n{}", report.trace);
+            // The specs of dirty reads write this value, and never commit it.
+            let is_dirty = name.starts_with("g1") && report.trace.contains("|101");
+            assert!(!is_dirty, "{name} at {level}:\n{}", report.trace);
+        }
+        if reports.iter().any(|report| report.verdict != Verdict::Serializable) {
+            shown.push(name);
+        }
+    }
+    shown.sort();
+    shown
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn weaker_levels_show_their_own_anomalies_and_no_others() {
     let cluster = Cluster::start(ClusterKind::Demo, "levels").await;
-    let urls: Vec<String> = (0..3).map(|node| cluster.url(node)).collect();
-    let levels = [
-        ("READ COMMITTED", [&REPEATABLE_READ[..], &READ_COMMITTED[..]].concat()),
-        ("REPEATABLE READ", REPEATABLE_READ.to_vec()),
-    ];
-    for (level, mut allowed) in levels {
-        let mut shown = Vec::new();
-        for file in super::files_in(&package_folder().join("isolation"), "spec") {
-            let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
-            let text = std::fs::read_to_string(&file).unwrap();
-            let spec =
-                Spec::parse(&text.replace("BEGIN;", &format!("BEGIN ISOLATION LEVEL {level};"))).unwrap();
-            let reports = super::run_routed(&urls, &name, &spec, Conflicts::Hidden).await;
-            assert_eq!(reports.len(), spec.interleavings(), "{name}: {:?}", reports[0].verdict);
-            for report in &reports {
-                assert!(report.committed + report.given_up > 0, "{name} at {level}:\n{}", report.trace);
-                // The specs of dirty reads write this value, and never commit it.
-                let is_dirty = name.starts_with("g1") && report.trace.contains("|101");
-                assert!(!is_dirty, "{name} at {level}:\n{}", report.trace);
-            }
-            if reports.iter().any(|report| report.verdict != Verdict::Serializable) {
-                shown.push(name);
-            }
-        }
-        shown.sort();
+    for (level, mut allowed) in weaker_levels() {
         allowed.sort_unstable();
-        assert_eq!(shown, allowed, "{level}");
+        assert_eq!(anomalies(&cluster, level, |spec| spec).await, allowed, "{level}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_load_that_begins_at_any_step_adds_no_anomaly() {
+    const LOAD: &str = "INSERT INTO aside.ballast SELECT repeat('x', 400) FROM generate_series(1, 5)";
+    let cluster = Cluster::start_with_small_loads("loaded-levels").await;
+    // The judge compares only the tables of the schema `public`.
+    let ballast = "CREATE SCHEMA aside; CREATE TABLE aside.ballast (pad text)";
+    connect(&cluster.url(0)).await.unwrap().batch_execute(ballast).await.unwrap();
+    for (level, allowed) in weaker_levels().into_iter().chain([("SERIALIZABLE", Vec::new())]) {
+        let shown = anomalies(&cluster, level, |spec| spec.with_roaming_step("load", LOAD)).await;
+        assert!(shown.iter().all(|name| allowed.contains(&name.as_str())), "{level}: {shown:?}");
+    }
+    assert!(cluster.has_had_loads());
 }
 
 /// As the workers of `pg_dump --jobs` do.

@@ -83,6 +83,53 @@ async fn waits_for_locks_end_with_their_timeouts() {
     }
 }
 
+/// ROLLBACK TO undoes the cancelled statement and keeps the earlier writes, also in a load.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_wait_can_be_cancelled_within_a_savepoint() {
+    let cluster = Cluster::start_with_small_loads("cancelled-waits").await;
+    let (holder, waiter) = (connect(&cluster.url(0)).await.unwrap(), connect(&cluster.url(0)).await.unwrap());
+    let tables = "CREATE TABLE parent (id int PRIMARY KEY, code int UNIQUE); INSERT INTO parent VALUES (1, 1);
+        CREATE TABLE child (id int REFERENCES parent); CREATE TABLE log (kept bool, pad text); CREATE SEQUENCE ids";
+    holder.batch_execute(tables).await.unwrap();
+    let waits = [
+        ("SELECT FROM parent FOR UPDATE", "UPDATE parent SET code = 5 WHERE id = 1"),
+        ("SELECT FROM parent FOR UPDATE", "DELETE FROM parent WHERE code + 0 = 1"),
+        ("SELECT FROM parent FOR UPDATE", "INSERT INTO child VALUES (1)"),
+        ("INSERT INTO parent VALUES (2, 2)", "INSERT INTO parent VALUES (3, 2)"),
+        ("INSERT INTO parent VALUES (2, 2)", "INSERT INTO parent VALUES (2, 3) ON CONFLICT DO NOTHING"),
+        ("INSERT INTO parent VALUES (2, 2)", "LOCK TABLE parent IN SHARE MODE"),
+        ("LOCK TABLE parent IN SHARE MODE", "INSERT INTO parent VALUES (2, 2)"),
+        ("ALTER SEQUENCE ids RESTART", "SELECT nextval('ids')"),
+        ("SELECT pg_advisory_xact_lock(1)", "SELECT pg_advisory_lock(1)"),
+    ];
+    // A replay would hide a savepoint that has failed.
+    waiter.batch_execute("SET transparent_retries = off").await.unwrap();
+    for (held, wanted) in waits {
+        for (setting, expected) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+            for rows in [1, 5] {
+                let case = format!("{wanted}, by {setting}, after {rows} rows");
+                let log = |kept: bool| {
+                    format!("INSERT INTO log SELECT {kept}, repeat('x', 400) FROM generate_series(1, {rows})")
+                };
+                holder.batch_execute(&format!("BEGIN; {held}")).await.unwrap();
+                let begin = format!(
+                    "BEGIN ISOLATION LEVEL READ COMMITTED; {}; SAVEPOINT s; {}",
+                    log(true),
+                    log(false)
+                );
+                waiter.batch_execute(&begin).await.expect(&case);
+                waiter.batch_execute(&format!("SET LOCAL {setting} = '250ms'")).await.unwrap();
+                assert_eq!(code(&waiter.batch_execute(wanted).await.expect_err(&case)), expected, "{case}");
+                waiter.batch_execute("ROLLBACK TO s; COMMIT").await.expect(&case);
+                holder.batch_execute("ROLLBACK").await.unwrap();
+                assert_eq!(count(&holder, "SELECT count(*) FROM log WHERE NOT kept").await, 0, "{case}");
+                assert_eq!(holder.execute("DELETE FROM log", &[]).await.unwrap(), rows, "{case}");
+            }
+        }
+    }
+    assert!(cluster.has_had_loads());
+}
+
 /// A statement's time covers its retries, its rows, and what the extended protocol leaves to Sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statements_end_with_their_timeout() {
