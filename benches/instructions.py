@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-"""The instructions that one node runs for a select and an update by key, for planning and for PL/pgSQL, by callgrind.
+"""The instructions that one node runs for statements by key, planning, PL/pgSQL and a row of COPY, by callgrind.
 
     instructions.py BINARY... [--profiles FOLDER]
 
 The binaries must be of one profile, and without the code layout. Needs valgrind and pgbench.
 Only the threads of SQL connections count: they also step the replica, and the others' work depends on timing.
+COPY hands work to other threads, so all of them count for it.
 """
 
 import argparse
@@ -18,7 +19,7 @@ from pathlib import Path
 PORT = 16900
 URL = f"postgresql://root@127.0.0.1:{PORT + 1}/defaultdb"
 PEER, TIME_MASTER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 3}"
-TRANSACTIONS = 1000
+TRANSACTIONS, COPIED_ROWS = 1000, 50_000
 REPORT = (
     "SELECT a.v, count(*) FROM t a JOIN t b ON b.k = a.v LEFT JOIN t c ON c.v = b.v WHERE a.k > :k AND b.v IN (1, 2) "
     "AND EXISTS (SELECT FROM t d WHERE d.k = a.k + 1) GROUP BY a.v ORDER BY 2 LIMIT 5"
@@ -82,6 +83,18 @@ def count(pid: int, folder: Path, protocol: str, statement: str) -> Path:
     return max((one for one in profiles if "meridian_pgwire_server" in one.read_text()), key=instructions)
 
 
+def count_copy(pid: int, folder: Path) -> int:
+    """Returns the instructions of all threads for one COPY."""
+    rows = folder / "rows.tsv"
+    rows.write_text("".join(f"{k}\t{k % 97}\trow {k}\n" for k in range(COPIED_ROWS)))
+    call("psql", URL, "-c", "CREATE TABLE copied (k int PRIMARY KEY, v int, name text)")
+    earlier = set(folder.glob("profile.*"))
+    call("callgrind_control", "--zero", pid)
+    call("psql", URL, "-c", f"\\copy copied FROM '{rows}'")
+    call("callgrind_control", "--dump", pid)
+    return sum(map(instructions, set(folder.glob("profile.*")) - earlier))
+
+
 def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
     valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--instr-atstart=no", "--fair-sched=yes"]
     ports = [f"--{name}=127.0.0.1:{PORT + n}" for n, name in enumerate(("listen", "pg", "http"))]
@@ -98,6 +111,7 @@ def measure(binary: Path, folder: Path, profiles: Path | None) -> None:
                 print(f"| {binary.name} | {name} | {instructions(profile) // TRANSACTIONS:,} |", flush=True)
                 if profiles:
                     shutil.copy(profile, profiles / f"{binary.name}.{name.replace(' ', '-')}")
+            print(f"| {binary.name} | a row of COPY | {count_copy(node.pid, folder) // COPIED_ROWS:,} |", flush=True)
         finally:
             node.kill()
             master.kill()
