@@ -87,11 +87,11 @@ impl TableDesc {
         self.part_named(part).is_some_and(|part| !self.notes.hints.contains_key(&(part, Hint::NoInherit)))
     }
 
-    /// The checks that children must have.
+    /// The checks that children must have. An unfinished one may still fail, and a new child waits for its job.
     pub fn inheritable_checks(&self) -> impl Iterator<Item = &CheckDesc> {
         let is_own =
             |c: &CheckDesc| self.notes.hints.contains_key(&(Part::Constraint(c.oid), Hint::NoInherit));
-        self.checks.iter().filter(move |c| !is_own(c))
+        self.checks.iter().filter(move |c| !is_own(c) && !self.is_unfinished(c.oid))
     }
 
     /// The visible columns and the checks.

@@ -147,6 +147,17 @@ async fn a_block_that_meets_a_hold_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_heir_waits_for_an_unfinished_check() {
+    for statement in ["alter table t add check (a > 0)", "begin; alter table t add check (a > 0); commit"] {
+        let (world, mut s) = furnished(World::new().await).await;
+        run(&mut s, "create table heir (like t)").await;
+        check_holds(&world, statement, &["alter table heir inherit t"], &[]).await;
+        let told = run_block(&mut s, "alter table heir inherit t").await;
+        assert!(told.contains("ERROR 42804"), "{told}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scaffold_holds_the_types_and_functions_of_its_rows() {
     let (world, _) = furnished(World::new().await).await;
     let block = "begin; alter table t alter a type text; commit";

@@ -141,7 +141,8 @@ fn check_checks(
             }
             _ => None,
         });
-        let kept = table.check_named(name).filter(|_| !earlier.iter().any(|action| action.drops_check(name)));
+        let is_dropped = earlier.iter().any(|action| action.drops_check(name));
+        let kept = table.check_named(name).filter(|own| !is_dropped && !table.is_unfinished(own.oid));
         let Some((expr, validated, enforced)) =
             added.or(kept.map(|own| (&own.expr, own.validated, own.enforced)))
         else {
