@@ -492,7 +492,16 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
             && actions.iter().any(|a| matches!(a, AlterAction::AddUnique { index } if is_its_key(index)))
     };
     let moves_rows = || actions.iter().any(AlterAction::rewrites) || writers_wait(table, actions);
-    let is_job = || moves_rows() || actions.iter().any(AlterAction::reads_rows);
+    // A foreign key that loses its index gets another one, which a job builds.
+    let serves_key =
+        |id: &IndexId| table.indexed_keys().filter_map(|key| table.finder(key)).any(|own| own.id == *id);
+    let takes_key_index = |action: &AlterAction| match action {
+        AlterAction::DropColumn { indexes, .. } => indexes.iter().any(serves_key),
+        AlterAction::DropUnique { index } => serves_key(index),
+        _ => false,
+    };
+    let is_job =
+        || moves_rows() || actions.iter().any(|action| action.reads_rows() || takes_key_index(action));
     actions.iter().any(|action| match action {
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
