@@ -217,6 +217,21 @@ async fn a_job_holds_its_table_and_its_columns_until_it_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_job_holds_the_other_tables_that_it_reads() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, "create table t (id int primary key); create table kept (id int, note text)").await;
+    run(&mut session, "insert into t values (1), (2); insert into kept values (1)").await;
+    let id = submit(&world, "delete from t where id not in (select id from kept)").await;
+    for change in ["alter table kept rename to former", "alter table kept drop id", "drop table kept"] {
+        super::unfinished::assert_waits(&mut session, change).await;
+    }
+    run(&mut session, "alter table kept drop note").await;
+    run_for(&world, id, FOR_EVER).await;
+    assert_eq!(value(&mut session, "select sum(id) from t").await, "1");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_locked_row_holds_up_the_job_and_no_other_writer() {
     let world = World::new().await;
     let (mut session, mut holder) = (world.session().await, world.session().await);

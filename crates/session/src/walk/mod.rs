@@ -160,9 +160,11 @@ fn holds_of(
     holds.extend([Hold::Uses(table.id.into(), Part::Whole)]);
     for need in planned.needs.all() {
         let Need::Rows(access) = need else { continue };
-        let columns = access.select.iter().chain(&access.update).flatten();
-        let columns = columns.map(|id| Hold::Uses(access.object, Part::Column(*id)));
-        holds.extend(columns.filter(|_| access.object == table.id.into()));
+        // Each batch reads the tables of its subqueries, views and policies again.
+        if catalog.table(TableId(access.object.0)).is_some() {
+            let columns = access.select.iter().chain(&access.update).flatten().map(|id| Part::Column(*id));
+            holds.extend(columns.chain([Part::Whole]).map(|part| Hold::Uses(access.object, part)));
+        }
     }
     holds.use_objects(planned.uses.iter().copied(), catalog);
     holds
