@@ -51,7 +51,11 @@ JOBS = {
 
 # These must not wait for any job.
 UNRELATED = ["ALTER TABLE apart ADD note text", "GRANT SELECT ON apart TO PUBLIC", "COMMENT ON TYPE size IS 'wide'"]
-GRANTS = ["GRANT SELECT ON t, whole, low, part TO PUBLIC", "REVOKE ALL ON t, whole, low, part FROM PUBLIC"]
+GRANTS = [
+    "GRANT SELECT ON t, whole, low, part TO PUBLIC",
+    "REVOKE ALL ON t, whole, low, part FROM PUBLIC",
+    "GRANT SELECT ON t, whole TO PUBLIC; GRANT SELECT ON low, part TO PUBLIC",
+]
 
 # Writes whose outcomes show what the catalogs may hide. They are rolled back.
 PROBES = [

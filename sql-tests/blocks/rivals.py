@@ -26,8 +26,8 @@ from sessions import LOST, SUCCESS
 
 OPEN = "FROM meridian.jobs WHERE finished IS NULL AND kind NOT IN ('clean', 'schedule')"
 RELATIONS = "SELECT relname FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v')"
-# Errors of a change that has had no effect, and that PostgreSQL need not have.
-REFUSALS = ("55006", "57014", "40001", "58000")
+# The errors that each ending may give the change, which then has had no effect.
+INTERRUPTIONS = {"resumed": [], "cancelled": ["57014"], "killed": ["40001", "58000"]}
 METHODS = {"alone": "{}", "in a block": "BEGIN; {}; COMMIT", "deferred": "SET schema_change_mode = 'async'; {}"}
 # How long a job rests after each page, and how long its neighbours get before it goes on.
 REST_SECONDS = 1
@@ -38,6 +38,12 @@ PATIENCE_SECONDS = 90
 class Outcome:
     text: str
     state: str
+    # The drill has caused the error, so no serial order has the statement.
+    is_excused: bool = False
+
+
+class WrongJob(Exception):
+    """A job's record contradicts the outcome of its change."""
 
 
 def connect(url: str) -> Database:
@@ -101,7 +107,7 @@ def serial_orders(sessions: list[list[Outcome]]) -> Iterator[list[Outcome]]:
     places = [place for place, session in enumerate(sessions) for _ in session]
     for order in sorted(set(itertools.permutations(places))):
         rests = [iter(session) for session in sessions]
-        merged = [outcome for place in order if (outcome := next(rests[place])).state not in REFUSALS]
+        merged = [outcome for place in order if not (outcome := next(rests[place])).is_excused]
         for fates in itertools.product(*([True, False] if each.state == LOST else [True] for each in merged)):
             yield list(itertools.compress(merged, fates))
 
@@ -149,9 +155,9 @@ def play(random: Random, meridian: Meridian, change: str, method: str, ending: s
         step = random.choice((0, 0, 1, 1, 2))
         job = stop_at(db, step, migration.done)
         db.execute(f"SET lock_timeout = '{REST_SECONDS * 700}ms'")
-        # A client's block keeps its tables to itself. So does a change of a partitioned table until its first scaffold.
-        is_claimed = method == "in a block" or (step == 0 and "whole" in change)
-        unrelated = random.choice(neighbours.UNRELATED + neighbours.GRANTS * (not is_claimed))
+        # A client's block keeps its tables to itself, as on PostgreSQL.
+        is_block = method == "in a block"
+        unrelated = random.choice(neighbours.UNRELATED + neighbours.GRANTS * (not is_block))
         passed = Outcome(unrelated, state_after(db, unrelated))
         db.execute("RESET lock_timeout")
         sent = [threads.submit(send, first, texts) for texts in rivals]
@@ -162,9 +168,15 @@ def play(random: Random, meridian: Meridian, change: str, method: str, ending: s
         if ending == "killed":
             meridian.end(f"node{meridian.size - 1}")
             meridian.start_node(meridian.size - 1)
-        sessions = [[Outcome(change, migration.result())], *(each.result() for each in sent)]
+        state = migration.result()
+        # A block that runs again may meet the job of a neighbour.
+        is_excused = state in INTERRUPTIONS[ending] or (is_block and state == "55006")
+        sessions = [[Outcome(change, state, is_excused)], *(each.result() for each in sent)]
     meridian.await_nodes(meridian.size)
     until("the jobs end", lambda: sql(first, f"SELECT NOT EXISTS (SELECT {OPEN})"), PATIENCE_SECONDS)
+    has_failed = f"SELECT state <> 'succeeded' FROM meridian.jobs WHERE job_id = {job}"
+    if job and state not in (SUCCESS, LOST) and not sql(first, has_failed):
+        raise WrongJob(f"the change has failed with {state}, but its job has succeeded")
     # No other statement depends on this one, so its place in the order does not matter.
     sessions[0].append(passed)
     return sessions
@@ -183,7 +195,7 @@ def try_seed(seed: int, meridian: Meridian, oracle: Database, kill_every: int) -
             for (table,) in db.execute(f"{RELATIONS} AND relkind = 'r'").fetchall():
                 db.execute("SELECT meridian.check_table(%s)", [table])
             faults = difference(oracle, sessions, state_of(db))
-    except (TimeoutError, psycopg.Error) as error:
+    except (TimeoutError, WrongJob, psycopg.Error) as error:
         faults = [str(error)]
     if not faults:
         return ending

@@ -14,8 +14,8 @@ CHANGE = re.compile(
 )
 # These are refused in a block, or are jobs already.
 STANDS_ALONE = re.compile(r"\b(concurrently|at timestamp|finalize)\b")
-# What a block or a job refuses without an effect. The statement then runs as it is.
-REFUSALS = ("0A000", "25001")
+# A job cannot see the session's temporary objects. A statement with one runs as it is.
+OF_SESSION = "asynchronous change with a temporary object"
 JOB_ERROR = re.compile(r"(?P<message>.*?) \((?P<state>[0-9A-Z]{5})\)(:|$)", re.DOTALL)
 SMALL_TABLE_ROWS = {"step": 1000, "job": 0}
 
@@ -40,7 +40,7 @@ class Migrated(Variant):
         else:
             table = change["altered"] or change["indexed"]
             reply = self.in_block(link, sql, proceed, table if self.form == "locked" else None)
-        if self.form not in SMALL_TABLE_ROWS and reply.error and reply.error.state in REFUSALS:
+        if reply.error and OF_SESSION in reply.error.message:
             return proceed(sql)
         self.changes += 1
         return reply
