@@ -102,6 +102,32 @@ async fn functions_keep_their_results_until_all_nodes_have_the_new_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn further_types_keep_their_results_until_all_nodes_agree() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    for extension in ["hstore", "ltree", "vector"] {
+        run(&mut root, &format!("create extension {extension}")).await;
+    }
+    let cases = [
+        ("to_tsvector('russian', 'ёж')", "'ёж':1", "'еж':1"),
+        ("to_tsquery('russian', 'ёж')", "'ёж'", "'еж'"),
+        ("ts_lexize('turkish_stem', 'ları')", "{\"\"}", "{ları}"),
+        ("length(to_tsvector('simple', repeat('Ⱥ', 1000)))", "1", "0"),
+        ("'1.2.3.4'::inet::varchar", "1.2.3.4", "1.2.3.4/32"),
+        ("'a=>1'::hstore -> '[3:3]={a}'::text[]", "{1}", "[3:3]={1}"),
+        ("'ΣΑΣ'::ltree ~ 'σασ@'", "false", "true"),
+        ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
+    ];
+    for (call, earlier, _) in cases {
+        assert_eq!(value(&mut root, &format!("select ({call})::text")).await, earlier, "{call}");
+    }
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
+    for (call, _, corrected) in cases {
+        assert_eq!(value(&mut root, &format!("select ({call})::text")).await, corrected, "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn brackets_of_similar_to_nest_once_all_nodes_agree() {
     let world = World::at(Gate::Sql5).await;
     let mut root = world.session().await;

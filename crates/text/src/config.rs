@@ -40,11 +40,28 @@ enum Stem {
     Newer(Newer),
 }
 
+/// The rules by which words become lexemes. Indexes store lexemes, so all nodes of a cluster must follow the same ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Edition {
+    /// Those before cluster version 6: the libraries' stems as they are, and lexemes of any length.
+    Earlier,
+    Current,
+}
+
 impl Stem {
+    /// The stem that PostgreSQL's release gives.
+    fn corrected(self, word: &str) -> String {
+        let stem = match self {
+            // It reads `ё` as `е`, which is how most texts spell it.
+            Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
+            _ => self.stem(word),
+        };
+        // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
+        if stem.is_empty() { word.to_owned() } else { stem }
+    }
+
     fn stem(self, word: &str) -> String {
         match self {
-            // PostgreSQL's release reads `ё` as `е`, which is how most texts spell it.
-            Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
             Stem::Older(language) => rust_stemmers::Stemmer::create(language).stem(word).into_owned(),
             Stem::Newer(language) => snowball_stemmers_rs::Stemmer::create(language).stem(word).into_owned(),
         }
@@ -63,6 +80,11 @@ pub enum Lexized {
 pub trait Lexizer: std::fmt::Debug {
     /// `None` if no dictionary recognises the token. It then takes no position.
     fn lexeme(&self, kind: Kind, token: &str) -> Option<Lexized>;
+
+    /// The rules that it follows.
+    fn edition(&self) -> Edition {
+        Edition::Current
+    }
 }
 
 impl Lexizer for Config {
@@ -173,11 +195,11 @@ impl Config {
 
     /// What the dictionary of this configuration makes of a word.
     pub fn lexize(&self, word: &str) -> Lexized {
-        self.lexize_without(self, word)
+        self.lexize_without(self, word, Edition::Current)
     }
 
     /// Like [`Self::lexize`], with the stop words of the language `stops`.
-    pub fn lexize_without(&self, stops: &Config, word: &str) -> Lexized {
+    pub fn lexize_without(&self, stops: &Config, word: &str, edition: Edition) -> Lexized {
         meridian_budget::tick(64);
         let word = to_lower(word);
         if word.is_empty() || stops.stop_words().binary_search(&word.as_str()).is_ok() {
@@ -187,9 +209,10 @@ impl Config {
         if word.len() > STEMMED_BYTES_MAX {
             return Lexized::Lexeme(word);
         }
-        // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
-        let stem = stemmer.stem(&word);
-        Lexized::Lexeme(if stem.is_empty() { word } else { stem })
+        Lexized::Lexeme(match edition {
+            Edition::Earlier => stemmer.stem(&word),
+            Edition::Current => stemmer.corrected(&word),
+        })
     }
 
     /// The configuration with this number.

@@ -1,7 +1,7 @@
 //! `ts_headline`: the part of a text that shows best why it was found, with the words of the query marked.
 
 use crate::characters::is_space;
-use crate::config::{Lexized, Lexizer};
+use crate::config::{Edition, Lexized, Lexizer};
 use crate::document::{Position, WORD_BYTES_MAX, Weight};
 use crate::error::{Error, ErrorKind, Result, parameter, syntax};
 use crate::evaluate::{Found, Ternary};
@@ -193,7 +193,8 @@ struct Fragment {
 fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<'t>> {
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
-    for token in tokens(text).filter(|token| token.text.len() <= WORD_BYTES_MAX) {
+    let bytes_max = if config.edition() == Edition::Current { WORD_BYTES_MAX } else { usize::MAX };
+    for token in tokens(text).filter(|token| token.text.len() <= bytes_max) {
         meridian_budget::tick(16 * query.items.len());
         let mut entry = Entry {
             kind: token.kind,

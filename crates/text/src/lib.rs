@@ -28,7 +28,7 @@ mod rewrite;
 #[cfg(test)]
 mod tests;
 
-pub use config::{Config, Lexized, Lexizer, configs};
+pub use config::{Config, Edition, Lexized, Lexizer, configs};
 pub use cover::rank_by_cover;
 pub use document::{Document, Entry, POSITION_MAX, Position, Positions, Weight};
 pub use error::{Error, ErrorKind, Result};

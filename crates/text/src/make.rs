@@ -1,6 +1,6 @@
 //! Documents and queries of ordinary text.
 
-use crate::config::{Lexized, Lexizer};
+use crate::config::{Edition, Lexized, Lexizer};
 use crate::document::{Document, Position, WORD_BYTES_MAX, Weight};
 use crate::error::Result;
 use crate::parser::tokens;
@@ -55,6 +55,7 @@ impl<'c> Collector<'c> {
 
 /// Calls `take` for each word of a text, with `None` for stop words.
 fn each_lexeme(config: &dyn Lexizer, text: &str, mut take: impl FnMut(Option<String>)) {
+    let bytes_max = if config.edition() == Edition::Current { WORD_BYTES_MAX } else { usize::MAX };
     for token in tokens(text) {
         // PostgreSQL ignores words that no document can have.
         if token.text.len() > WORD_BYTES_MAX {
@@ -63,7 +64,7 @@ fn each_lexeme(config: &dyn Lexizer, text: &str, mut take: impl FnMut(Option<Str
         let Some(lexized) = config.lexeme(token.kind, token.text) else { continue };
         take(match lexized {
             // The lower case of a word may take more bytes.
-            Lexized::Lexeme(lexeme) if lexeme.len() > WORD_BYTES_MAX => continue,
+            Lexized::Lexeme(lexeme) if lexeme.len() > bytes_max => continue,
             Lexized::Lexeme(lexeme) => Some(lexeme),
             Lexized::Stop => None,
         });

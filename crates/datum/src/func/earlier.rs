@@ -21,7 +21,8 @@ use crate::types::DataType;
 
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
-    EARLIER.iter().find(|earlier| earlier.args == function.args && earlier.name == function.name)
+    let mut all = EARLIER.iter().chain(crate::plain::EARLIER.iter().copied().flatten());
+    all.find(|earlier| earlier.name == function.name && earlier.args == function.args)
 }
 
 static EARLIER: &[FunctionDef] = &[

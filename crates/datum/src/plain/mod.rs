@@ -211,6 +211,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     money::FUNCTIONS,
     search::DOCUMENT_FUNCTIONS,
     search::QUERY_FUNCTIONS,
+    search::words::CURRENT[0],
     text_search::FUNCTIONS,
     time_tz::FUNCTIONS,
     xid::FUNCTIONS,
@@ -250,6 +251,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     money::OPERATORS,
     search::DOCUMENT_OPERATORS,
     search::QUERY_OPERATORS,
+    search::words::CURRENT[1],
     search::COMPARISONS,
     time_tz::OPERATORS,
     bits::COMPARISONS,
@@ -261,6 +263,10 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     time_tz::COMPARISONS,
     xid::COMPARISONS,
 ];
+
+/// Their functions and operators as they were before cluster version 6, where results have changed.
+pub(crate) static EARLIER: &[&[FunctionDef]] =
+    &[hstore::EARLIER, ltree::EARLIER, search::words::EARLIER[0], search::words::EARLIER[1], vector::EARLIER];
 
 impl PlainType {
     /// The type without a modifier.

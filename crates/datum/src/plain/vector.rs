@@ -272,6 +272,11 @@ fn norm(vector: &Datum) -> f64 {
     numbers(plain(vector).bytes()).map(|x| f64::from(x).powi(2)).sum::<f64>().sqrt()
 }
 
+fn normalized(vector: &Datum, norm: f64) -> Result<Datum> {
+    let scaled = |v: f32| if norm > 0.0 { (f64::from(v) / norm) as f32 } else { 0.0 };
+    value(numbers(plain(vector).bytes()).map(scaled))
+}
+
 fn cosine(a: &[Datum]) -> Result<f64> {
     let similarity = sum(a, |x, y| x * y)? / (squares(&a[0]) * squares(&a[1])).sqrt();
     Ok(1.0 - similarity.clamp(-1.0, 1.0))
@@ -420,6 +425,12 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     own("<%>", &[BITS, BITS], Float8, JACCARD),
 ];
 
+/// Before cluster version 6, a length was summed in singles.
+pub(super) const EARLIER: &[FunctionDef] = &[
+    own("vector_norm", &[V], Float8, |_, a| Ok(Datum::Float8(squares(&a[0]).sqrt()))),
+    own("l2_normalize", &[V], V, |_, a| normalized(&a[0], squares(&a[0]).sqrt())),
+];
+
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("l2_distance", &[V, V], Float8, L2),
     own("l1_distance", &[V, V], Float8, L1),
@@ -427,11 +438,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("inner_product", &[V, V], Float8, PRODUCT),
     own("vector_dims", &[V], Int4, |_, a| Ok(Datum::Int(numbers(plain(&a[0]).bytes()).len() as i64))),
     own("vector_norm", &[V], Float8, |_, a| Ok(Datum::Float8(norm(&a[0])))),
-    own("l2_normalize", &[V], V, |_, a| {
-        let norm = norm(&a[0]);
-        let scaled = |v: f32| if norm > 0.0 { (f64::from(v) / norm) as f32 } else { 0.0 };
-        value(numbers(plain(&a[0]).bytes()).map(scaled))
-    }),
+    own("l2_normalize", &[V], V, |_, a| normalized(&a[0], norm(&a[0]))),
     own("subvector", &[V, Int4, Int4], V, |_, a| value(part(numbers(plain(&a[0]).bytes()), a))),
     own("binary_quantize", &[V], BITS, QUANTIZED),
     own("hamming_distance", &[BITS, BITS], Float8, HAMMING),

@@ -78,6 +78,7 @@ impl Binder<'_> {
         let is_checked =
             expr.ty() == *to && context != CastContext::Assignment || matches!(expr, Expr::Row(_));
         self.check_newer_cast(&expr, to).at(position)?;
+        let expr = if context == CastContext::Implicit { expr } else { self.as_all_nodes_cast(expr, to)? };
         let value = self.plain_cast(expr, to, context, position)?;
         if is_checked { Ok(value) } else { self.check_fields(value, to) }
     }

@@ -351,6 +351,17 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("hstore_to_matrix", &[H], TextArray, MATRIX),
 ];
 
+const FETCH_FLAT: ScalarFn = |ctx, a| {
+    let values = FETCH_ALL(ctx, a)?;
+    Ok(text_array(texts(&values).map(|value| value.map(str::to_owned))))
+};
+
+/// Before cluster version 6, the values of several keys were always a list.
+pub(super) const EARLIER: &[FunctionDef] = &[
+    own("->", &[H, TextArray], TextArray, FETCH_FLAT),
+    own("slice_array", &[H, TextArray], TextArray, FETCH_FLAT),
+];
+
 pub(super) const SETS: &[SetDef] = &[
     set_def("skeys", &[H], &[("skeys", Text)], |_, a| {
         Ok(of(&a[0]).into_keys().map(|Key(_, key)| vec![Datum::from(key)]).collect())

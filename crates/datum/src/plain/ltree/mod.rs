@@ -9,12 +9,13 @@ pub(crate) use pattern::Pattern;
 use super::formula::Formula;
 use super::textual::{present, received, text_of, textual};
 use super::{PlainType, comparisons, plain};
+use crate::characters::to_lower;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::Ty::{Bool, Bytea, Int4, Text};
 use crate::func::{FunctionDef, ScalarFn, Ty};
 use crate::state::SqlState;
-use pattern::Word;
+use pattern::{Lower, Word};
 
 const LEVELS_MAX: usize = 65_535;
 const LABEL_CHARS_MAX: usize = 255;
@@ -116,10 +117,13 @@ type Test = fn(&[&str], &Datum) -> Result<bool>;
 
 const ABOVE: Test = |own, other| Ok(labels(other).starts_with(own));
 const BELOW: Test = |own, other| Ok(own.starts_with(&labels(other)));
-const MATCHES: Test = |own, query| Ok(Pattern::read(text_of(query))?.matches(own));
-const HAS_WORDS: Test = |own, query| {
-    Ok(Formula::read(text_of(query), Word::read)?.holds(&|word| own.iter().any(|label| word.matches(label))))
-};
+const MATCHES: Test = |own, query| Ok(Pattern::read(text_of(query))?.matches(own, to_lower));
+const HAS_WORDS: Test = |own, query| has_words(own, query, to_lower);
+
+fn has_words(own: &[&str], query: &Datum, lower: Lower) -> Result<bool> {
+    let formula = Formula::read(text_of(query), Word::read)?;
+    Ok(formula.holds(&|word| own.iter().any(|label| word.matches(label, lower))))
+}
 
 /// The first of the paths that passes the test with one of the queries, or NULL.
 fn first(paths: &Datum, queries: &Datum, test: Test) -> Result<Datum> {
@@ -229,6 +233,12 @@ macro_rules! operators {
     ($($($symbol:literal)|+, $name:literal, $args:expr, $result:expr, $eval:expr;)+) => {
         pub(super) const OPERATORS: &[FunctionDef] = &[$($(def($symbol, &$args, $result, $eval),)+)+];
         pub(super) const OPERATOR_FUNCTIONS: &[FunctionDef] = &[$(def($name, &$args, $result, $eval),)+];
+        /// Before cluster version 6, `@` took the full lower case, which differs for `İ` and a final `Σ`.
+        pub(super) const EARLIER: &[FunctionDef] = {
+            const MATCHES: Test = |own, query| Ok(Pattern::read(text_of(query))?.matches(own, str::to_lowercase));
+            const HAS_WORDS: Test = |own, query| has_words(own, query, str::to_lowercase);
+            &[$($(def($symbol, &$args, $result, $eval),)+ def($name, &$args, $result, $eval),)+]
+        };
     };
 }
 

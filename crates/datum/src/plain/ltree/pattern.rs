@@ -3,9 +3,11 @@
 use std::fmt;
 
 use super::{LEVELS_MAX, check_label, check_levels, is_label, syntax_error};
-use crate::characters::to_lower;
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
+
+/// Gives the lower case of a label, for `@`.
+pub(super) type Lower = fn(&str) -> String;
 
 /// A label with its modifiers.
 pub(super) struct Word<'t> {
@@ -25,12 +27,12 @@ impl<'t> Word<'t> {
         is_label(label).then_some(Word { label, by_parts, ignores_case, is_prefix })
     }
 
-    pub(super) fn matches(&self, label: &str) -> bool {
+    pub(super) fn matches(&self, label: &str, lower: Lower) -> bool {
         let fits =
             |own: &str, other: &str| if self.is_prefix { other.starts_with(own) } else { own == other };
         let is_like = |own: &str, other: &str| {
             meridian_budget::tick(1 + own.len());
-            if self.ignores_case { fits(&to_lower(own), &to_lower(other)) } else { fits(own, other) }
+            if self.ignores_case { fits(&lower(own), &lower(other)) } else { fits(own, other) }
         };
         if !self.by_parts {
             return is_like(self.label, label);
@@ -77,8 +79,8 @@ impl<'t> Item<'t> {
         Ok(Item { is_negated: text.starts_with('!'), words: words.collect::<Result<_>>()?, count })
     }
 
-    fn matches(&self, label: &str) -> bool {
-        self.words.is_empty() || self.words.iter().any(|word| word.matches(label)) != self.is_negated
+    fn matches(&self, label: &str, lower: Lower) -> bool {
+        self.words.is_empty() || self.words.iter().any(|word| word.matches(label, lower)) != self.is_negated
     }
 
     fn text(&self) -> String {
@@ -147,14 +149,14 @@ impl<'t> Pattern<'t> {
     }
 
     /// Keeps all places that the items so far can reach, so that no pattern takes exponential time.
-    pub(super) fn matches(&self, labels: &[&str]) -> bool {
+    pub(super) fn matches(&self, labels: &[&str], lower: Lower) -> bool {
         let mut reached = vec![0];
         for item in &self.0 {
             let (low, high) = item.count.unwrap_or((1, 1));
             let (mut next, mut end) = (Vec::<usize>::new(), 0);
             for from in reached {
                 end = end.max(from);
-                while end < labels.len().min(from + high) && item.matches(labels[end]) {
+                while end < labels.len().min(from + high) && item.matches(labels[end], lower) {
                     end += 1;
                 }
                 let first = (from + low).max(next.last().map_or(0, |last| last + 1));

@@ -3,7 +3,7 @@
 //! Index entries and remote fragments are computed without a catalog. So the planner appends the definition to the oid in
 //! an argument of type `regconfig` or `regdictionary` ([`DEFINE`]). Such a value is never stored.
 
-use meridian_text::{Config, Kind, Lexized, Lexizer};
+use meridian_text::{Config, Edition, Kind, Lexized, Lexizer};
 
 use super::{
     CONFIG, DICTIONARY, REGCONFIG, REGDICTIONARY, config_with_oid, dictionary_oid, oid, with_dictionary_oid,
@@ -125,12 +125,15 @@ impl Dictionary {
     }
 
     /// `None` if the dictionary does not recognise the word.
-    pub(crate) fn lexize(self, word: &str) -> Option<Lexized> {
+    pub(crate) fn lexize(self, word: &str, edition: Edition) -> Option<Lexized> {
         let Dictionary::Words { stemmer, stop_words, accepts } = self else {
             return Some(unaccented(word)).filter(|changed| changed != word).map(Lexized::Lexeme);
         };
-        let lexized =
-            Config::numbered(stemmer.into())?.lexize_without(Config::numbered(stop_words.into())?, word);
+        let lexized = Config::numbered(stemmer.into())?.lexize_without(
+            Config::numbered(stop_words.into())?,
+            word,
+            edition,
+        );
         (accepts || lexized == Lexized::Stop).then_some(lexized)
     }
 }
@@ -203,60 +206,69 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
 
 /// The configuration of a call.
 #[derive(Debug)]
-pub(super) enum Configuration {
+pub(super) struct Configuration {
+    mapping: Mapping,
+    edition: Edition,
+}
+
+/// The dictionaries for each type of tokens.
+#[derive(Debug)]
+enum Mapping {
     BuiltIn(&'static Config),
     Defined(u32, Vec<Step>),
 }
 
 /// The configuration that a function was given.
-pub(super) fn config(value: &Datum) -> Result<Configuration> {
+pub(super) fn config(value: &Datum, edition: Edition) -> Result<Configuration> {
     let oid = oid(plain(value).bytes());
-    let own = || Some(Configuration::Defined(oid, steps_in(value, oid)?.collect()));
-    config_with_oid(oid)
-        .map(Configuration::BuiltIn)
-        .or_else(own)
-        .ok_or_else(|| SearchKind::Configuration.missing(oid))
+    let own = || Some(Mapping::Defined(oid, steps_in(value, oid)?.collect()));
+    let mapping = config_with_oid(oid).map(Mapping::BuiltIn).or_else(own);
+    Ok(Configuration { mapping: mapping.ok_or_else(|| SearchKind::Configuration.missing(oid))?, edition })
 }
 
 /// The configuration of the session.
-pub(super) fn own_config(ctx: &EvalContext) -> Result<Configuration> {
+pub(super) fn own_config(ctx: &EvalContext, edition: Edition) -> Result<Configuration> {
     if !ctx.formats.has_users_text_search {
-        return Ok(Configuration::BuiltIn(ctx.formats.text_search));
+        return Ok(Configuration { mapping: Mapping::BuiltIn(ctx.formats.text_search), edition });
     }
     ctx.note(Input::Session);
     let names = ctx.names.as_ref().ok_or_else(|| {
         SqlError::unsupported(format!("a user's configuration as {DEFAULT_CONFIG} in a stored expression"))
             .with_hint("Name the configuration in the call.")
     })?;
-    names.default_search_config().map(|(oid, steps)| Configuration::Defined(oid, steps))
+    let (oid, steps) = names.default_search_config()?;
+    Ok(Configuration { mapping: Mapping::Defined(oid, steps), edition })
 }
 
 impl Configuration {
     pub(super) fn oid(&self) -> u32 {
-        match self {
-            Configuration::BuiltIn(config) => super::config_oid(config),
-            Configuration::Defined(oid, _) => *oid,
+        match &self.mapping {
+            Mapping::BuiltIn(config) => super::config_oid(config),
+            Mapping::Defined(oid, _) => *oid,
         }
     }
 
     pub(super) fn steps(&self) -> Vec<Step> {
-        match self {
-            Configuration::BuiltIn(_) => Step::of_built_in(self.oid()).unwrap_or_default(),
-            Configuration::Defined(_, steps) => steps.clone(),
+        match &self.mapping {
+            Mapping::BuiltIn(_) => Step::of_built_in(self.oid()).unwrap_or_default(),
+            Mapping::Defined(_, steps) => steps.clone(),
         }
     }
 }
 
 impl Lexizer for Configuration {
     fn lexeme(&self, kind: Kind, token: &str) -> Option<Lexized> {
-        let steps = match self {
-            Configuration::BuiltIn(config) => return config.lexeme(kind, token),
-            Configuration::Defined(_, steps) => steps,
+        let steps = match &self.mapping {
+            Mapping::BuiltIn(config) => {
+                let language = config.dictionary_of(kind)?;
+                return Some(language.lexize_without(language, token, self.edition));
+            }
+            Mapping::Defined(_, steps) => steps,
         };
         meridian_budget::tick(steps.len());
         let mut filtered: Option<String> = None;
         for step in steps.iter().filter(|step| step.token == kind as u8) {
-            match step.dictionary.lexize(filtered.as_deref().unwrap_or(token)) {
+            match step.dictionary.lexize(filtered.as_deref().unwrap_or(token), self.edition) {
                 Some(Lexized::Lexeme(word)) if step.dictionary == Dictionary::Unaccent => {
                     filtered = Some(word)
                 }
@@ -265,5 +277,9 @@ impl Lexizer for Configuration {
             }
         }
         None
+    }
+
+    fn edition(&self) -> Edition {
+        self.edition
     }
 }

@@ -9,7 +9,7 @@ use crate::array::ArrayValue;
 use crate::func::{EachString, Leaves, each_string};
 use crate::types::DataType;
 
-fn text(datum: &Datum) -> &str {
+pub(super) fn text(datum: &Datum) -> &str {
     datum.as_str().expect("strict functions get no NULL")
 }
 
@@ -22,13 +22,13 @@ pub(super) fn text_array(texts: impl IntoIterator<Item = impl Into<Datum>>) -> D
     Datum::Array(Arc::new(ArrayValue::new(DataType::Text, elements)))
 }
 
-fn of_text(config: &Configuration, text: &str) -> Result<Datum> {
+pub(super) fn of_text(config: &Configuration, text: &str) -> Result<Datum> {
     let mut collector = Collector::new(config);
     collector.add(text);
     collector.finish().map(|d| document_value(&d)).map_err(sql_error)
 }
 
-fn of_json(config: &Configuration, json: &Datum, leaves: Leaves) -> Result<Datum> {
+pub(super) fn of_json(config: &Configuration, json: &Datum, leaves: Leaves) -> Result<Datum> {
     let mut collector = Collector::new(config);
     let add: EachString<'_> = &mut |text| collector.add_apart(text);
     each_string(json, leaves, add)?;
@@ -76,7 +76,7 @@ fn of_array(a: &[Datum]) -> Result<Datum> {
 }
 
 /// What `jsonb_to_tsvector` takes from a document.
-fn leaves(datum: &Datum) -> Result<Leaves> {
+pub(super) fn leaves(datum: &Datum) -> Result<Leaves> {
     let mut leaves = Leaves::default();
     let mut add = |name: &str| {
         match name.to_ascii_lowercase().as_str() {
@@ -108,31 +108,15 @@ pub(super) fn lexemes(answer: Option<meridian_text::Lexized>) -> Datum {
     }
 }
 
-use Ty::{Bool, Int4, InternalChar, InternalCharArray, Json, Jsonb, Text, TextArray};
+use Ty::{Bool, Int4, InternalChar, InternalCharArray, Text, TextArray};
 
 pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
-    def("to_tsvector", &[CONFIG, Text], V, |_, a| of_text(&config(&a[0])?, text(&a[1]))),
-    def("to_tsvector", &[Text], V, |ctx, a| of_text(&own_config(ctx)?, text(&a[0]))).stable(),
-    def("to_tsvector", &[CONFIG, Json], V, |_, a| of_json(&config(&a[0])?, &a[1], Leaves::STRINGS)),
-    def("to_tsvector", &[Json], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], Leaves::STRINGS)).stable(),
-    def("to_tsvector", &[CONFIG, Jsonb], V, |_, a| of_json(&config(&a[0])?, &a[1], Leaves::STRINGS)),
-    def("to_tsvector", &[Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], Leaves::STRINGS)).stable(),
-    def("json_to_tsvector", &[CONFIG, Json, Jsonb], V, |_, a| {
-        of_json(&config(&a[0])?, &a[1], leaves(&a[2])?)
-    }),
-    def("json_to_tsvector", &[Json, Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], leaves(&a[1])?))
-        .stable(),
-    def("jsonb_to_tsvector", &[CONFIG, Jsonb, Jsonb], V, |_, a| {
-        of_json(&config(&a[0])?, &a[1], leaves(&a[2])?)
-    }),
-    def("jsonb_to_tsvector", &[Jsonb, Jsonb], V, |ctx, a| of_json(&own_config(ctx)?, &a[0], leaves(&a[1])?))
-        .stable(),
     def("array_to_tsvector", &[TextArray], V, |_, a| of_array(a)),
     def("tsvector_to_array", &[V], TextArray, |_, a| {
         Ok(text_array(document(&a[0]).entries().iter().map(|e| &*e.word)))
     }),
     def("get_current_ts_config", &[], CONFIG, |ctx, _| {
-        Ok(REGCONFIG.value(own_config(ctx)?.oid().to_be_bytes()))
+        Ok(REGCONFIG.value(own_config(ctx, Edition::Current)?.oid().to_be_bytes()))
     })
     .stable(),
     def("length", &[V], Int4, |_, a| Ok(Datum::Int(document(&a[0]).entries().len() as i64))),
@@ -154,9 +138,6 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
         Ok(document_value(&document(&a[0]).without(is_meant)))
     }),
     def("ts_filter", &[V, InternalCharArray], V, |_, a| filtered(a)),
-    def("ts_lexize", &[DICTIONARY, Text], TextArray, |_, a| {
-        Ok(lexemes(Dictionary::given(&a[0])?.lexize(text(&a[1]))))
-    }),
     def("tsvector_concat", &[V, V], V, |_, a| joined(a)),
 ];
 
@@ -168,23 +149,15 @@ fn matches(document: &Datum, query: &Datum) -> Result<Datum> {
     Ok(Datum::Bool(super::query(query).matches(&super::document(document))))
 }
 
-fn text_matches(ctx: &EvalContext, text: &Datum, query: &meridian_text::Query) -> Result<Datum> {
-    let config = own_config(ctx)?;
-    let mut collector = Collector::new(&config);
-    collector.add(text.as_str().expect("strict functions get no NULL"));
+pub(super) fn text_matches(config: &Configuration, text: &str, query: &Query) -> Result<Datum> {
+    let mut collector = Collector::new(config);
+    collector.add(text);
     Ok(Datum::Bool(query.matches(&collector.finish().map_err(sql_error)?)))
 }
 
 pub(in crate::plain) const OPERATORS: &[FunctionDef] = &[
     def("@@", &[V, Q], Bool, |_, a| matches(&a[0], &a[1])),
     def("@@", &[Q, V], Bool, |_, a| matches(&a[1], &a[0])),
-    def("@@", &[Text, Q], Bool, |ctx, a| text_matches(ctx, &a[0], &query(&a[1]))).stable(),
-    def("@@", &[Text, Text], Bool, |ctx, a| {
-        let joined = meridian_text::Joined::All;
-        let query = meridian_text::plain_query(&own_config(ctx)?, text(&a[1]), joined).map_err(sql_error)?;
-        text_matches(ctx, &a[0], &query)
-    })
-    .stable(),
     def("@@@", &[V, Q], Bool, |_, a| matches(&a[0], &a[1])),
     def("@@@", &[Q, V], Bool, |_, a| matches(&a[1], &a[0])),
     def("||", &[V, V], V, |_, a| joined(a)),

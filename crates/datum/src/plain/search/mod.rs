@@ -7,8 +7,9 @@ mod documents;
 mod queries;
 mod raw_query;
 mod sets;
+pub(super) mod words;
 
-use meridian_text::{Config, Document, Error, ErrorKind, Item, Position, Query, Word};
+use meridian_text::{Config, Document, Edition, Error, ErrorKind, Item, Position, Query, Word};
 
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain, split_hidden};
 use crate::cast::CastContext::{Assignment, Implicit};

@@ -1,6 +1,6 @@
 //! Functions that make queries, and what documents and queries give together.
 
-use meridian_text::{HeadlineOptions, Joined, Weights};
+use meridian_text::{HeadlineOptions, Weights};
 
 use super::*;
 use crate::func::changed_strings;
@@ -10,7 +10,7 @@ fn text(datum: &Datum) -> &str {
     datum.as_str().expect("strict functions get no NULL")
 }
 
-fn made(query: meridian_text::Result<Query>) -> Result<Datum> {
+pub(super) fn made(query: meridian_text::Result<Query>) -> Result<Datum> {
     query.map(|q| query_value(&q)).map_err(sql_error)
 }
 
@@ -56,7 +56,7 @@ fn ranked(rank: Rank, weights: &Weights, a: &[Datum]) -> Result<Datum> {
 }
 
 /// The text, the query, and options.
-fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
+pub(super) fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
     let options = a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o)));
     let options = options.map_err(sql_error)?;
@@ -64,7 +64,7 @@ fn headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
 }
 
 /// The same for each string of a document.
-fn json_headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
+pub(super) fn json_headline(config: &Configuration, a: &[Datum]) -> Result<Datum> {
     let query = query(&a[1]);
     let options = a.get(2).map_or(Ok(HeadlineOptions::default()), |o| HeadlineOptions::read(text(o)));
     let options = options.map_err(sql_error)?;
@@ -95,36 +95,9 @@ fn contains(a: &Datum, b: &Datum) -> Result<Datum> {
     Ok(Datum::Bool(words(&b).iter().all(|word| is_among(word, &own))))
 }
 
-use Ty::{Bool, Float4, Float4Array, Int4, Json, Jsonb, Text};
+use Ty::{Bool, Float4, Float4Array, Int4, Text};
 
 pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
-    def("to_tsquery", &[CONFIG, Text], Q, |_, a| made(meridian_text::query(&config(&a[0])?, text(&a[1])))),
-    def("to_tsquery", &[Text], Q, |ctx, a| made(meridian_text::query(&own_config(ctx)?, text(&a[0]))))
-        .stable(),
-    def("plainto_tsquery", &[CONFIG, Text], Q, |_, a| {
-        made(meridian_text::plain_query(&config(&a[0])?, text(&a[1]), Joined::All))
-    }),
-    def("plainto_tsquery", &[Text], Q, |ctx, a| {
-        made(meridian_text::plain_query(&own_config(ctx)?, text(&a[0]), Joined::All))
-    })
-    .stable(),
-    def("phraseto_tsquery", &[CONFIG, Text], Q, |_, a| {
-        made(meridian_text::plain_query(&config(&a[0])?, text(&a[1]), Joined::Phrase))
-    }),
-    def("phraseto_tsquery", &[Text], Q, |ctx, a| {
-        made(meridian_text::plain_query(&own_config(ctx)?, text(&a[0]), Joined::Phrase))
-    })
-    .stable(),
-    def("websearch_to_tsquery", &[CONFIG, Text], Q, |_, a| {
-        made(meridian_text::web_query(&config(&a[0])?, text(&a[1])))
-    }),
-    def("websearch_to_tsquery", &[Text], Q, |ctx, a| {
-        made(meridian_text::web_query(&own_config(ctx)?, text(&a[0])))
-    })
-    .stable(),
-    def("meridian_search_query", &[CONFIG, Text], Q, |_, a| {
-        Ok(query_value(&raw_query::read(&config(&a[0])?, text(&a[1]))?))
-    }),
     def("numnode", &[Q], Int4, |_, a| Ok(Datum::Int(query(&a[0]).items().len() as i64))),
     def("querytree", &[Q], Text, |_, a| tree(a)),
     def("ts_rewrite", &[Q, Q, Q], Q, |_, a| made(query(&a[0]).rewritten(&query(&a[1]), &query(&a[2])))),
@@ -148,18 +121,6 @@ pub(in crate::plain) const FUNCTIONS: &[FunctionDef] = &[
     def("ts_rank_cd", &[Float4Array, V, Q, Int4], Float4, |_, a| {
         ranked(meridian_text::rank_by_cover, &weights(&a[0])?, &a[1..])
     }),
-    def("ts_headline", &[CONFIG, Text, Q], Text, |_, a| headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[CONFIG, Text, Q, Text], Text, |_, a| headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[Text, Q], Text, |ctx, a| headline(&own_config(ctx)?, a)).stable(),
-    def("ts_headline", &[Text, Q, Text], Text, |ctx, a| headline(&own_config(ctx)?, a)).stable(),
-    def("ts_headline", &[CONFIG, Jsonb, Q], Jsonb, |_, a| json_headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[CONFIG, Jsonb, Q, Text], Jsonb, |_, a| json_headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[Jsonb, Q], Jsonb, |ctx, a| json_headline(&own_config(ctx)?, a)).stable(),
-    def("ts_headline", &[Jsonb, Q, Text], Jsonb, |ctx, a| json_headline(&own_config(ctx)?, a)).stable(),
-    def("ts_headline", &[CONFIG, Json, Q], Json, |_, a| json_headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[CONFIG, Json, Q, Text], Json, |_, a| json_headline(&config(&a[0])?, &a[1..])),
-    def("ts_headline", &[Json, Q], Json, |ctx, a| json_headline(&own_config(ctx)?, a)).stable(),
-    def("ts_headline", &[Json, Q, Text], Json, |ctx, a| json_headline(&own_config(ctx)?, a)).stable(),
 ];
 
 pub(in crate::plain) const OPERATORS: &[FunctionDef] = &[

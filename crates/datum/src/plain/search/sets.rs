@@ -65,8 +65,9 @@ fn debugged(config: &Configuration, text: &Datum) -> SetRows {
         let name = |step: &defined::Step| SearchKind::Dictionary.value(step.oid, &[]);
         let names = own().map(name).collect();
         // As in PostgreSQL, the first answer is shown even if it is that of a filter.
-        let (dictionary, answer) =
-            own().find_map(|step| Some((step, step.dictionary.lexize(token.text)?))).unzip();
+        let (dictionary, answer) = own()
+            .find_map(|step| Some((step, step.dictionary.lexize(token.text, Edition::Current)?)))
+            .unzip();
         vec![
             Datum::from(alias),
             Datum::from(description),
@@ -100,6 +101,8 @@ pub(crate) const FUNCTIONS: &[SetDef] = &[
     set_def("ts_parse", &[Oid, Text], PARSED, |_, a| parsed(a)),
     set_def("ts_token_type", &[Text], TOKEN_TYPES, |_, a| token_types(a)),
     set_def("ts_token_type", &[Oid], TOKEN_TYPES, |_, a| token_types(a)),
-    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |_, a| Ok(debugged(&config(&a[0])?, &a[1]))),
-    set_def("ts_debug", &[Text], DEBUGGED, |ctx, a| Ok(debugged(&own_config(ctx)?, &a[0]))),
+    set_def("ts_debug", &[CONFIG, Text], DEBUGGED, |_, a| {
+        Ok(debugged(&config(&a[0], Edition::Current)?, &a[1]))
+    }),
+    set_def("ts_debug", &[Text], DEBUGGED, |ctx, a| Ok(debugged(&own_config(ctx, Edition::Current)?, &a[0]))),
 ];
