@@ -111,6 +111,7 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
     let cases = [
         ("to_tsvector('russian', 'ёж')", "'ёж':1", "'еж':1"),
         ("to_tsquery('russian', 'ёж')", "'ёж'", "'еж'"),
+        ("plainto_tsquery('french', 'égoïste')", "'égoïst'", "'égo'"),
         ("ts_lexize('turkish_stem', 'ları')", "{\"\"}", "{ları}"),
         ("length(to_tsvector('simple', repeat('Ⱥ', 1000)))", "1", "0"),
         ("'1.2.3.4'::inet::varchar", "1.2.3.4", "1.2.3.4/32"),

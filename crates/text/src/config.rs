@@ -54,6 +54,13 @@ impl Stem {
         let stem = match self {
             // It reads `ё` as `е`, which is how most texts spell it.
             Stem::Older(Older::Russian) if word.contains('ё') => self.stem(&word.replace('ё', "е")),
+            // It treats a diaeresis as the newer release does, but lacks that one's rules for these endings.
+            Stem::Older(Older::French)
+                if word.contains(['ë', 'ï'])
+                    && !["ais", "aise", "aises", "oux"].into_iter().any(|ending| word.ends_with(ending)) =>
+            {
+                Stem::Newer(Newer::French).stem(word)
+            }
             _ => self.stem(word),
         };
         // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
