@@ -54,7 +54,7 @@ fn of_value(v: &Datum) -> u64 {
         Datum::Char(s) => of_bytes(trim_blanks(s).as_bytes()),
         Datum::Bytea(b) => of_bytes(b),
         Datum::Uuid(u) => of_bytes(u),
-        Datum::Plain(value) => of_bytes(value.ordered()),
+        Datum::Plain(value) => of_bytes(&value.compared()),
         Datum::Enum(value) => of_bytes(value.place()),
         // Whole 65 milliseconds: a span may need more than 64 bits.
         Datum::Interval(i) => of_int((i.span() >> 16) as i64),
@@ -101,7 +101,7 @@ impl Column {
             Column::Text(v) => v.get(row).map(str::as_bytes),
             Column::Char(v) => v.get(row).map(|text| trim_blanks(text).as_bytes()),
             Column::Datum(v) => match &v[row] {
-                Datum::Plain(value) => Some(value.ordered()),
+                Datum::Plain(value) if value.signed_zero_width().is_none() => Some(value.ordered()),
                 Datum::Uuid(bytes) => Some(bytes.as_slice()),
                 _ => None,
             },

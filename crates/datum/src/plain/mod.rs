@@ -53,6 +53,7 @@ pub use tid_ranges::{KeyRun, KeyShape, tid_ends};
 pub use time_tz::{TIMETZ_DISTANCE, TIMETZ_PLACE};
 pub use xid::{snapshot_value, xid_value};
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -265,8 +266,14 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
 ];
 
 /// Their functions and operators as they were before cluster version 6, where results have changed.
-pub(crate) static EARLIER: &[&[FunctionDef]] =
-    &[hstore::EARLIER, ltree::EARLIER, search::words::EARLIER[0], search::words::EARLIER[1], vector::EARLIER];
+pub(crate) static EARLIER: &[&[FunctionDef]] = &[
+    hstore::EARLIER,
+    ltree::EARLIER,
+    search::words::EARLIER[0],
+    search::words::EARLIER[1],
+    vector::EARLIER,
+    vector::zeros::EARLIER,
+];
 
 impl PlainType {
     /// The type without a modifier.
@@ -441,9 +448,22 @@ impl PlainValue {
         &self.0.bytes
     }
 
-    /// Those whose order is that of the type.
+    /// Those that keys hold. Their order is that of the type, except for signed zeros.
     pub fn ordered(&self) -> &[u8] {
         if self.0.of.has_hidden { split_hidden(self.bytes()).0 } else { self.bytes() }
+    }
+
+    /// The bytes of each number, for the types that store -0 apart from 0.
+    pub(crate) fn signed_zero_width(&self) -> Option<usize> {
+        if self.is_of(&vector::VECTOR) { Some(4) } else { self.is_of(&vector::half::HALFVEC).then_some(2) }
+    }
+
+    /// Bytes whose order and equality are those of the type.
+    pub(crate) fn compared(&self) -> Cow<'_, [u8]> {
+        match self.signed_zero_width() {
+            Some(width) => vector::zeros::unsigned(self.bytes(), width),
+            None => Cow::Borrowed(self.ordered()),
+        }
     }
 
     /// The text.
@@ -476,7 +496,7 @@ impl fmt::Display for PlainValue {
 
 impl PartialEq for PlainValue {
     fn eq(&self, other: &Self) -> bool {
-        self.ordered() == other.ordered()
+        self.compared() == other.compared()
     }
 }
 
@@ -490,13 +510,13 @@ impl PartialOrd for PlainValue {
 
 impl Ord for PlainValue {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.ordered().cmp(other.ordered())
+        self.compared().cmp(&other.compared())
     }
 }
 
 impl Hash for PlainValue {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.ordered().hash(state);
+        self.compared().hash(state);
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod half;
 pub(super) mod sparse;
+pub(super) mod zeros;
 
 use std::sync::Arc;
 
