@@ -118,6 +118,7 @@ async fn further_types_keep_their_results_until_all_nodes_agree() {
         ("'a=>1'::hstore -> '[3:3]={a}'::text[]", "{1}", "[3:3]={1}"),
         ("'ΣΑΣ'::ltree ~ 'σασ@'", "false", "true"),
         ("'[0]'::vector = '[-0]'", "false", "true"),
+        ("plainto_tsquery('lithuanian', 'numerį')", "'numer'", "'num'"),
         ("l2_normalize('[1e-30]'::vector)", "[0]", "[1]"),
     ];
     for (call, earlier, _) in cases {

@@ -61,10 +61,25 @@ impl Stem {
             {
                 Stem::Newer(Newer::French).stem(word)
             }
+            Stem::Newer(Newer::Lithuanian) => self.without_er(word).unwrap_or_else(|| self.stem(word)),
             _ => self.stem(word),
         };
         // A word may consist of an ending alone, and an empty lexeme could not be read from its text again.
         if stem.is_empty() { word.to_owned() } else { stem }
+    }
+
+    /// The stem of a Lithuanian word whose ending begins with `er`. The newer release lacks those endings, so one of
+    /// the same length with `en` takes their place.
+    fn without_er(self, word: &str) -> Option<String> {
+        let (start, rest) = word.rsplit_once("er")?;
+        let twin = match rest {
+            "s" | "į" | "ų" => "enį",
+            "ia" | "ie" | "ys" => "enie",
+            "iai" | "imi" | "ims" | "yje" | "yse" => "enyje",
+            _ => return None,
+        };
+        // A short word keeps the beginning of its ending.
+        Some(self.stem(&format!("{start}{twin}"))).filter(|stem| stem.len() <= start.len())
     }
 
     fn stem(self, word: &str) -> String {
