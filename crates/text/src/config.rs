@@ -43,7 +43,7 @@ enum Stem {
 /// The rules by which words become lexemes. Indexes store lexemes, so all nodes of a cluster must follow the same ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Edition {
-    /// Those before cluster version 6: the libraries' stems as they are, and lexemes of any length.
+    /// Those before cluster version 6: other marks, the libraries' stems as they are, and lexemes of any length.
     Earlier,
     Current,
 }

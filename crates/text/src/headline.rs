@@ -194,7 +194,7 @@ fn entries<'t>(config: &dyn Lexizer, text: &'t str, query: &Query) -> Vec<Entry<
     let mut entries: Vec<Entry<'t>> = Vec::new();
     let mut place = 0;
     let bytes_max = if config.edition() == Edition::Current { WORD_BYTES_MAX } else { usize::MAX };
-    for token in tokens(text).filter(|token| token.text.len() <= bytes_max) {
+    for token in tokens(text).by(config.edition()).filter(|token| token.text.len() <= bytes_max) {
         meridian_budget::tick(16 * query.items.len());
         let mut entry = Entry {
             kind: token.kind,

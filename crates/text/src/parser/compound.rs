@@ -1,6 +1,6 @@
 //! Compound words: `full-text`, as a whole and in parts.
 
-use super::{Kind, Mode, Read, Tokens, continues, is_alpha, is_digit, is_letter};
+use super::{Kind, Mode, Read, Tokens, is_alpha, is_digit, is_letter};
 
 /// What a word consists of.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ impl Tokens<'_> {
                 letters = Letters::Digits;
             } else if is_letter(next) {
                 has_letter = true;
-            } else if continues(next) && (at > from || is_alpha(next)) {
+            } else if self.continues(next) && (at > from || is_alpha(next)) {
                 has_letter = true;
                 letters = letters.max(Letters::Any);
             } else {
@@ -57,7 +57,7 @@ impl Tokens<'_> {
     pub(super) fn part(&mut self, start: usize) -> Read {
         let read = if self.char_at(start) == Some('-') {
             let next = self.char_at(start + 1);
-            let goes_on = is_letter(next) || is_digit(next) || continues(next);
+            let goes_on = is_letter(next) || is_digit(next) || self.continues(next);
             goes_on.then_some((Kind::Blank, start + 1))?
         } else {
             let (end, letters) = self.compound_part(start, Letters::Ascii)?;

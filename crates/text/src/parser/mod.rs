@@ -11,7 +11,8 @@ mod host;
 mod markup;
 mod number;
 
-use crate::characters::{self, is_mark, is_space};
+use crate::characters::{self, is_mark, is_space, was_mark};
+use crate::config::Edition;
 
 /// What a token is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -105,6 +106,7 @@ type Read = Option<(Kind, usize)>;
 pub fn tokens(text: &str) -> Tokens<'_> {
     Tokens {
         text,
+        edition: Edition::Current,
         at: 0,
         mode: Mode::Any,
         wants_host: false,
@@ -120,6 +122,7 @@ pub fn tokens(text: &str) -> Tokens<'_> {
 #[derive(Clone)]
 pub struct Tokens<'a> {
     text: &'a str,
+    edition: Edition,
     at: usize,
     mode: Mode,
     /// A host ends before its path, and no address is looked for.
@@ -155,12 +158,18 @@ fn is_alpha(c: Option<char>) -> bool {
     c.is_some_and(characters::is_letter)
 }
 
-/// What a word goes on over, beside ASCII letters and digits.
-fn continues(c: Option<char>) -> bool {
-    is_alpha(c) || c.is_some_and(is_mark)
-}
-
 impl<'a> Tokens<'a> {
+    /// The same tokens by the rules of an edition.
+    pub(crate) fn by(self, edition: Edition) -> Self {
+        Tokens { edition, ..self }
+    }
+
+    /// What a word goes on over, beside ASCII letters and digits.
+    fn continues(&self, c: Option<char>) -> bool {
+        is_alpha(c)
+            || c.is_some_and(|c| if self.edition == Edition::Current { is_mark(c) } else { was_mark(c) })
+    }
+
     fn char_at(&self, at: usize) -> Option<char> {
         match self.text.as_bytes().get(at) {
             Some(byte) if byte.is_ascii() => Some(char::from(*byte)),
@@ -218,7 +227,7 @@ impl<'a> Tokens<'a> {
             Some(':') if self.text[end..].starts_with("://") => Some((Kind::Protocol, end + 3)),
             Some('/') => self.file(end),
             c if is_digit(c) => Some(self.host(end).unwrap_or_else(|| self.num_word(end))),
-            c if continues(c) => Some(self.word(end)),
+            c if self.continues(c) => Some(self.word(end)),
             _ => None,
         };
         longer.unwrap_or((Kind::AsciiWord, end))
@@ -226,7 +235,7 @@ impl<'a> Tokens<'a> {
 
     /// A word with letters of other scripts. `from` is where they begin.
     fn word(&mut self, from: usize) -> (Kind, usize) {
-        let end = self.end_of(from, |c| is_letter(c) || continues(c));
+        let end = self.end_of(from, |c| is_letter(c) || self.continues(c));
         match self.char_at(end) {
             c if is_digit(c) => self.num_word(end),
             Some('-') => self.compound(end, compound::Letters::Any).unwrap_or((Kind::Word, end)),
@@ -236,7 +245,7 @@ impl<'a> Tokens<'a> {
 
     /// A word with digits. `from` is where they begin.
     fn num_word(&mut self, from: usize) -> (Kind, usize) {
-        let end = self.end_of(from, |c| is_letter(c) || is_digit(c) || continues(c));
+        let end = self.end_of(from, |c| is_letter(c) || is_digit(c) || self.continues(c));
         let longer = match self.char_at(end) {
             Some('@') => self.email(end),
             Some('/') => self.file(end),

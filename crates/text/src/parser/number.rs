@@ -1,6 +1,6 @@
 //! Numbers, and what begins like one.
 
-use super::{Kind, Tokens, continues, is_digit, is_letter};
+use super::{Kind, Tokens, is_digit, is_letter};
 
 impl Tokens<'_> {
     /// The end of an exponent, whose `e` is at this place.
@@ -41,7 +41,7 @@ impl Tokens<'_> {
                 Some(end) => (Kind::Scientific, end),
                 None => self.host(end).unwrap_or_else(|| self.num_word(end)),
             },
-            c if continues(c) => self.num_word(end),
+            c if self.continues(c) => self.num_word(end),
             _ => (Kind::UInt, end),
         }
     }
