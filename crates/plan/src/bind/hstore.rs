@@ -3,7 +3,8 @@
 //! The names of a row's fields are known here alone. So such a call becomes one of the functions for keys and texts.
 
 use meridian_catalog::EXTENSIONS;
-use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState, lookup_function};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::expr::{Cx, position};
@@ -67,6 +68,7 @@ impl Binder<'_> {
 
     /// A value as clients see it, which is not the cast to `text` of all types.
     fn output_text(&mut self, value: Expr, at: u32) -> Result<Expr> {
+        let value = if self.ctx.snapshot.has(Gate::Sql6) { self.shown_if_inet(value)? } else { value };
         if !matches!(value.ty().base(), DataType::Bool | DataType::Char(_)) {
             return self.coerce(value, &DataType::Text, CastContext::Explicit, at);
         }
@@ -74,6 +76,25 @@ impl Binder<'_> {
         let shown = self.call_named("concat", vec![value], at)?;
         let args = vec![(shown, at), (text(""), at)];
         self.conditional("nullif", args, at)?.ok_or_else(|| SqlError::internal("nullif is a conditional"))
+    }
+
+    /// An `inet` as the text that clients see, which has no full mask. Other values stay as they are.
+    pub(super) fn shown_if_inet(&mut self, value: Expr) -> Result<Expr> {
+        let ty = value.ty().base();
+        if !matches!(ty, DataType::Plain(_)) || ty.pg_name() != "inet" {
+            return Ok(value);
+        }
+        Ok(self.folded(lookup_function("abbrev", &[ty])?, vec![value]))
+    }
+
+    /// A text as a type's input function reads it. Unlike a cast, that refuses a value of the wrong length.
+    fn input_text(&mut self, value: Expr, to: &DataType, at: u32) -> Result<Expr> {
+        let base = to.base();
+        if base.type_modifier() < 0 || matches!(base, DataType::Rounded(..)) {
+            return self.coerce(value, to, CastContext::Explicit, at);
+        }
+        let whole = self.coerce(value, &base.without_modifier(), CastContext::Explicit, at)?;
+        self.coerce(whole, to, CastContext::Assignment, at)
     }
 
     /// The row with the fields that there are keys of.
@@ -88,7 +109,7 @@ impl Binder<'_> {
         for field in ty.fields() {
             let test = self.call_named("exist", vec![pairs.clone(), text(&*field.name)], at)?;
             let found = self.operator("->", pairs.clone(), text(&*field.name), at)?;
-            let found = self.coerce(found, &field.ty, CastContext::Explicit, at)?;
+            let found = self.input_text(found, &field.ty, at)?;
             let old = self.field(row.clone(), &field.name, at)?;
             let ty = field.ty.of_values();
             fields.push(Expr::Case { branches: vec![(test, found)], otherwise: Box::new(old), ty });

@@ -1,6 +1,6 @@
 //! Functions and values that PostgreSQL 15 and the release before lack.
 
-use meridian_datum::func::{before_version_6, is_newer_than_15, lookup_function};
+use meridian_datum::func::{before_version_6, is_newer_than_15};
 use meridian_datum::xml::is_xml_function;
 use meridian_datum::{DataType, Datum, FunctionDef, Result, SqlError};
 use meridian_types::Gate;
@@ -43,15 +43,9 @@ impl Binder<'_> {
 
     /// The input of a cast. Nodes of version 5 cast an `inet` to `varchar` and `char` without a full mask.
     pub(super) fn as_all_nodes_cast(&mut self, value: Expr, to: &DataType) -> Result<Expr> {
-        if !matches!(to, DataType::Varchar(_) | DataType::Char(_)) || self.ctx.snapshot.has(Gate::Sql6) {
-            return Ok(value);
-        }
-        match value.ty().of_values() {
-            from @ DataType::Plain(_) if from.pg_name() == "inet" => {
-                Ok(self.folded(lookup_function("abbrev", &[from])?, vec![value]))
-            }
-            _ => Ok(value),
-        }
+        let is_earlier =
+            matches!(to, DataType::Varchar(_) | DataType::Char(_)) && !self.ctx.snapshot.has(Gate::Sql6);
+        if is_earlier { self.shown_if_inet(value) } else { Ok(value) }
     }
 
     /// Refuses to store a call that nodes of version 5 could not bind.
