@@ -269,6 +269,7 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
 pub(crate) static EARLIER: &[&[FunctionDef]] = &[
     hstore::EARLIER,
     ltree::EARLIER,
+    money::EARLIER,
     search::words::EARLIER[0],
     search::words::EARLIER[1],
     vector::EARLIER,

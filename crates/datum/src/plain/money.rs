@@ -214,11 +214,15 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("cashlarger", &[M, M], M, |_, a| Ok(money(cents(&a[0]).max(cents(&a[1]))))),
     def("cashsmaller", &[M, M], M, |_, a| Ok(money(cents(&a[0]).min(cents(&a[1]))))),
-    def("cash_words", &[M], Ty::Text, |_, a| Ok(Datum::from(words(cents(&a[0]))))),
+    def("cash_words", &[M], Ty::Text, |_, a| Ok(Datum::from(words(cents(&a[0]), "and ")))),
 ];
 
-/// A number below a thousand in words.
-fn small(value: u64) -> String {
+/// Before cluster version 6, no "and" followed the hundreds.
+pub(super) const EARLIER: &[FunctionDef] =
+    &[def("cash_words", &[M], Ty::Text, |_, a| Ok(Datum::from(words(cents(&a[0]), ""))))];
+
+/// A number below a thousand in words. `and` stands between the hundreds and a rest below twenty.
+fn small(value: u64, and: &str) -> String {
     const ONES: [&str; 28] = [
         "zero",
         "one",
@@ -257,12 +261,15 @@ fn small(value: u64) -> String {
     match (value / 100, value % 100) {
         (0, rest) => below_hundred(rest),
         (hundreds, 0) => format!("{} hundred", ONES[hundreds as usize]),
+        (hundreds, rest @ 1..20) => {
+            format!("{} hundred {and}{}", ONES[hundreds as usize], below_hundred(rest))
+        }
         (hundreds, rest) => format!("{} hundred {}", ONES[hundreds as usize], below_hundred(rest)),
     }
 }
 
 /// `cash_words`
-fn words(cents: i64) -> String {
+fn words(cents: i64, and: &str) -> String {
     let (units, rest) = (cents.unsigned_abs() / 100, cents.unsigned_abs() % 100);
     let mut out = if cents < 0 { "minus ".to_owned() } else { String::new() };
     let scales = [
@@ -276,7 +283,7 @@ fn words(cents: i64) -> String {
     for (scale, name) in scales {
         let part = units / scale % 1000;
         if part > 0 {
-            out.push_str(&small(part));
+            out.push_str(&small(part, and));
             out.push_str(name);
         }
     }
@@ -284,7 +291,7 @@ fn words(cents: i64) -> String {
         out.push_str("zero");
     }
     out.push_str(if units == 1 { " dollar and " } else { " dollars and " });
-    out.push_str(&small(rest));
+    out.push_str(&small(rest, and));
     out.push_str(if rest == 1 { " cent" } else { " cents" });
     let mut letters = out.chars();
     let first = letters.next().map(|c| c.to_ascii_uppercase());
