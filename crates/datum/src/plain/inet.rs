@@ -187,7 +187,7 @@ fn read(text: &str, is_network: bool) -> Result<Address> {
                     128.. => 16,
                     _ => 8,
                 };
-                if octets[0] >= 224 && octets[0] < 240 && octets.len() == 1 { 4 } else { class.max(covered) }
+                if octets == [224] { 4 } else { class.max(covered) }
             }
         };
         Address { width: 32, value, length }
