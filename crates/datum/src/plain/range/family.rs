@@ -187,10 +187,10 @@ static CONSTRUCTOR: FunctionDef = def(RANGE_CONSTRUCTOR, &[Ty::Any], Ty::Any, |_
     let (example, given) = a.split_last().expect("a constructor is told its type");
     let ty = plain(example).0.of;
     let family = ty.family.expect("built-in ranges have constructors of their own");
-    match given {
-        [Datum::Null] if family.is_multirange(ty) => Ok(Datum::Null),
-        _ if family.is_multirange(ty) => gathered(Element::Of(family), given),
-        _ => made(Element::Of(family), given),
+    if family.is_multirange(ty) {
+        gathered(Element::Of(family), given)
+    } else {
+        made(Element::Of(family), given)
     }
 })
 .variadic()

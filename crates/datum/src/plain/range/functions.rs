@@ -148,6 +148,9 @@ pub(super) fn made(element: Element, a: &[Datum]) -> Result<Datum> {
 
 /// `int4multirange(a, b, c)`
 pub(super) fn gathered(element: Element, a: &[Datum]) -> Result<Datum> {
+    if matches!(a, [Datum::Null]) {
+        return Ok(Datum::Null);
+    }
     if a.iter().any(Datum::is_null) {
         let message = "multirange values cannot contain null members";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
