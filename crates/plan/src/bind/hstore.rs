@@ -90,7 +90,10 @@ impl Binder<'_> {
     /// A text as a type's input function reads it. Unlike a cast, that refuses a value of the wrong length.
     fn input_text(&mut self, value: Expr, to: &DataType, at: u32) -> Result<Expr> {
         let base = to.base();
-        if base.type_modifier() < 0 || matches!(base, DataType::Rounded(..)) {
+        // The fields of an interval tell what its numbers count, so it is read with them.
+        if base.type_modifier() < 0
+            || matches!(base.element().as_ref().unwrap_or(&base), DataType::Rounded(..))
+        {
             return self.coerce(value, to, CastContext::Explicit, at);
         }
         let whole = self.coerce(value, &base.without_modifier(), CastContext::Explicit, at)?;
