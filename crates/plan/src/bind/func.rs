@@ -331,17 +331,13 @@ impl Binder<'_> {
             if function.is_about_sequences()
                 && let Some(Expr::Const(Datum::Int(oid), _)) = cast.first()
             {
-                let (id, sets) = (ObjectId(*oid as u32), name == "setval");
+                let id = ObjectId(*oid as u32);
                 self.effects.note_use(id);
-                // An identity's own sequence is its table's matter.
-                let is_asked = self.ctx.snapshot.sequence(id).is_some_and(|s| {
-                    sets || !matches!(s.owned_by, Some((.., meridian_catalog::Bond::Internal)))
-                });
                 if self.ctx.snapshot.is_elsewhere(id.0, self.ctx.database) {
                     let message = format!("relation with OID {} does not exist", id.0);
                     return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(at));
                 }
-                if is_asked {
+                if self.ctx.snapshot.sequence(id).is_some() {
                     use meridian_catalog::Privileges;
                     use meridian_introspection::CatalogFunction;
                     let wanted = match function {

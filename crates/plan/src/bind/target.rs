@@ -129,7 +129,13 @@ impl Binder<'_> {
 
     /// The stored text of a default, coerced to the column's type. `home` has the default.
     pub(super) fn stored_default(&mut self, text: &str, home: ObjectId, column: &ColumnDesc) -> Result<Expr> {
-        self.load(text, Some(home), |b, e| b.default_expr(e, column))
+        let needs = self.effects.needs.len();
+        let bound = self.load(text, Some(home), |b, e| b.default_expr(e, column))?;
+        // An identity column draws from its sequence without a privilege on it.
+        if column.identity.is_some() && column.default.as_deref() == Some(text) {
+            self.effects.needs.truncate(needs);
+        }
+        Ok(bound)
     }
 
     /// A default as written, coerced to the column's type.
