@@ -68,9 +68,19 @@ impl Statement {
     }
 }
 
-/// `true` if one of a row's expressions may change a setting that another reads. They are then computed from left to
-/// right, and row by row.
+/// `true` if a part of a row's expressions may change a setting that another reads, or take time that another measures.
+/// They are then computed from left to right, and row by row.
 pub(crate) fn depend_on_order(exprs: &[Expr]) -> bool {
+    let has = |part: &mut dyn FnMut(&Expr) -> bool| exprs.iter().any(|e| e.any(&mut *part));
+    let mut may_wait = |e: &Expr| match e {
+        Expr::Routine { .. } => true,
+        Expr::Session { function, .. } => function.is_awaited() && !function.is_about_sequences(),
+        _ => false,
+    };
+    let mut reads_clock = |e: &Expr| match e {
+        Expr::Call { function, .. } => matches!(function.def.name, "clock_timestamp" | "timeofday"),
+        _ => false,
+    };
     let mut may_set = |e: &Expr| match e {
         Expr::Routine { routine, .. } => routine.desc.volatility == RoutineVolatility::Volatile,
         _ => is_set_config(e),
@@ -85,11 +95,17 @@ pub(crate) fn depend_on_order(exprs: &[Expr]) -> bool {
     };
     // Subqueries are answered before all calls, so that they do not see the writes of a function beside them.
     let mut may_write = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
-    exprs.len() > 1
-        && exprs.iter().any(Expr::is_volatile)
-        && !(exprs.iter().any(Expr::has_subquery) && exprs.iter().any(|e| e.any(&mut may_write)))
-        && (exprs.iter().any(|e| e.any(&mut is_set_config))
-            || exprs.iter().any(|e| e.any(&mut may_set)) && exprs.iter().any(|e| e.any(&mut may_read)))
+    if !exprs.iter().any(Expr::is_volatile) || exprs.iter().any(Expr::has_subquery) && has(&mut may_write) {
+        return false;
+    }
+    match exprs {
+        [only] => !is_set_config(only) && has(&mut is_set_config),
+        _ => {
+            has(&mut is_set_config)
+                || has(&mut may_set) && has(&mut may_read)
+                || has(&mut may_wait) && has(&mut reads_clock)
+        }
+    }
 }
 
 pub(crate) fn is_set_config(e: &Expr) -> bool {

@@ -2,7 +2,8 @@
 //! expression that holds them is evaluated, like subqueries.
 //!
 //! Calls have effects, so they are made for each row in the order of its evaluation, and only as far as it gets: a branch of
-//! CASE that is not taken draws no value.
+//! CASE that is not taken draws no value. Functions such as `random()` are answered along with the calls of their
+//! expression, so that its evaluation takes the same branches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,21 +44,20 @@ fn has_open_calls(e: &Expr, answers: &Resolved) -> bool {
     if is_call(e) {
         return !(answers.is_steady && answers.is_constant(e));
     }
-    let mut found = matches!(e, Expr::Subquery(s) if answers.is_postponed(s));
+    let mut found = answers.covers(e) || matches!(e, Expr::Subquery(s) if answers.is_postponed(s));
     e.for_each_child(&mut |child| found = found || has_open_calls(child, answers));
     found
 }
 
-/// Whether a value may be another one when it is asked for again. Answers of these functions are kept.
-fn changes(e: &Expr) -> bool {
-    let mut found = match e {
-        Expr::Shared { .. } => return false,
+/// `true` for a built-in function whose value depends on when it is asked for, and that is no [call](is_call).
+pub(super) fn is_fleeting(e: &Expr) -> bool {
+    match e {
         Expr::Call { function, .. } => function.def.volatility == Volatility::Volatile,
-        Expr::Session { function, .. } => function.is_volatile() && !function.is_awaited(),
+        Expr::Session { function, .. } => {
+            matches!(function, CatalogFunction::SetConfig | CatalogFunction::CurrentSetting)
+        }
         _ => false,
-    };
-    e.for_each_child(&mut |child| found = found || changes(child));
-    found
+    }
 }
 
 /// Makes the calls of some expressions over the rows of a batch, or over the one row, and adds their answers to those of
@@ -68,9 +68,11 @@ pub(super) async fn call_all(
     rows: Rows<'_>,
     answers: &mut Resolved,
 ) -> Result<()> {
+    let is_volatile = exprs.iter().any(|e| e.is_volatile());
+    answers.has_fleeting = is_volatile && exprs.iter().any(|e| e.any(&mut is_fleeting));
     match rows {
         Rows::Batch(batch) => {
-            answers.is_steady = batch.len() > 1 && !exprs.iter().any(|e| e.is_volatile());
+            answers.is_steady = batch.len() > 1 && !is_volatile;
             for at in 0..batch.len() {
                 if at.is_power_of_two() && !exprs.iter().any(|e| has_open_calls(e, answers)) {
                     break;
@@ -144,7 +146,7 @@ fn walk<'f>(
                 answers.add(e, row, rows, value);
                 Ok(())
             }
-            Expr::Case { branches, otherwise, .. } if !branches.iter().any(|(when, _)| changes(when)) => {
+            Expr::Case { branches, otherwise, .. } => {
                 for (when, value) in branches {
                     walk(ctx, when, row, rows, answers).await?;
                     if ctx.scope_with(answers).datum(when, row)?.as_bool() == Some(true) {
@@ -153,7 +155,7 @@ fn walk<'f>(
                 }
                 walk(ctx, otherwise, row, rows, answers).await
             }
-            Expr::Coalesce { args, .. } if !args.iter().any(changes) => {
+            Expr::Coalesce { args, .. } => {
                 for arg in args {
                     walk(ctx, arg, row, rows, answers).await?;
                     if !ctx.scope_with(answers).datum(arg, row)?.is_null() {
@@ -162,7 +164,7 @@ fn walk<'f>(
                 }
                 Ok(())
             }
-            Expr::And(args) | Expr::Or(args) if !args.iter().any(changes) => {
+            Expr::And(args) | Expr::Or(args) => {
                 let decisive = matches!(e, Expr::Or(_));
                 for arg in args {
                     walk(ctx, arg, row, rows, answers).await?;
@@ -177,6 +179,10 @@ fn walk<'f>(
                 e.for_each_child(&mut |child| children.push(child));
                 for child in children {
                     walk(ctx, child, row, rows, answers).await?;
+                }
+                if answers.covers(e) {
+                    let answer = ctx.scope_with(answers).fresh_value(e, row)?;
+                    answers.add(e, row, rows, answer);
                 }
                 if let Expr::Session { function, args } = e
                     && function.is_awaited()
@@ -341,7 +347,7 @@ async fn sleep(stmt: &Statement, time: &Datum) -> Result<Datum> {
             let days = f64::from(i.months) * 30.0 + f64::from(i.days);
             days * 86_400.0 + i.us as f64 / 1e6
         }
-        Datum::TimestampTz(until) => (until - stmt.eval.clock_timestamp()) as f64 / 1e6,
+        Datum::TimestampTz(until) => until.saturating_sub(stmt.eval.clock_timestamp()) as f64 / 1e6,
         _ => return Ok(Datum::Null),
     };
     let time = Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(SLEEP_MAX).min(SLEEP_MAX);

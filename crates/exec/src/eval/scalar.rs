@@ -60,6 +60,11 @@ impl Scope<'_> {
         self.eval.interruptible(|| self.scalar(e, row))
     }
 
+    /// Computes a fleeting function, whatever answers it has. Its operands take theirs.
+    pub(super) fn fresh_value(&self, e: &Expr, row: Row<'_>) -> Result<Datum> {
+        self.eval.interruptible(|| self.any_form(e, row))
+    }
+
     /// `true` if a row meets a condition. Unlike the value of AND, this is decided by the first part that is NULL.
     pub(crate) fn holds(&self, condition: &Expr, row: Row<'_>) -> Result<bool> {
         for part in condition.conjuncts() {
@@ -87,6 +92,9 @@ impl Scope<'_> {
         match e {
             Expr::Const(Datum::Int(n), _) => Ok(Datum::Int(*n)),
             Expr::Column { index, .. } => Ok(row.get(*index)),
+            _ if self.resolved.covers(e) => {
+                self.answer(super::subquery::address(e), row).unwrap_or_else(|| self.any_form(e, row))
+            }
             Expr::Call { function, args } if args.len() == 2 => {
                 self.binary(function, &args[0], &args[1], row)
             }

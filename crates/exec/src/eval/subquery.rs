@@ -18,7 +18,7 @@ use meridian_tuning::{shortcut, tunable};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::awaited::{Rows, call_all, calls, is_call};
+use super::awaited::{Rows, call_all, calls, is_call, is_fleeting};
 use super::computed::Computer;
 use super::guards::Guards;
 use super::membership::{ArrayCache, is_membership};
@@ -39,6 +39,8 @@ pub struct Resolved {
     pub(super) shared: Vec<(usize, Datum)>,
     /// Nothing volatile is called for this batch, so a call that needs no row is made once.
     pub(super) is_steady: bool,
+    /// [Fleeting](is_fleeting) functions have answers too. Only the evaluation of single rows looks them up.
+    pub(super) has_fleeting: bool,
     /// The addresses of the [postponed](Asked::postponed) subqueries that no row has asked for. Their answer is NULL.
     postponed: Vec<usize>,
     /// The size of the answers that are kept for each row.
@@ -60,9 +62,16 @@ impl Resolved {
             answers: Vec::new(),
             shared: Vec::new(),
             is_steady: false,
+            has_fleeting: false,
             postponed: Vec::new(),
             bytes: 0,
         }
+    }
+
+    /// `true` for a fleeting function that is answered along with the calls.
+    #[inline]
+    pub(super) fn covers(&self, e: &Expr) -> bool {
+        self.has_fleeting && is_fleeting(e)
     }
 
     /// `true` if a call has one answer for all rows.

@@ -196,6 +196,7 @@ impl Scope<'_> {
     /// Calls of routines and sequences were made before, and are not repeated by that.
     fn vectorised<T>(&self, len: usize, work: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
         match len {
+            _ if self.resolved.has_fleeting => Ok(None),
             0 | 1 => self.eval.interruptible(work).map(Some),
             _ if !WHOLE_COLUMNS.is_allowed() => Ok(None),
             rows => {
