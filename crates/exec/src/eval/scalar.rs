@@ -290,6 +290,10 @@ pub(super) fn array_of(values: Vec<Datum>, ty: &DataType) -> Result<Datum> {
     if !nested {
         return Ok(Datum::Array(Arc::new(ArrayValue::new(element, values))));
     }
+    // Among empty arrays, NULL counts as one more.
+    if values.iter().all(|v| v.as_array().is_none_or(|a| a.elements().is_empty())) {
+        return Ok(Datum::Array(Arc::new(ArrayValue::new(element, Vec::new()))));
+    }
     let mismatch = || {
         SqlError::new(
             SqlState::ARRAY_SUBSCRIPT_ERROR,
