@@ -1,9 +1,17 @@
 //! Sets of characters: a single one, `.`, `\w`, a bracket expression.
 
+use std::sync::LazyLock;
+
 use icu_properties::CodePointMapData;
 use icu_properties::props::{GeneralCategory, GeneralCategoryGroup as Group};
 
 use crate::characters::{is_alphanumeric, is_letter, is_space, lower, upper};
+
+/// The characters whose other case does not lead back to them, such as the final sigma. The last one is the Angstrom sign.
+static ONE_WAY_CASES: LazyLock<Vec<char>> = LazyLock::new(|| {
+    let leads_away = |c: char, other: char| other != c && lower(other) != c && upper(other) != c;
+    ('\u{80}'..='\u{212b}').filter(|c| leads_away(*c, lower(*c)) || leads_away(*c, upper(*c))).collect()
+});
 
 /// The source of a pattern's named classes, which its collation chooses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -151,8 +159,24 @@ impl Items {
         (0..128u8).filter(|b| self.contains(char::from(*b))).fold(0, |set, b| set | 1 << b)
     }
 
-    fn lists(&self, c: char) -> bool {
+    fn is_in_ranges(&self, c: char) -> bool {
         self.ranges.iter().any(|(a, b)| (*a..=*b).contains(&c))
+    }
+
+    fn has_ranges_beyond_ascii(&self) -> bool {
+        self.ranges.iter().any(|(_, last)| !last.is_ascii())
+    }
+
+    /// `true` if `c` is the lower or the upper case of a listed character.
+    fn lists_other_case(&self, c: char) -> bool {
+        let one_way: &[char] = if self.has_ranges_beyond_ascii() { ONE_WAY_CASES.as_slice() } else { &[] };
+        [lower(c), upper(c)].iter().chain(one_way).any(|&own| {
+            self.is_in_ranges(own) && self.alphabet.has_cases(own) && (lower(own) == c || upper(own) == c)
+        })
+    }
+
+    fn lists(&self, c: char) -> bool {
+        self.is_in_ranges(c)
             || self.names.iter().any(|(name, negated)| self.alphabet.has(*name, c) != *negated)
     }
 
@@ -160,8 +184,7 @@ impl Items {
         if self.without_newline && c == '\n' {
             return false;
         }
-        let listed = self.lists(c)
-            || self.folds && self.alphabet.has_cases(c) && (self.lists(lower(c)) || self.lists(upper(c)));
+        let listed = self.lists(c) || self.folds && self.lists_other_case(c);
         listed != self.negated
     }
 }
@@ -181,7 +204,7 @@ impl Class {
     pub(super) fn one(c: char, folds: bool) -> Class {
         let items = Items { ranges: vec![(c, c)], folds, ..Items::default() };
         // Patterns consist mostly of these, and may differ from row to row: no other character of ASCII is asked.
-        let cases = [c, c.to_ascii_lowercase(), c.to_ascii_uppercase()];
+        let cases = [c, lower(c), upper(c)];
         let own = cases.into_iter().filter(|c| c.is_ascii() && items.contains(*c));
         Class { ascii: own.fold(0, |set, c| set | 1 << u32::from(c)), items }
     }
@@ -190,7 +213,7 @@ impl Class {
     pub(super) fn set_alphabet(&mut self, alphabet: Alphabet) -> bool {
         self.items.alphabet = alphabet;
         let before = self.ascii;
-        if !self.items.names.is_empty() {
+        if !self.items.names.is_empty() || self.items.folds && self.items.has_ranges_beyond_ascii() {
             self.ascii = self.items.ascii_table();
         }
         self.ascii == before

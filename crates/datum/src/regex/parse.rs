@@ -7,6 +7,8 @@ use crate::error::Result;
 
 /// The most that a bound may say.
 const MAX_REPEAT: u32 = 255;
+/// The greatest code that an escape may have.
+const MAX_CODE: u32 = 0x7fff_fffe;
 /// How deep groups may stand in each other.
 const MAX_DEPTH: usize = 400;
 
@@ -162,9 +164,14 @@ impl Parser<'_> {
         Ok(Piece { atom, min, max, prefers })
     }
 
+    /// A text without the white space that expanded syntax allows at its start.
+    fn trimmed<'t>(&self, text: &'t str) -> &'t str {
+        if self.syntax.expanded { text.trim_start_matches(crate::characters::is_space) } else { text }
+    }
+
     /// A brace begins a bound only before a digit.
     fn at_bound(&self) -> bool {
-        self.rest.strip_prefix('{').is_some_and(|r| r.starts_with(|c: char| c.is_ascii_digit()))
+        self.rest.strip_prefix('{').is_some_and(|r| self.trimmed(r).starts_with(|c: char| c.is_ascii_digit()))
     }
 
     /// `3}`, `3,}`, `3,5}`: least, most, and whether there is a choice.
@@ -172,12 +179,14 @@ impl Parser<'_> {
         let number = |parser: &mut Self| {
             let end = parser.rest.bytes().take_while(u8::is_ascii_digit).count();
             let (digits, after) = parser.rest.split_at(end);
-            parser.rest = after;
+            parser.rest = parser.trimmed(after);
             digits.parse().ok().filter(|n| *n <= MAX_REPEAT)
         };
         let bad = || invalid("invalid repetition count(s)");
+        self.rest = self.trimmed(self.rest);
         let min = number(self).ok_or_else(bad)?;
         let (max, chooses) = if self.eat(",") {
+            self.rest = self.trimmed(self.rest);
             let open = !self.rest.starts_with(|c: char| c.is_ascii_digit());
             (if open { None } else { Some(number(self).ok_or_else(bad)?) }, true)
         } else {
@@ -296,7 +305,7 @@ impl Parser<'_> {
     /// What follows a backslash outside of brackets.
     fn escape(&mut self) -> Result<Atom> {
         let Some(c) = self.peek() else { return Err(invalid("invalid escape \\ sequence")) };
-        if !self.is(Flavour::Advanced) || !c.is_alphanumeric() {
+        if !self.is(Flavour::Advanced) || !c.is_ascii_alphanumeric() {
             self.take();
             return Ok(self.plain(c));
         }
@@ -326,15 +335,15 @@ impl Parser<'_> {
                 return self.back_reference(number);
             }
         }
-        let c = self.character_escape()?;
-        Ok(self.plain(c))
+        let code = self.character_escape()?;
+        Ok(char::from_u32(code).map_or_else(|| Atom::Class(Class::new(Items::default())), |c| self.plain(c)))
     }
 
-    /// A character written by an escape: `\t`, `\u00e9`, `\101`.
-    fn character_escape(&mut self) -> Result<char> {
+    /// The code that an escape writes: `\t`, `\u00e9`, `\101`. It need not be that of a character.
+    fn character_escape(&mut self) -> Result<u32> {
         let bad = || invalid("invalid escape \\ sequence");
         let before = self.rest;
-        Ok(match self.take().ok_or_else(bad)? {
+        Ok(u32::from(match self.take().ok_or_else(bad)? {
             'a' => '\x07',
             'b' => '\x08',
             'B' => '\\',
@@ -344,28 +353,27 @@ impl Parser<'_> {
             'r' => '\r',
             't' => '\t',
             'v' => '\x0b',
-            'c' => {
-                let letter = self.take().ok_or_else(bad)?;
-                char::from((u32::from(letter) & 31) as u8)
-            }
-            'u' => self.digits(16, 4, 4)?,
-            'U' => self.digits(16, 8, 8)?,
-            'x' => self.digits(16, 1, 255)?,
-            '0'..='9' => {
+            'c' => return Ok(u32::from(self.take().ok_or_else(bad)?) & 31),
+            'u' => return self.digits(16, 4, 4),
+            'U' => return self.digits(16, 8, 8),
+            'x' => return self.digits(16, 1, 255),
+            first @ '0'..='9' => {
                 self.rest = before;
-                self.digits(8, 1, 3)?
+                // An octal code has at most eight bits. A further digit stands for itself.
+                return self.digits(8, 1, if first < '4' { 3 } else { 2 });
             }
-            c if c.is_alphanumeric() => return Err(bad()),
+            c if c.is_ascii_alphanumeric() => return Err(bad()),
             c => c,
-        })
+        }))
     }
 
-    fn digits(&mut self, radix: u32, least: usize, most: usize) -> Result<char> {
+    fn digits(&mut self, radix: u32, least: usize, most: usize) -> Result<u32> {
         let count = self.rest.chars().take(most).take_while(|c| c.is_digit(radix)).count();
         let (digits, after) = self.rest.split_at(count);
         self.rest = after;
-        let value = u32::from_str_radix(digits, radix).ok().filter(|_| count >= least);
-        value.and_then(char::from_u32).ok_or_else(|| invalid("invalid escape \\ sequence"))
+        let value =
+            u32::from_str_radix(digits, radix).ok().filter(|code| count >= least && *code <= MAX_CODE);
+        value.ok_or_else(|| invalid("invalid escape \\ sequence"))
     }
 
     /// A bracket expression behind its opening bracket.
@@ -397,20 +405,20 @@ impl Parser<'_> {
             let Some(start) = self.bracket_item(&mut items)? else { continue };
             let ranges = self.rest.starts_with('-') && !self.rest.starts_with("-]");
             if !ranges {
-                items.ranges.push((start, start));
+                items.ranges.extend(characters(start, start));
                 continue;
             }
             self.take();
-            let end = if self.eat("-") { Some('-') } else { self.bracket_item(&mut items)? };
+            let end = if self.eat("-") { Some(u32::from('-')) } else { self.bracket_item(&mut items)? };
             match end {
-                Some(end) if start <= end => items.ranges.push((start, end)),
+                Some(end) if start <= end => items.ranges.extend(characters(start, end)),
                 _ => return Err(invalid("invalid character range")),
             }
         }
     }
 
-    /// One character of a bracket expression, or `None` where a class was added.
-    fn bracket_item(&mut self, items: &mut Items) -> Result<Option<char>> {
+    /// One code of a bracket expression, or `None` where a class was added.
+    fn bracket_item(&mut self, items: &mut Items) -> Result<Option<u32>> {
         let rest = self.rest;
         for (open, close) in [("[:", ":]"), ("[.", ".]"), ("[=", "=]")] {
             let Some(inside) = rest.strip_prefix(open) else { continue };
@@ -424,8 +432,10 @@ impl Parser<'_> {
             }
             let mut chars = name.chars();
             return match (chars.next(), chars.next()) {
-                (Some(c), None) => Ok(Some(c)),
-                _ => collating_element(name).map(Some).ok_or_else(|| invalid("invalid collating element")),
+                (Some(c), None) => Ok(Some(u32::from(c))),
+                _ => collating_element(name)
+                    .map(|c| Some(u32::from(c)))
+                    .ok_or_else(|| invalid("invalid collating element")),
             };
         }
         match self.take() {
@@ -437,10 +447,17 @@ impl Parser<'_> {
                 }
                 None => self.character_escape().map(Some),
             },
-            Some(c) => Ok(Some(c)),
+            Some(c) => Ok(Some(u32::from(c))),
             None => Err(invalid("brackets [] not balanced")),
         }
     }
+}
+
+/// The first and the last character among some codes. Surrogates and codes beyond Unicode occur in no text.
+fn characters(first: u32, last: u32) -> Option<(char, char)> {
+    let first = if (0xd800..0xe000).contains(&first) { '\u{e000}' } else { char::from_u32(first)? };
+    let last = char::from_u32(last.min(u32::from(char::MAX))).unwrap_or('\u{d7ff}');
+    (first <= last).then_some((first, last))
 }
 
 fn class_escape(c: char) -> Option<(Name, bool)> {

@@ -160,8 +160,14 @@ impl Program {
                 contents[*group] = Some(inner);
             }
         });
-        let mut builder =
-            Builder { steps: Vec::new(), classes: Vec::new(), looks: Vec::new(), contents, depth: 0 };
+        let mut builder = Builder {
+            steps: Vec::new(),
+            classes: Vec::new(),
+            looks: Vec::new(),
+            contents,
+            depth: 0,
+            is_in_reference: false,
+        };
         let root = builder.alternatives(alternatives)?;
         let Builder { steps, classes, looks, .. } = builder;
         Ok(Program { steps, classes, looks, root, groups, alphabet: Alphabet::Libc })
@@ -185,6 +191,8 @@ struct Builder<'a> {
     /// What each group holds, for back references.
     contents: Vec<Option<&'a Alternatives>>,
     depth: usize,
+    /// `true` while a group is built again for a back reference.
+    is_in_reference: bool,
 }
 
 impl Builder<'_> {
@@ -276,6 +284,8 @@ impl Builder<'_> {
                 };
                 self.part(|next| Step::Read(number as u32, next))
             }
+            // A back reference repeats the group's text, at a place where the group's constraints need not hold.
+            Atom::Assertion(_) | Atom::Look { .. } if self.is_in_reference => self.empty(),
             Atom::Assertion(assertion) => self.part(|next| Step::Check(*assertion, next)),
             Atom::Look { ahead, negated, inner } => {
                 let part = self.nested(|b| b.plain_alternatives(inner))?;
@@ -288,7 +298,10 @@ impl Builder<'_> {
                 let Some(inner) = self.contents[*group] else {
                     return Err(invalid("invalid backreference number"));
                 };
-                self.nested(|b| b.plain_alternatives(inner))
+                let outside = std::mem::replace(&mut self.is_in_reference, true);
+                let part = self.nested(|b| b.plain_alternatives(inner));
+                self.is_in_reference = outside;
+                part
             }
         }
     }
