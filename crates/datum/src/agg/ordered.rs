@@ -14,7 +14,7 @@ use crate::agg::state::State;
 use crate::array::ArrayValue;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::{add_spans, scaled_by};
+use crate::func::{add_spans, resolve_common_type, scaled_by};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -119,8 +119,13 @@ pub fn lookup_ordered_set(
             direct.len(),
             keys.len()
         ))),
-        (_, _, keys) => {
-            let keys: Vec<DataType> = keys.iter().map(plain).collect();
+        (_, direct, keys) => {
+            // Without a common type, the caller's cast to the key's type reports the mismatch.
+            let common = |(key, value): (&DataType, &DataType)| {
+                let both = resolve_common_type("WITHIN GROUP", &[key.clone(), value.clone()]);
+                plain(both.as_ref().unwrap_or(key))
+            };
+            let keys: Vec<DataType> = keys.iter().zip(direct).map(common).collect();
             let result = match set {
                 OrderedSet::Rank | OrderedSet::DenseRank => D::Int8,
                 _ => D::Float8,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_ordered_set};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast, lookup_ordered_set};
 
 use super::expr::{Clause, Cx, position};
 use super::func::CallSyntax;
@@ -38,6 +38,14 @@ impl Binder<'_> {
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
         let (direct, keys) = types.split_at(call.args.len());
         let function = lookup_ordered_set(&call.name, direct, keys, order.clone()).at(at)?;
+        let is_sorted = meridian_datum::is_ordered_set(&call.name);
+        if !is_sorted
+            && direct.iter().zip(keys).any(|(value, key)| {
+                can_cast(key, value, CastContext::Implicit) && !can_cast(value, key, CastContext::Implicit)
+            })
+        {
+            self.check_stored_call("a hypothetical value of a wider type than its column", at)?;
+        }
         let mut cast = Vec::with_capacity(args.len());
         for ((a, p), ty) in args.into_iter().zip(&function.arg_types) {
             cast.push(self.coerce(a, ty, CastContext::Implicit, p)?);
@@ -45,7 +53,6 @@ impl Binder<'_> {
         let sorted = &cast[call.args.len()..];
         sorted.iter().try_for_each(|key| needs_order(&key.ty(), at))?;
         // Where a row would stand is counted in any order.
-        let is_sorted = meridian_datum::is_ordered_set(&call.name);
         let order_args = if is_sorted { sorted.to_vec() } else { Vec::new() };
         let key = |(column, (descending, nulls_first))| SortKey { column, descending, nulls_first };
         let order_by = order.into_iter().enumerate().filter(|_| is_sorted).map(key).collect();
