@@ -583,15 +583,14 @@ fn numeric_moment(m: Moment, count: i64, sum: &Decimal, squares: &Decimal) -> Re
 
 /// Arrays that become one of a dimension more must be alike.
 fn check_nested(first: Option<&Datum>, next: &Datum) -> Result<()> {
-    let lens = |d: &Datum| d.as_array().map(|a| a.dimensions().iter().map(|d| d.len).collect::<Vec<_>>());
-    let Some(next) = lens(next) else {
+    let Some(next) = next.as_array().map(ArrayValue::dimensions) else {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays"));
     };
     if next.is_empty() {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "cannot accumulate empty arrays"));
     }
     crate::array::check_dimensions(next.len() + 1)?;
-    if first.is_some_and(|f| lens(f).as_ref() != Some(&next)) {
+    if first.and_then(Datum::as_array).is_some_and(|first| first.dimensions() != next) {
         return Err(SqlError::new(
             SqlState::ARRAY_SUBSCRIPT_ERROR,
             "cannot accumulate arrays of different dimensionality",
