@@ -80,7 +80,9 @@ pub(super) fn convert(
         }
         (Datum::Interval(v), D::Time) => Datum::Time(v.us.rem_euclid(US_PER_DAY)),
         (Datum::Jsonb(v), D::Json) => Datum::from(v.to_string()),
-        (Datum::Jsonb(v), t) if !t.is_string() => from_jsonb(ctx, &v, t)?,
+        (Datum::Jsonb(v), t) if !t.is_string() && t.category() != TypeCategory::String => {
+            from_jsonb(ctx, &v, t)?
+        }
         // The planner asks for this where JSON is made: only here the names of the fields are known.
         (value @ (Datum::Record(_) | Datum::Array(_)), D::Json) => {
             let mut out = String::new();
