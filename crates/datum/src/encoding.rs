@@ -1,12 +1,14 @@
 //! Character encodings. The database keeps UTF-8; clients and files may have another one.
 
 mod euc;
+mod words;
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use self::euc::Euc;
 use crate::error::{Result, SqlError};
+use crate::plain::{element_of, range_in};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -226,13 +228,28 @@ impl CodePage {
         if is_text || matches!(ty, DataType::Json | DataType::Jsonb | DataType::JsonPath) {
             return recode(self, bytes);
         }
+        let (range, bound) = (range_in(&ty), element_of(&ty));
+        let name = if matches!(ty, DataType::Plain(_)) && bound.is_none() { ty.info().name } else { "" };
+        match name {
+            // An `xml` without a declaration is in UTF-8 for every client.
+            "citext" | "ltree" | "lquery" | "ltxtquery" | "refcursor" | "cstring" | "aclitem" => {
+                return recode(self, bytes);
+            }
+            "tsvector" | "tsquery" => {
+                return words::recoded(bytes, name == "tsquery", |word| Ok(recode(self, word)?.into_owned()))
+                    .map(Cow::Owned);
+            }
+            _ => {}
+        }
         // Values with their lengths, behind a header; each field of a row has its type before it.
         let word =
             |at: usize| bytes.get(at..at + 4).and_then(|word| word.try_into().ok()).map(i32::from_be_bytes);
-        let element = ty.element();
-        let (header, typed) = match word(0) {
-            Some(dimensions @ 0..=6) if element.is_some() => (12 + 8 * dimensions as usize, 0),
-            Some(_) if ty == DataType::Record || ty.is_composite() => (4, 4),
+        let (header, typed, element) = match word(0) {
+            Some(dimensions @ 0..=6) if ty.is_array() => (12 + 8 * dimensions as usize, 0, ty.element()),
+            Some(_) if ty == DataType::Record || ty.is_composite() => (4, 4, None),
+            Some(_) if range.is_some() => (4, 0, range),
+            Some(_) if bound.is_some() => (1, 0, bound),
+            Some(_) if name == "hstore" => (4, 0, Some(DataType::Text)),
             _ => return Ok(bytes.into()),
         };
         let mut at = header.min(bytes.len());
@@ -311,6 +328,25 @@ mod tests {
         assert_eq!(recoded(DEPTH_MAX - 1).unwrap(), nested(DEPTH_MAX - 1));
         for levels in [DEPTH_MAX, 200_000] {
             assert_eq!(recoded(levels).unwrap_err().state, SqlState::STATEMENT_TOO_COMPLEX);
+        }
+    }
+
+    #[test]
+    fn types_with_files_of_their_own_are_recoded() {
+        let page = Encoding::named("latin1").unwrap().page().unwrap();
+        let cases: [(&str, &str, &[u8]); 4] = [
+            ("citext", "é", b"\xe9"),
+            ("hstore", "é=>NULL", b"\0\0\0\x01\0\0\0\x01\xe9\xff\xff\xff\xff"),
+            ("tsvector", "é:200 ü", b"\0\0\0\x02\xe9\0\0\x01\0\xc8\xfc\0\0\0"),
+            ("tsquery", "é <200> !ü", b"\0\0\0\x04\x02\x04\0\xc8\x02\x01\x01\0\0\xfc\0\x01\0\0\xe9\0"),
+        ];
+        for (name, text, sent) in cases {
+            let ty = DataType::all_scalars().iter().find(|ty| ty.info().name == name).unwrap();
+            let value = crate::parse_text(&crate::EvalContext::default(), text, ty).unwrap();
+            let mut own = Vec::new();
+            crate::write_binary(&value, ty, &mut own);
+            assert_eq!(page.recode_binary(CodePage::encode, &own, ty).unwrap(), sent, "{name}");
+            assert_eq!(page.recode_binary(CodePage::decode, sent, ty).unwrap(), own, "{name}");
         }
     }
 
