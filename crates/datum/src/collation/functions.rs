@@ -5,7 +5,7 @@ use std::cell::Cell;
 use icu_casemap::CaseMapper;
 use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 
-use super::{Collator, VERSION, text_of};
+use super::{Collator, VERSION, text_of, words};
 use crate::column::kernels::Kernel;
 use crate::func::Ty::{Any, Bool, Oid, Text};
 use crate::func::{FunctionDef, def};
@@ -46,10 +46,16 @@ pub static UPPER: FunctionDef =
     def("upper", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, true).into()));
 
 /// `(text, collator)`: `initcap` in the collator's language.
-pub static INITCAP: FunctionDef = def("initcap", &[Text, Text], Text, |_, a| {
-    Ok(if a[1].as_str() == Some(FULL_UNICODE) { titled(text(a)) } else { capitalized(text(a), language(a)?) }
-        .into())
+pub static INITCAP: FunctionDef = def("initcap", &[Text, Text], Text, |_, a| match language(a)? {
+    Some(of) if a[1].as_str() != Some(FULL_UNICODE) => Ok(words::titled(text(a), &of.0.language).into()),
+    _ => initcap_of_runs(a),
 });
+
+/// `initcap` that takes each run of letters and digits for a word. ICU's collations had it before cluster version 6.
+pub(crate) fn initcap_of_runs(args: &[Datum]) -> Result<Datum> {
+    let is_full = args[1].as_str() == Some(FULL_UNICODE);
+    Ok(Datum::from(if is_full { titled(text(args)) } else { capitalized(text(args), language(args)?) }))
+}
 
 /// `(text, collator)`: `casefold` in the collator's language.
 pub static CASEFOLD: FunctionDef = def("casefold", &[Text, Text], Text, |_, a| {

@@ -12,6 +12,7 @@ mod tag;
 mod tailoring;
 #[cfg(test)]
 mod tests;
+mod words;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,11 +22,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 use icu_collator::{CollationKeySink, CollatorBorrowed};
 use icu_locale_core::LanguageIdentifier;
 
-pub(crate) use self::functions::collator;
 pub use self::functions::{
     ASCII, ASCII_PATTERN, CASEFOLD, FULL_UNICODE, ICU_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT,
     UPPER,
 };
+pub(crate) use self::functions::{collator, initcap_of_runs};
 pub use self::parts::{PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
 pub use self::samples::check_sort_keys;
 pub use self::search::collated_search;

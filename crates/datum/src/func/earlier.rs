@@ -9,15 +9,18 @@ use super::regexp::{Brackets, similar_to_escape, substring_similar};
 use super::registry::Ty::{
     Bool, Bytea, Float8, Int4, Interval, Jsonb, Numeric, Text, TextArray, TimestampTz,
 };
-use super::registry::{FunctionDef, def};
+use super::registry::{FunctionDef, Ty, def};
 use super::{bucket, encode, identifier, jsonb, string};
 use crate::calendar::{check_timestamp, is_infinite};
 use crate::cast::{CastContext, cast};
+use crate::collation::initcap_of_runs;
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::Result;
 use crate::interval::Interval as Span;
+use crate::plain::xml::XML;
 use crate::types::DataType;
+use crate::xml::{Numbers, X, exists, xpath};
 
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
@@ -45,6 +48,7 @@ static EARLIER: &[FunctionDef] = &[
         let is_base64 = text(&a[1]).eq_ignore_ascii_case("base64");
         Ok(if is_base64 { Datum::from(text(&encoded).trim_end()) } else { encoded })
     }),
+    def("initcap", &[Text, Text], Text, |_, a| initcap_of_runs(a)),
     def("int4", &[Numeric], Int4, |ctx, a| {
         cast(ctx, double(ctx, &a[0])?, &DataType::Float8, &DataType::Int4, CastContext::Explicit)
     }),
@@ -63,6 +67,11 @@ static EARLIER: &[FunctionDef] = &[
         bucket::of_doubles(&doubles, true)
     }),
     def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, |_, a| bucket::of_doubles(a, true)),
+    def("xmlexists", &[Text, X], Bool, |ctx, a| exists(ctx, a, Numbers::Standard)),
+    def("xpath", &[Text, X], Ty::PlainArray(&XML), |ctx, a| xpath(ctx, a, Numbers::Standard)),
+    def("xpath", &[Text, X, TextArray], Ty::PlainArray(&XML), |ctx, a| xpath(ctx, a, Numbers::Standard)),
+    def("xpath_exists", &[Text, X], Bool, |ctx, a| exists(ctx, a, Numbers::Standard)),
+    def("xpath_exists", &[Text, X, TextArray], Bool, |ctx, a| exists(ctx, a, Numbers::Standard)),
 ];
 
 fn double(ctx: &EvalContext, numeric: &Datum) -> Result<Datum> {

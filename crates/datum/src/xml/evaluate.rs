@@ -12,6 +12,7 @@ use xpath_eval::{
     MultiplicativeOp, Node as _, NodeKind, NodeTest, PathExpr, PrimaryExpr, QName, RelationalOp, Step,
 };
 
+use super::number::Numbers;
 use super::tree::{Node, XML_NAMESPACE};
 
 type Value<'t> = xpath_eval::Value<Node<'t>>;
@@ -26,23 +27,33 @@ struct Context<'t, 'n> {
     position: usize,
     size: usize,
     namespaces: &'n [(&'n str, &'n str)],
+    rules: Numbers,
 }
 
 /// A set of nodes comes in document order.
-pub(super) fn evaluate<'t>(path: &Expr, node: Node<'t>, namespaces: &[(&str, &str)]) -> Result<Value<'t>> {
-    Context { node, position: 1, size: 1, namespaces }.value(path)
+pub(super) fn evaluate<'t>(
+    path: &Expr,
+    node: Node<'t>,
+    namespaces: &[(&str, &str)],
+    rules: Numbers,
+) -> Result<Value<'t>> {
+    Context { node, position: 1, size: 1, namespaces, rules }.value(path)
 }
 
 impl<'t, 'n> Context<'t, 'n> {
     fn value(&self, expr: &Expr) -> Result<Value<'t>> {
         tick(64);
         let truth = |expr: &Expr| self.value(expr).map(|value| value.to_boolean());
-        let number = |expr: &Expr| self.value(expr).map(|value| value.to_number());
+        let number = |expr: &Expr| self.value(expr).map(|value| self.rules.number(&value));
         Ok(match expr {
             Expr::Or(a, b) => Value::Boolean(truth(a)? || truth(b)?),
             Expr::And(a, b) => Value::Boolean(truth(a)? && truth(b)?),
-            Expr::Equality(a, op, b) => Value::Boolean(equality(&self.value(a)?, *op, &self.value(b)?)),
-            Expr::Relational(a, op, b) => Value::Boolean(relation(&self.value(a)?, *op, &self.value(b)?)),
+            Expr::Equality(a, op, b) => {
+                Value::Boolean(equality(&self.value(a)?, *op, &self.value(b)?, self.rules))
+            }
+            Expr::Relational(a, op, b) => {
+                Value::Boolean(relation(&self.value(a)?, *op, &self.value(b)?, self.rules))
+            }
             Expr::Additive(a, AdditiveOp::Add, b) => Value::Number(number(a)? + number(b)?),
             Expr::Additive(a, AdditiveOp::Sub, b) => Value::Number(number(a)? - number(b)?),
             Expr::Multiplicative(a, MultiplicativeOp::Mul, b) => Value::Number(number(a)? * number(b)?),
@@ -134,11 +145,30 @@ impl<'t, 'n> Context<'t, 'n> {
         match (&call.name.prefix, call.name.local.as_str(), args.as_slice()) {
             (None, "id", [ids]) => Ok(Value::NodeSet(with_ids(self.node.tree.root(), ids))),
             (None, "translate", [text, from, to]) => Ok(Value::String(translate(
-                &text.to_xpath_string(),
-                &from.to_xpath_string(),
-                &to.to_xpath_string(),
+                &self.rules.text(text),
+                &self.rules.text(from),
+                &self.rules.text(to),
             ))),
-            _ => self.call_library(&call.name, args),
+            (None, "number", []) => Ok(Value::Number(self.rules.number(&Value::NodeSet(vec![self.node])))),
+            (None, "sum", [nodes @ Value::NodeSet(found)]) if !found.is_empty() => {
+                Ok(Value::Number(numbers(nodes, self.rules).into_iter().sum()))
+            }
+            (_, name, _) => {
+                let converted = args.into_iter().enumerate().map(|(at, arg)| self.argument(name, at, arg));
+                self.call_library(&call.name, converted.collect())
+            }
+        }
+    }
+
+    /// An argument in the type that its function takes, so that the library converts no number and no text.
+    fn argument(&self, function: &str, at: usize, arg: Value<'t>) -> Value<'t> {
+        match (function, at) {
+            ("number" | "floor" | "ceiling" | "round", _) | ("substring", 1..) => {
+                Value::Number(self.rules.number(&arg))
+            }
+            ("boolean" | "not", _) => arg,
+            _ if matches!(arg, Value::Number(_)) => Value::String(self.rules.text(&arg)),
+            _ => arg,
         }
     }
 
@@ -220,20 +250,20 @@ fn texts(value: &Value<'_>) -> impl Iterator<Item = String> {
     nodes.iter().map(|node| node.string_value()).chain(own)
 }
 
-fn numbers(value: &Value<'_>) -> Vec<f64> {
+fn numbers(value: &Value<'_>, rules: Numbers) -> Vec<f64> {
     match value {
-        Value::NodeSet(_) => texts(value).map(|text| Value::String(text).to_number()).collect(),
-        other => vec![other.to_number()],
+        Value::NodeSet(_) => texts(value).map(|text| rules.number(&Value::String(text))).collect(),
+        other => vec![rules.number(other)],
     }
 }
 
 /// `true` if any pair of the two sides compares so (XPath 1.0, section 3.4).
-fn equality<'t>(a: &Value<'t>, op: EqualityOp, b: &Value<'t>) -> bool {
+fn equality<'t>(a: &Value<'t>, op: EqualityOp, b: &Value<'t>, rules: Numbers) -> bool {
     let wanted = op == EqualityOp::Eq;
     match (a, b) {
         (Value::Boolean(one), other) | (other, Value::Boolean(one)) => (*one == other.to_boolean()) == wanted,
         (Value::Number(one), other) | (other, Value::Number(one)) => {
-            numbers(other).iter().any(|number| (number == one) == wanted)
+            numbers(other, rules).iter().any(|number| (number == one) == wanted)
         }
         (Value::String(one), other) | (other, Value::String(one)) => {
             texts(other).any(|text| (text == *one) == wanted)
@@ -247,10 +277,10 @@ fn equality<'t>(a: &Value<'t>, op: EqualityOp, b: &Value<'t>) -> bool {
 }
 
 /// Some pair is in order exactly if the extremes are. `min` and `max` pass over NaN, which compares with nothing.
-fn relation<'t>(a: &Value<'t>, op: RelationalOp, b: &Value<'t>) -> bool {
+fn relation<'t>(a: &Value<'t>, op: RelationalOp, b: &Value<'t>, rules: Numbers) -> bool {
     let extreme = |own: &Value<'t>, other: &Value<'t>, pick: fn(f64, f64) -> f64| match (own, other) {
         (Value::NodeSet(_), Value::Boolean(_)) => f64::from(own.to_boolean()),
-        _ => numbers(own).into_iter().fold(f64::NAN, pick),
+        _ => numbers(own, rules).into_iter().fold(f64::NAN, pick),
     };
     let (low, high) = if matches!(op, RelationalOp::Lt | RelationalOp::Le) { (a, b) } else { (b, a) };
     let (least, greatest) = (extreme(low, high, f64::min), extreme(high, low, f64::max));

@@ -8,6 +8,7 @@
 mod build;
 mod declaration;
 mod evaluate;
+mod number;
 mod path;
 mod read;
 mod tree;
@@ -16,7 +17,9 @@ mod write;
 pub(crate) use build::concatenated;
 pub use build::{CONCAT, ELEMENT, FOREST, INSTRUCTION, NAME, ROOT, ROW_FIELDS, VALUES, xml_name};
 pub(crate) use declaration::shown;
+pub(crate) use number::Numbers;
 pub use path::{NOT_NULL, TABLE_ROWS};
+pub(crate) use path::{exists, xpath};
 
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -95,7 +98,7 @@ fn serialized(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(if flag(&args[2]) { Datum::from(write::indented(&tree, xml, form)) } else { Datum::from(xml) })
 }
 
-const X: Ty = Ty::Plain(&XML);
+pub(crate) const X: Ty = Ty::Plain(&XML);
 
 /// `XMLPARSE`, of the text and whether it must be a document.
 pub static PARSE: FunctionDef = def("XMLPARSE", &[], X, |_, a| {
@@ -121,9 +124,11 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     def("xml_is_well_formed_content", &[Ty::Text], Ty::Bool, |_, a| {
         is_well_formed(text(&a[0]), Form::Content)
     }),
-    def("xpath", &[Ty::Text, X], Ty::PlainArray(&XML), path::xpath),
-    def("xpath", &[Ty::Text, X, Ty::TextArray], Ty::PlainArray(&XML), path::xpath),
-    def("xpath_exists", &[Ty::Text, X], Ty::Bool, path::exists),
-    def("xpath_exists", &[Ty::Text, X, Ty::TextArray], Ty::Bool, path::exists),
-    def("xmlexists", &[Ty::Text, X], Ty::Bool, path::exists),
+    def("xpath", &[Ty::Text, X], Ty::PlainArray(&XML), |ctx, a| xpath(ctx, a, Numbers::Postgres)),
+    def("xpath", &[Ty::Text, X, Ty::TextArray], Ty::PlainArray(&XML), |ctx, a| {
+        xpath(ctx, a, Numbers::Postgres)
+    }),
+    def("xpath_exists", &[Ty::Text, X], Ty::Bool, |ctx, a| exists(ctx, a, Numbers::Postgres)),
+    def("xpath_exists", &[Ty::Text, X, Ty::TextArray], Ty::Bool, |ctx, a| exists(ctx, a, Numbers::Postgres)),
+    def("xmlexists", &[Ty::Text, X], Ty::Bool, |ctx, a| exists(ctx, a, Numbers::Postgres)),
 ];

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use xpath_eval::{Expr, Node as _, Value};
 
+use super::number::Numbers;
 use super::tree::{Node, Tree};
 use super::write::{IN_VALUE, escaped, node_text};
 use super::{Form, data_type, flag, read, text, value};
@@ -103,8 +104,13 @@ fn document(xml: &Datum) -> Result<Tree> {
     }
 }
 
-fn evaluate<'t>(path: &Expr, node: Node<'t>, namespaces: &[(&str, &str)]) -> Result<Value<Node<'t>>> {
-    super::evaluate::evaluate(path, node, namespaces).map_err(invalid)
+fn evaluate<'t>(
+    path: &Expr,
+    node: Node<'t>,
+    namespaces: &[(&str, &str)],
+    rules: Numbers,
+) -> Result<Value<Node<'t>>> {
+    super::evaluate::evaluate(path, node, namespaces, rules).map_err(invalid)
 }
 
 /// The third argument of `xpath`.
@@ -127,15 +133,20 @@ fn pairs<'n>(texts: &'n [Datum], if_null: &'static str) -> Result<Namespaces<'n>
 }
 
 /// Runs the path in the arguments of `xpath`, and gives what `result` makes of its value.
-fn run(ctx: &EvalContext, args: &[Datum], result: impl FnOnce(Value<Node<'_>>) -> Datum) -> Result<Datum> {
+fn run(
+    ctx: &EvalContext,
+    args: &[Datum],
+    rules: Numbers,
+    result: impl FnOnce(Value<Node<'_>>) -> Datum,
+) -> Result<Datum> {
     let namespaces = namespaces_of(args.get(2))?;
     let path = compiled(ctx, text(&args[0]), "empty XPath expression")?;
     let tree = document(&args[1])?;
-    evaluate(&path, tree.root(), &namespaces).map(result)
+    evaluate(&path, tree.root(), &namespaces, rules).map(result)
 }
 
-pub(super) fn xpath(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    run(ctx, args, |found| {
+pub(crate) fn xpath(ctx: &EvalContext, args: &[Datum], rules: Numbers) -> Result<Datum> {
+    run(ctx, args, rules, |found| {
         let values = match found {
             Value::NodeSet(nodes) => nodes.into_iter().map(|node| value(&node_text(node))).collect(),
             Value::Number(n) => {
@@ -148,8 +159,8 @@ pub(super) fn xpath(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 /// Any value exists but an empty set of nodes, even `false`.
-pub(super) fn exists(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    run(ctx, args, |found| Datum::Bool(!matches!(found, Value::NodeSet(nodes) if nodes.is_empty())))
+pub(crate) fn exists(ctx: &EvalContext, args: &[Datum], rules: Numbers) -> Result<Datum> {
+    run(ctx, args, rules, |found| Datum::Bool(!matches!(found, Value::NodeSet(nodes) if nodes.is_empty())))
 }
 
 /// The value of a column of `XMLTABLE`.
@@ -166,8 +177,10 @@ fn column_value(ctx: &EvalContext, found: Value<Node<'_>>, ty: &DataType) -> Res
             }
         },
         Value::Boolean(v) if ty.category() == TypeCategory::Numeric => u8::from(v).to_string(),
-        other if is_xml => escaped(&other.to_xpath_string(), IN_VALUE),
-        other => other.to_xpath_string(),
+        other if is_xml => escaped(&Numbers::Postgres.text(&other), IN_VALUE),
+        // No integer could be read from a large number with an exponent.
+        Value::Number(n) if ty.is_integer() && n.fract() == 0.0 => n.to_string(),
+        other => Numbers::Postgres.text(&other),
     };
     cast(ctx, Datum::from(text), &DataType::Unknown, ty, CastContext::Assignment)
 }
@@ -187,13 +200,17 @@ fn rows(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
             (!flag(is_ordinal)).then(|| compiled(ctx, path, "column path filter must not be empty string"));
         columns.push(path.transpose()?);
     }
-    let Value::NodeSet(nodes) = evaluate(&of_rows, tree.root(), &namespaces)? else { return Ok(Datum::Null) };
+    let Value::NodeSet(nodes) = evaluate(&of_rows, tree.root(), &namespaces, Numbers::Postgres)? else {
+        return Ok(Datum::Null);
+    };
     let mut rows = Vec::with_capacity(nodes.len());
     for (node, ordinal) in nodes.into_iter().zip(1..) {
         let mut row = Vec::with_capacity(fields.len());
         for (path, field) in columns.iter().zip(fields) {
             row.push(match path {
-                Some(path) => column_value(ctx, evaluate(path, node, &namespaces)?, &field.ty)?,
+                Some(path) => {
+                    column_value(ctx, evaluate(path, node, &namespaces, Numbers::Postgres)?, &field.ty)?
+                }
                 None => Datum::Int(ordinal),
             });
         }

@@ -143,7 +143,7 @@ impl Binder<'_> {
             (_, [first, ..]) if !has_keys(&first.ty()) => self.folded(function, args),
             ("lower", [_]) => self.cased(&LOWER, function, args, derived)?,
             ("upper", [_]) => self.cased(&UPPER, function, args, derived)?,
-            ("initcap", [_]) => self.cased(&INITCAP, function, args, derived)?,
+            ("initcap", [_]) => self.cased(self.as_all_nodes_have(&INITCAP), function, args, derived)?,
             ("casefold", [_]) => self.cased(&CASEFOLD, function, args, derived)?,
             // The added condition serves only plans. The text of a definition would lose it in an array.
             ("=", [_, _]) if self.draft.collations.in_filter && self.findings.is_none() => {
