@@ -40,6 +40,22 @@ fn compares_like_list(left: &DataType, element: &DataType) -> bool {
         || taken(left, element).zip(taken(&common, &common)).is_some_and(|(a, b)| a[1].same_type(&b[1]))
 }
 
+/// The common type of an IN list's left side and of its items that read no column, if a comparison with each item by
+/// itself could give another answer. `real = numeric`, for one, compares as `double precision`.
+pub(super) fn type_of_list(left: &DataType, items: &[DataType]) -> Option<DataType> {
+    let is_lossy = |ty: &DataType| matches!(ty, DataType::Float4 | DataType::Char(_));
+    let mut all = std::iter::once(left).chain(items);
+    let is_uniform = items.iter().all(|ty| *ty == DataType::Unknown || ty.same_type(left));
+    if items.len() < 2 || is_uniform || !all.any(|ty| is_lossy(ty) || *ty == DataType::Unknown) {
+        return None;
+    }
+    let common = super::types::common_type("IN", &[std::slice::from_ref(left), items].concat()).ok()?;
+    let reads_literal = items.contains(&DataType::Unknown) && !common.same_type(left);
+    let is_scalar = !common.is_array() && !common.is_composite() && common != DataType::Record;
+    (is_scalar && (reads_literal || is_lossy(&common) || items.iter().any(is_lossy)))
+        .then(|| common.without_modifier())
+}
+
 /// `true` if the select list of a query is a single expression.
 fn has_one_item(query: &ast::Query) -> bool {
     use ast::SelectItem::{ExprWithAlias, UnnamedExpr};
@@ -364,6 +380,7 @@ impl Binder<'_> {
         {
             return Ok(set);
         }
+        self.unify_list(&left, &mut items, cx, at)?;
         // As in PostgreSQL, a volatile operand is evaluated once for all constants, and again for each other item.
         let is_grouped = items.iter().filter(|item| is_constant(item)).count() > 1 && !left.may_copy();
         let grouped = is_grouped.then(|| self.shared(left.clone()));
@@ -380,6 +397,27 @@ impl Binder<'_> {
             .collect::<Result<Vec<_>>>()?;
         let found = disjunction(parts);
         Ok(if negated { negate(found) } else { found })
+    }
+
+    /// Casts the items that read no column of this query to their [common type](type_of_list).
+    fn unify_list(&mut self, left: &Expr, items: &mut [(Expr, u32)], cx: &Cx<'_, '_>, at: u32) -> Result<()> {
+        let left = left.ty();
+        if items.len() < 2 || items.iter().all(|(item, _)| item.ty().same_type(&left)) {
+            return Ok(());
+        }
+        let own = cx.scope.from.cols();
+        let fixed: Vec<_> = items.iter_mut().filter(|(item, _)| !item.cols().intersects(&own)).collect();
+        let types: Vec<DataType> = fixed.iter().map(|(item, _)| item.ty()).collect();
+        let Some(common) = type_of_list(&left, &types) else { return Ok(()) };
+        if self.user_operator(None, "=", &[left.clone(), common.clone()]).at(at)?.is_some() {
+            return Ok(());
+        }
+        let function = lookup_operator("=", Some(&left), &common).at(at)?;
+        self.chose_built_in(&function, || vec![left.clone(), common.clone()]);
+        for (item, position) in fixed {
+            *item = self.coerce(item.clone(), &common, CastContext::Implicit, *position)?;
+        }
+        Ok(())
     }
 
     /// A list of constants as a set: all are cast to the left side's common type with them first.

@@ -7,7 +7,7 @@ use super::Writer;
 use super::expr::row_items;
 use super::node::Node;
 use crate::bind::extension::stored_operator;
-use crate::bind::ops::operator_symbol;
+use crate::bind::ops::{operator_symbol, type_of_list};
 use crate::bind::types::common_type;
 use crate::parse::SYMMETRIC;
 
@@ -169,7 +169,7 @@ impl<'q> Writer<'_, 'q> {
         }
         let is_constant =
             |item: &&ast::Expr| self.findings.expr(item).is_some_and(|found| found.constant.is_some());
-        if are_all && items.iter().all(is_constant) {
+        if (are_all && items.iter().all(is_constant)) || type_of_list(&left, &types).is_some() {
             let taken = self.operand_types("=", &left, &element);
             return Some((element, taken));
         }
