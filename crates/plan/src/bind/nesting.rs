@@ -21,8 +21,8 @@ pub(super) struct Nesting {
     symmetric_depth: usize,
     /// The views being expanded.
     views: Vec<ObjectId>,
-    /// The tables whose policies are being bound.
-    policies: Vec<ObjectId>,
+    /// The conditions of policies that are being bound: the table, the policy's name, and `true` for WITH CHECK.
+    policies: Vec<(ObjectId, String, bool)>,
     /// The functions being inlined.
     inlined: Vec<ObjectId>,
 }
@@ -63,9 +63,9 @@ impl Nesting {
         self.views.pop();
     }
 
-    /// Fails with 42P17 if a policy of the table is already being bound.
-    pub(super) fn enter_policy(&mut self, table: &TableDesc) -> Result<()> {
-        push_once(&mut self.policies, table.id.into(), "policy", &table.name)
+    /// Fails with 42P17 if this condition is already being bound. Another one may read the same table.
+    pub(super) fn enter_policy(&mut self, table: &TableDesc, name: &str, is_check: bool) -> Result<()> {
+        push_once(&mut self.policies, (table.id.into(), name.to_owned(), is_check), "policy", &table.name)
     }
 
     pub(super) fn is_in_policy(&self) -> bool {
@@ -90,7 +90,7 @@ impl Nesting {
     }
 }
 
-fn push_once(stack: &mut Vec<ObjectId>, id: ObjectId, kind: &str, relation: &str) -> Result<()> {
+fn push_once<T: PartialEq>(stack: &mut Vec<T>, id: T, kind: &str, relation: &str) -> Result<()> {
     if stack.contains(&id) {
         let message = format!("infinite recursion detected in {kind} for relation \"{relation}\"");
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));

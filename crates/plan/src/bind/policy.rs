@@ -121,7 +121,7 @@ impl Binder<'_> {
             let condition = match condition {
                 None => continue,
                 Some(sql) => {
-                    self.nesting.enter_policy(table)?;
+                    self.nesting.enter_policy(table, &policy.name, written && policy.check.is_some())?;
                     let bound = self
                         .without_column_privileges(|b| b.policy_condition(&policy.name, sql, table, cols));
                     self.nesting.leave_policy();
