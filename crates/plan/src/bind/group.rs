@@ -238,9 +238,7 @@ impl Binder<'_> {
                 return Ok((self.output(e, items, at), Some(at)));
             }
         }
-        if let Some(at) =
-            items.iter().position(|item| item.yielding.as_ref().map(strip_nested) == Some(strip_nested(e)))
-        {
+        if let Some(at) = self.repeated_item(e, items) {
             return Ok((self.output(e, items, at), Some(at)));
         }
         Ok((self.typed_expr(e, &mut Cx::new(scope, Clause::GroupBy))?, None))

@@ -34,13 +34,14 @@ pub(super) struct Item {
     untyped: Option<(Expr, u32)>,
     /// The type as it is declared, where a column with the same value may have another domain.
     declared: Option<DataType>,
-    /// Its syntax, if it calls a set-returning function. Two such calls never bind to equal expressions.
-    pub(super) yielding: Option<ast::Expr>,
+    /// Its syntax, if a second copy would bind to another expression: it calls a set-returning function or a window
+    /// function, or has an aggregate and a subquery.
+    syntax: Option<ast::Expr>,
 }
 
 impl Item {
     pub(super) fn new(expr: Expr, name: String, origin: (u32, i16)) -> Self {
-        Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None, yielding: None }
+        Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None, syntax: None }
     }
 }
 
@@ -172,8 +173,13 @@ impl Binder<'_> {
         }
         let mut distinct_on = distinct_on;
         if grouped {
+            let has_sets = sets.is_some();
             let g = Grouping { keys, sets, own, since };
             rel = self.aggregate_rel(rel, g, having, &mut items, &mut sort, &mut distinct_on, &mut parts)?;
+            // A literal that is a key is NULL in some sets, so a set operation must not read it anew.
+            for item in items.iter_mut().filter(|item| has_sets && item.named.expr.as_column().is_some()) {
+                item.untyped = item.untyped.take().filter(|(value, _)| value.as_const().is_none());
+            }
         }
         rel = self.window_rel(rel, std::mem::take(&mut parts.windows))?;
         let functions = std::mem::take(&mut parts.functions);
@@ -323,8 +329,14 @@ impl Binder<'_> {
         let origin = origin_of(&expr, scope);
         let declared = Some(self.declared_of(e).unwrap_or_else(|| expr.ty()));
         let yields = !parts.functions.is_empty() && expr.cols().intersects(&parts.functions.cols());
-        let yielding = yields.then(|| e.clone());
-        Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, yielding })
+        let has_window = !parts.windows.is_empty() && parts.windows.gives_any(&expr.cols());
+        let is_subquery = |e: &ast::Expr| {
+            matches!(e, ast::Expr::Subquery(_) | ast::Expr::InSubquery { .. } | ast::Expr::Exists { .. })
+        };
+        let aggregates_subquery = parts.aggregates.calls.iter().any(|(col, _)| expr.cols().contains(*col))
+            && crate::walk::any_expr(e, is_subquery);
+        let syntax = (yields || has_window || aggregates_subquery).then(|| e.clone());
+        Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, syntax })
     }
 
     /// The expressions of RETURNING.
@@ -384,6 +396,14 @@ impl Binder<'_> {
         value.clone()
     }
 
+    /// The place of the item whose [syntax](Item::syntax) a key repeats.
+    pub(super) fn repeated_item(&self, key: &ast::Expr, items: &[Item]) -> Option<usize> {
+        let is_same = |own: &ast::Expr| {
+            strip_nested(own) == strip_nested(key) && self.unprinted(own) == self.unprinted(key)
+        };
+        items.iter().position(|item| item.syntax.as_ref().is_some_and(is_same))
+    }
+
     /// An ORDER BY or DISTINCT ON key: an ordinal, an output column's name, or an expression.
     fn output_or_expr(
         &mut self,
@@ -411,6 +431,9 @@ impl Binder<'_> {
             if let Some(f) = found {
                 return Ok(OutputKey::Item(f, self.output(e, items, f)));
             }
+        }
+        if let Some(at) = self.repeated_item(e, items) {
+            return Ok(OutputKey::Item(at, self.output(e, items, at)));
         }
         let mut cx = Cx::new(scope, Clause::OrderBy);
         cx.aggregates = Some(&mut parts.aggregates);

@@ -1,14 +1,17 @@
 //! Subqueries in expressions.
 
+use std::ops::ControlFlow;
+
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast::{self, BinaryOperator};
 
 use super::agg::Enclosing;
 use super::expr::{Cx, conjunction, negate, position};
 use super::ops::operator_symbol;
-use super::{At, Binder, BoundQuery};
+use super::{At, Binder, BoundQuery, position_of};
 use crate::expr::Expr;
 use crate::logical::{Rel, Unplanned, UnplannedKind};
+use crate::walk::{Step, walk};
 
 impl Binder<'_> {
     fn nested_query(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<BoundQuery> {
@@ -52,7 +55,27 @@ impl Binder<'_> {
         use super::expr::Clause as C;
         let may_be_key =
             matches!(cx.clause, C::Select | C::GroupBy | C::Having | C::OrderBy | C::WindowDefinition);
-        (may_be_key && !self.nesting.is_inlining()).then(|| format!("{operator}{q}").into())
+        (may_be_key && !self.nesting.is_inlining())
+            .then(|| format!("{operator}{q}{}", self.unprinted(q)).into())
+    }
+
+    /// The parts of a tree's meaning that its printed form lacks. The parser takes ONLY out, and sqlparser prints one
+    /// quote in a string like two.
+    pub(super) fn unprinted(&self, tree: &impl ast::Visit) -> String {
+        let mut parts = String::new();
+        let _ = walk(tree, &mut |step| {
+            match step {
+                Step::Relation(name) => parts.push(if self.is_only(position_of(name)) { '-' } else { '*' }),
+                Step::Expr(ast::Expr::Value(literal)) => {
+                    if let ast::Value::SingleQuotedString(text) = &literal.value {
+                        parts.push_str(&format!("{},", text.len()));
+                    }
+                }
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        });
+        parts
     }
 
     pub(super) fn scalar_subquery(&mut self, q: &ast::Query, cx: &mut Cx<'_, '_>) -> Result<Expr> {

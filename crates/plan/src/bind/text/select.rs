@@ -247,13 +247,18 @@ impl<'q> Writer<'_, 'q> {
 
     /// What a key of ORDER BY, DISTINCT ON or GROUP BY stands for: a place or a name of the select list, or itself.
     fn key_node(&mut self, e: &'q ast::Expr, outputs: &[Output<'q>]) -> Result<Node<'q>> {
-        match self.findings.key(e) {
-            Some((place, true)) => {
-                Ok(Node::Column { qualifier: String::new(), name: (place + 1).to_string(), domain: None })
+        let Some((place, is_repeated)) = self.findings.key(e) else { return self.settled(e) };
+        if !is_repeated {
+            let own = outputs.get(place).ok_or_else(|| unbound(e))?;
+            let node = self.output_node(own)?;
+            // A column that a join merges has no qualifier, so another item's alias could take its name.
+            let is_taken = matches!(&node, Node::Column { qualifier, name, .. } if qualifier.is_empty()
+                && outputs.iter().any(|other| other.name != own.name && quote_ident(&other.name) == *name));
+            if !is_taken {
+                return Ok(node);
             }
-            Some((place, false)) => self.output_node(outputs.get(place).ok_or_else(|| unbound(e))?),
-            None => self.settled(e),
         }
+        Ok(Node::Column { qualifier: String::new(), name: (place + 1).to_string(), domain: None })
     }
 
     pub(super) fn order_by(&mut self, keys: &'q [ast::OrderByExpr], outputs: &[Output<'q>]) -> Result<()> {
