@@ -13,6 +13,8 @@ pub(super) struct Fit {
     /// Arguments that are of their parameters' types; those cast to a preferred type; literals that go to strings; and
     /// whether no default is needed.
     pub(super) score: (usize, usize, usize, bool, bool),
+    /// For each argument, the oid of the type that its parameter was declared with.
+    declared: Vec<u32>,
     /// The types that untyped literals get.
     literals: Vec<DataType>,
     /// Whether every argument is of its type.
@@ -48,7 +50,7 @@ pub(super) fn fit(
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
     let (mut exact, mut texts, mut is_uncast) = (0, 0, true);
     let (mut preferred, mut literals) = (0, Vec::new());
-    let mut domains = (true, 0);
+    let (mut domains, mut declared_oids) = ((true, 0), Vec::with_capacity(given.len()));
     for ((place, (_, ty)), (_, own)) in places.iter().zip(given).zip(with_domains) {
         let is_rest = takes_rest && *place == inputs.len() - 1;
         let wanted = match inputs[*place].ty.element() {
@@ -59,6 +61,8 @@ pub(super) fn fit(
             ty.same_type(&wanted) || *ty == DataType::Unknown && wanted.category() == TypeCategory::String;
         // A type that was declared comes before one that was found.
         let is_declared = declared.inputs().nth(*place).is_some_and(|p| p.ty.polymorphic().is_none());
+        let own_parameter = declared.inputs().nth(*place).filter(|_| !is_declared);
+        declared_oids.push(own_parameter.map_or_else(|| wanted.oid(), |p| p.ty.oid()));
         domains.0 &= is_declared && own.oid() == wanted.oid();
         if *ty == DataType::Unknown {
             texts += usize::from(is_declared && wanted.category() == TypeCategory::String);
@@ -81,11 +85,24 @@ pub(super) fn fit(
     Ok(Some(Fit {
         desc,
         score: (exact, preferred, texts, needs_none, !takes_rest),
+        declared: declared_oids,
         literals,
         is_exact,
         is_uncast,
         domains,
     }))
+}
+
+/// Drops the routines that take the arguments as one in an earlier schema does, whose defaults or VARIADIC make its
+/// signature another. `fits` are in the order of the search path.
+pub(super) fn drop_hidden(fits: &mut Vec<Fit>) {
+    for at in (1..fits.len()).rev() {
+        let own = &fits[at];
+        if fits[..at].iter().any(|f| f.desc.head.schema != own.desc.head.schema && f.declared == own.declared)
+        {
+            fits.remove(at);
+        }
+    }
 }
 
 /// Keeps the routines that give each literal the preferred type, wherever they all agree on its category.

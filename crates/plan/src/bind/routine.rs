@@ -10,7 +10,7 @@ use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::func::CallSyntax;
-use super::overload::{Fit, fit, prefer_for_literals};
+use super::overload::{Fit, drop_hidden, fit, prefer_for_literals};
 use super::polymorphic::is_polymorphic;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::text::Choice;
@@ -558,6 +558,9 @@ impl Resolver<'_> {
         }
         if let Some(e) = undetermined.filter(|_| fits.is_empty()) {
             return Err(e);
+        }
+        if !self.reads_stored_text() && self.own_body().is_none() {
+            drop_hidden(&mut fits);
         }
         let best = fits.iter().map(|f| f.score).max();
         fits.retain(|f| Some(f.score) == best);

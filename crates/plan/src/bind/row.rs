@@ -80,13 +80,26 @@ const WITNESS: &str = "\0witness";
 /// The hidden column of a join whose whole row is a row of NULLs where an outer join has found none.
 const NEVER_NULL: &str = "\0never null";
 
+/// The hidden column of a function in FROM that gives values rather than rows.
+const SCALAR: &str = "\0scalar";
+
+/// Marks a table as the result of such a function.
+pub(super) fn scalar_column() -> ScopeColumn {
+    ScopeColumn { name: SCALAR.into(), expr: Expr::bool(true), hidden: true, origin: (0, 0) }
+}
+
+/// The column that the name of such a table stands for, whatever the column is called.
+pub(super) fn only_value(table: &ScopeTable) -> Option<&ScopeColumn> {
+    table.columns.first().filter(|_| table.columns.iter().any(|c| &*c.name == SCALAR))
+}
+
 /// The columns of a join under an alias. It has neither the system columns nor the row types of its tables.
 ///
 /// `can_be_null` is `true` if its whole row is NULL where an outer join finds none. That is so since PostgreSQL 16,
 /// except for the alias of USING.
 pub(super) fn of_join(columns: impl Iterator<Item = ScopeColumn>, can_be_null: bool) -> Vec<ScopeColumn> {
     let mut columns: Vec<_> =
-        columns.filter(|c| !c.hidden || !matches!(&*c.name, "tableoid" | ROW_TYPE)).collect();
+        columns.filter(|c| !c.hidden || !matches!(&*c.name, "tableoid" | ROW_TYPE | SCALAR)).collect();
     columns.retain(|c| &*c.name != NEVER_NULL);
     if !can_be_null {
         columns.push(ScopeColumn {

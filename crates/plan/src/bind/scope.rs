@@ -190,11 +190,17 @@ impl Binder<'_> {
                 self.note_ref(c, &s.from.tables[*t], position);
                 return Ok(Some(c.expr.clone()));
             }
+            // A system column hides the columns of enclosing queries, but not a routine's variable.
+            if super::system_column::is_system_column(name)
+                && scope.variable(name).is_none()
+                && let Some(column) = self.find_system_column(&s.from, name, position)?
+            {
+                column.collect_cols(&mut self.effects.accesses.read);
+                return Ok(Some(column));
+            }
             level = s.parent;
         }
-        let found = self.find_system_column(scope, name, position)?;
-        found.iter().for_each(|column| column.collect_cols(&mut self.effects.accesses.read));
-        Ok(found)
+        Ok(None)
     }
 
     fn note_ref(&mut self, column: &ScopeColumn, table: &ScopeTable, position: u32) {
@@ -230,6 +236,10 @@ impl Binder<'_> {
         }
         // A bare table name is a whole-row reference.
         if let Some(t) = find_table(scope, None, name) {
+            if let Some(value) = super::row::only_value(t) {
+                self.note_ref(value, t, position);
+                return Ok(value.expr.clone());
+            }
             return Ok(self.row_value(t));
         }
         let mut e = SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))

@@ -19,7 +19,7 @@ use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_f
 use meridian_types::Gate;
 
 use super::Binder;
-use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::scope::{FromScope, ScopeColumn, ScopeTable};
 use super::text::{Choice, TableColumn};
 use super::update_mark::mark_of;
 use crate::expr::Expr;
@@ -233,31 +233,21 @@ impl Binder<'_> {
         call(function, args).map(Some)
     }
 
-    /// The same by its name alone, of the nearest query with such a table.
+    /// The same by its name alone, among the tables of one query level.
     pub(super) fn find_system_column(
         &mut self,
-        scope: &Scope<'_>,
+        from: &FromScope,
         name: &str,
         position: u32,
     ) -> Result<Option<Expr>> {
-        if !is_system_column(name) {
-            return Ok(None);
-        }
-        let mut level = Some(scope);
-        while let Some(scope) = level {
-            let mut found = None;
-            for table in scope.from.tables.iter().filter(|t| !t.invisible) {
-                let Some(expr) = self.system_column(table, name)? else { continue };
-                self.chose(|| Choice::Column(TableColumn::system(table, name, &expr)));
-                if found.replace(expr).is_some() {
-                    return Err(super::scope::ambiguous(name, position));
-                }
+        let mut found = None;
+        for table in from.tables.iter().filter(|t| !t.invisible) {
+            let Some(expr) = self.system_column(table, name)? else { continue };
+            self.chose(|| Choice::Column(TableColumn::system(table, name, &expr)));
+            if found.replace(expr).is_some() {
+                return Err(super::scope::ambiguous(name, position));
             }
-            if found.is_some() {
-                return Ok(found);
-            }
-            level = scope.parent;
         }
-        Ok(None)
+        Ok(found)
     }
 }
