@@ -226,13 +226,19 @@ impl Binder<'_> {
         }
         match symbol {
             "=" => {
-                let parts =
-                    a.into_iter().zip(b).map(|(x, y)| self.compare("=", x, y, at)).collect::<Result<_>>()?;
+                let parts = a
+                    .into_iter()
+                    .zip(b)
+                    .map(|(x, y)| self.compare_fields("=", x, y, at))
+                    .collect::<Result<_>>()?;
                 Ok(conjunction(parts))
             }
             "<>" => {
-                let parts =
-                    a.into_iter().zip(b).map(|(x, y)| self.compare("<>", x, y, at)).collect::<Result<_>>()?;
+                let parts = a
+                    .into_iter()
+                    .zip(b)
+                    .map(|(x, y)| self.compare_fields("<>", x, y, at))
+                    .collect::<Result<_>>()?;
                 Ok(disjunction(parts))
             }
             "<" | "<=" | ">" | ">=" | "~<~" | "~<=~" | "~>~" | "~>=~" => {
@@ -242,11 +248,11 @@ impl Binder<'_> {
                 // (a, b) < (x, y)  is  a < x OR (a = x AND b < y), with the last field deciding equality.
                 let strict = symbol.replace('=', "");
                 let n = a.len();
-                let mut result = self.compare(symbol, a[n - 1].clone(), b[n - 1].clone(), at)?;
+                let mut result = self.compare_fields(symbol, a[n - 1].clone(), b[n - 1].clone(), at)?;
                 for i in (0..n - 1).rev() {
                     let (x, y) = (self.shared(a[i].clone()), self.shared(b[i].clone()));
-                    let less = self.compare(&strict, x.clone(), y.clone(), at)?;
-                    let same = self.compare("=", x, y, at)?;
+                    let less = self.compare_fields(&strict, x.clone(), y.clone(), at)?;
+                    let same = self.compare_fields("=", x, y, at)?;
                     result = disjunction(vec![less, conjunction(vec![same, result])]);
                 }
                 Ok(result)
@@ -256,6 +262,23 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at))
             }
         }
+    }
+
+    /// Compares one field of two rows. Rows within them are values, in which two NULLs are equal. That needs fields of
+    /// the same types.
+    fn compare_fields(&mut self, symbol: &str, l: Expr, r: Expr, at: u32) -> Result<Expr> {
+        fn are_alike(l: &Expr, r: &Expr) -> bool {
+            match (l, r) {
+                (Expr::Row(a), Expr::Row(b)) => {
+                    a.len() == b.len() && a.iter().zip(b).all(|(x, y)| are_alike(x, y))
+                }
+                _ => l.ty().same_type(&r.ty()) && l.ty() != DataType::Unknown && l.ty().is_comparable(),
+            }
+        }
+        if matches!((&l, &r), (Expr::Row(_), Expr::Row(_))) && are_alike(&l, &r) {
+            return self.operator(symbol, l, r, at);
+        }
+        self.compare(symbol, l, r, at)
     }
 
     /// The call that an operator means, its arguments cast; folded when constant.

@@ -88,7 +88,9 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn compare_rows(&mut self, symbol: &str, a: &[&'q ast::Expr], b: &[&'q ast::Expr]) -> Result<Node<'q>> {
-        if matches!(symbol, "=" | "<>") {
+        // A pair of rows means something else once it stands alone.
+        let is_nested = a.iter().zip(b).any(|(x, y)| row_items(x).is_some() && row_items(y).is_some());
+        if matches!(symbol, "=" | "<>") && !is_nested {
             let pairs = a.iter().zip(b).map(|(x, y)| self.operator(symbol, x, y));
             return Ok(joined(pairs.collect::<Result<_>>()?, symbol == "="));
         }
