@@ -113,7 +113,11 @@ impl Binder<'_> {
                     .at(base_position(left, i)));
             }
         }
-        let types: Vec<_> = base.columns.iter().map(|c| c.ty.clone()).collect();
+        // The step's values may exceed a length or a scale of the first term, and may pass to any other column.
+        let fit =
+            base.columns.iter().zip(&step.columns).all(|(b, s)| b.ty.type_modifier() < 0 || b.ty == s.ty);
+        let types: Vec<_> =
+            base.columns.iter().map(|c| if fit { c.ty.clone() } else { c.ty.without_modifier() }).collect();
         let all = matches!(set_quantifier, SetQuantifier::All);
         if !all {
             types.iter().enumerate().try_for_each(|(i, t)| needs_equality(t, base_position(left, i)))?;
