@@ -470,7 +470,17 @@ impl Binder<'_> {
                 let message = "invalid preceding or following size in window function";
                 return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
             }
-            b.coerce(bound, &distance, CastContext::Implicit, at).map_err(|_| {
+            let is_time = key.same_type(&DataType::Time);
+            let within_day = |mut distance: Expr| {
+                if let Expr::Const(Datum::Interval(by), _) = &mut distance
+                    && is_time
+                    && by.is_finite()
+                {
+                    (by.months, by.days) = (0, 0);
+                }
+                distance
+            };
+            b.coerce(bound, &distance, CastContext::Implicit, at).map(within_day).map_err(|_| {
                 let message = format!(
                     "RANGE with offset PRECEDING/FOLLOWING is not supported for column type {key} and offset type {given}"
                 );
