@@ -361,7 +361,12 @@ impl Binder<'_> {
 
 impl Resolver<'_> {
     /// The relation whose rows a view to be made shows one by one. `None`: it is none of which that is true.
-    pub(super) fn base_of(&self, query: &ast::Query) -> Option<ObjectId> {
+    pub(super) fn base_of(&self, mut query: &ast::Query) -> Option<ObjectId> {
+        while let ast::SetExpr::Query(inner) = &*query.body
+            && !super::query::has_clauses(query)
+        {
+            query = inner;
+        }
         if why_not_written(query).is_some() {
             return None;
         }
@@ -407,7 +412,11 @@ fn why_not_written(query: &ast::Query) -> Option<&'static str> {
     }
     let calls = Calls::of(&select.projection);
     let functions = [
-        (calls.aggregates, "Views that return aggregate functions are not automatically updatable."),
+        // An aggregate in ORDER BY makes one row of all, too.
+        (
+            calls.aggregates || Calls::of(&query.order_by).aggregates,
+            "Views that return aggregate functions are not automatically updatable.",
+        ),
         (calls.windows, "Views that return window functions are not automatically updatable."),
         (calls.sets, "Views that return set-returning functions are not automatically updatable."),
     ];
@@ -433,7 +442,7 @@ struct Calls {
 }
 
 impl Calls {
-    fn of(list: &Vec<ast::SelectItem>) -> Calls {
+    fn of(list: &impl ast::Visit) -> Calls {
         let (mut calls, mut depth) = (Calls::default(), 0);
         let _ = walk(list, &mut |step| {
             match step {
