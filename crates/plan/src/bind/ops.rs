@@ -428,8 +428,11 @@ impl Binder<'_> {
         if items.len() < 2 || items.iter().all(|(item, _)| item.ty().same_type(&left)) {
             return Ok(());
         }
-        let own = cx.scope.from.cols();
-        let fixed: Vec<_> = items.iter_mut().filter(|(item, _)| !item.cols().intersects(&own)).collect();
+        let mut outer = crate::logical::ColSet::new();
+        for scope in std::iter::successors(cx.scope.parent, |scope| scope.parent) {
+            outer.union(&scope.from.cols());
+        }
+        let fixed: Vec<_> = items.iter_mut().filter(|(item, _)| item.cols().is_subset(&outer)).collect();
         let types: Vec<DataType> = fixed.iter().map(|(item, _)| item.ty()).collect();
         let Some(common) = type_of_list(&left, &types) else { return Ok(()) };
         if self.user_operator(None, "=", &[left.clone(), common.clone()]).at(at)?.is_some() {

@@ -68,7 +68,7 @@ impl Binder<'_> {
                 Step::Relation(name) => parts.push(if self.is_only(position_of(name)) { '-' } else { '*' }),
                 Step::Expr(ast::Expr::Value(literal)) => {
                     if let ast::Value::SingleQuotedString(text) = &literal.value {
-                        parts.push_str(&format!("{},", text.len()));
+                        parts.extend([text.len().to_string(), ",".to_owned()]);
                     }
                 }
                 _ => {}
