@@ -61,11 +61,7 @@ impl Binder<'_> {
         }
         let mut cast = Vec::with_capacity(items.len());
         for (item, field) in items.into_iter().zip(fields) {
-            // An implicit cast within one type does not apply the field's length or scale.
-            let needs_fit = context == CastContext::Implicit
-                && item.ty().same_type(&field.ty)
-                && field.ty.type_modifier() >= 0;
-            let context = if needs_fit { CastContext::Assignment } else { context };
+            let context = super::types::fitting_context(&item, &field.ty, context);
             cast.push(self.coerce(item, &field.ty, context, at)?);
         }
         Ok(Expr::Cast { input: Box::new(Expr::Row(cast)), from: DataType::Record, to: to.clone(), context })

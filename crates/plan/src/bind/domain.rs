@@ -24,7 +24,9 @@ impl Binder<'_> {
         context: CastContext,
         at: u32,
     ) -> Result<Expr> {
-        let input = self.coerce(expr, &to.base(), context, at)?;
+        let base = to.base();
+        let context = super::types::fitting_context(&expr, &base, context);
+        let input = self.coerce(expr, &base, context, at)?;
         let of = to.user_type().expect("a domain is a user's type");
         let mut rules = DomainRules {
             ty: to.clone(),

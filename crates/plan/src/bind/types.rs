@@ -517,6 +517,13 @@ pub(super) fn common_type(context: &str, types: &[DataType]) -> Result<DataType>
     resolve_common_type(context, types)
 }
 
+/// The context of a cast to a field or to a domain's base type. An implicit cast within one type would not apply the
+/// length or the scale of `to`.
+pub(super) fn fitting_context(value: &Expr, to: &DataType, context: CastContext) -> CastContext {
+    let needs_fit = context == CastContext::Implicit && to.type_modifier() >= 0 && value.ty().same_type(to);
+    if needs_fit { CastContext::Assignment } else { context }
+}
+
 /// The same value under a type that differs in its modifier only.
 fn retyped(mut expr: Expr, to: &DataType) -> Expr {
     match &mut expr {
