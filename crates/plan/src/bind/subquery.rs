@@ -154,6 +154,19 @@ impl Binder<'_> {
             (left.len() > 1 && matches!(symbol, "<" | "<=" | ">" | ">="), Vec::new());
         let mut is_equality = symbol == "=";
         for ((l, id), c) in left.into_iter().zip(&left_cols).zip(&bound.columns) {
+            if !is_ordered
+                && l.ty() != DataType::Unknown
+                && let Some(found) = self.user_operator(None, symbol, &[l.ty(), c.ty.clone()]).at(at)?
+            {
+                let operands = vec![Expr::column(*id, l.ty()), Expr::column(c.col, c.ty.clone())];
+                let part = self.apply_operator(&found, operands, &[], at)?;
+                parts.push(self.coerce_bool(part, "ANY or ALL", at)?);
+                let mut l = l;
+                crate::collated::unlabel(&mut l);
+                typed_left.push(l);
+                is_equality = false;
+                continue;
+            }
             let function = lookup_operator(symbol, Some(&l.ty()), &c.ty).at(at)?;
             if function.result_type != DataType::Bool {
                 let message =
