@@ -96,7 +96,7 @@ pub enum Expr {
     Or(Vec<Expr>),
     /// Negation.
     Not(Box<Expr>),
-    /// `IS NULL`, `IS NOT NULL`.
+    /// `IS NULL`, `IS NOT NULL` of the value itself. SQL's test of a row's fields is bound to a function instead.
     IsNull {
         /// What.
         input: Box<Expr>,

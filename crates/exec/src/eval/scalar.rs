@@ -148,7 +148,9 @@ impl Scope<'_> {
             Expr::Not(input) => {
                 Ok(self.scalar(input, row)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)))
             }
-            Expr::IsNull { input, negated } => Ok(Datum::Bool(is_null(&self.scalar(input, row)?, *negated))),
+            Expr::IsNull { input, negated } => {
+                Ok(Datum::Bool(self.scalar(input, row)?.is_null() != *negated))
+            }
             Expr::IsBool { input, value, negated } => {
                 let is = self.scalar(input, row)?.as_bool() == Some(*value);
                 Ok(Datum::Bool(is != *negated))
@@ -260,14 +262,6 @@ impl Scope<'_> {
 /// Announces the parts of a container. They may share one allocation until the container is printed or stored.
 pub(super) fn reserve_all(values: &[Datum]) {
     meridian_budget::reserve(values.iter().map(Datum::heap_size).sum());
-}
-
-/// `IS [NOT] NULL`; of a row: whether all fields are (not) NULL.
-pub(super) fn is_null(d: &Datum, negated: bool) -> bool {
-    match d {
-        Datum::Record(fields) => fields.iter().all(|f| f.is_null() != negated),
-        _ => d.is_null() != negated,
-    }
 }
 
 /// `x [NOT] IN (sorted set)`.

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 use super::Scope;
 use super::membership::{SHORT, as_list, is_membership};
 use super::rows::Constructor;
-use super::scalar::{Row, in_set, is_null};
+use super::scalar::{Row, in_set};
 
 shortcut! {
     /// An expression is evaluated for all rows of a batch at once.
@@ -348,7 +348,7 @@ impl Scope<'_> {
                 Values::Column(c) => owned(negate(c.into_owned())),
             }),
             Expr::IsNull { input, negated } => Ok(match self.values(input, view)? {
-                Values::Constant(d) => Values::Constant(Datum::Bool(is_null(&d, *negated))),
+                Values::Constant(d) => Values::Constant(Datum::Bool(d.is_null() != *negated)),
                 Values::Column(c) => owned(null_test(&c, *negated)),
             }),
             Expr::IsBool { input, value, negated } => {
@@ -638,9 +638,5 @@ fn negate(column: Column) -> Column {
 }
 
 fn null_test(column: &Column, negated: bool) -> Column {
-    let bits = match column {
-        Column::Datum(values) => values.iter().map(|d| is_null(d, negated)).collect(),
-        other => (0..other.len()).map(|r| other.is_null(r) != negated).collect(),
-    };
-    Column::Bool(Vector::from_values(bits))
+    if negated { kernels::is_not_null(column) } else { kernels::is_null(column) }
 }

@@ -48,7 +48,7 @@ pub(crate) fn mentioned<'e>(exprs: impl IntoIterator<Item = &'e Expr>) -> Wanted
 /// Whether the expression gives the same for a column's stand-in as for its value.
 fn takes_stand_in(e: &Expr) -> bool {
     match e {
-        // IS NULL of a composite value looks at its fields.
+        // Rows and values of user-defined types are always read whole.
         Expr::IsNull { input, .. } => {
             matches!(&**input, Expr::Column { ty, .. } if !matches!(ty.base(), DataType::User(_) | DataType::Record))
         }

@@ -216,7 +216,7 @@ impl Binder<'_> {
             }
             _ => None,
         };
-        // A row with a NULL field is neither NULL nor NOT NULL, so the test's own result is tested.
+        // Only the errors of the check count, so the condition is true for every value.
         let row_check = checked.map(|checked| {
             let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
             Expr::IsNull { input: Box::new(is_null), negated: true }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_datum::{DataType, Datum, ResolvedFunction, lookup_operator};
+use meridian_datum::{Datum, ResolvedFunction, lookup_operator};
 
 use super::Estimator;
 use crate::PlanMethod;
@@ -53,7 +53,7 @@ pub(crate) fn condition(e: Expr) -> Expr {
         Expr::Const(Datum::Null, _) => Expr::bool(false),
         Expr::IsBool { input, value: true, negated: false } => condition(*input),
         Expr::Not(input) | Expr::IsBool { input, value: false, negated: false } => negation(*input),
-        Expr::IsNull { input, negated } => match input.as_const().filter(|_| !is_row(&input.ty())) {
+        Expr::IsNull { input, negated } => match input.as_const() {
             Some(value) => Expr::bool(value.is_null() != negated),
             None => Expr::IsNull { input, negated },
         },
@@ -64,11 +64,6 @@ pub(crate) fn condition(e: Expr) -> Expr {
     }
 }
 
-/// A row with some NULL fields is neither NULL nor NOT NULL.
-pub(super) fn is_row(ty: &DataType) -> bool {
-    ty.base().is_composite() || *ty == DataType::Record
-}
-
 /// A condition that is true where `e` is false.
 fn negation(e: Expr) -> Expr {
     match e {
@@ -76,9 +71,7 @@ fn negation(e: Expr) -> Expr {
         Expr::And(parts) => disjunction(parts.into_iter().map(negation).collect()),
         Expr::Or(arms) => conjunction(arms.into_iter().map(negation).collect()),
         Expr::Const(value, _) => Expr::bool(value.as_bool() == Some(false)),
-        Expr::IsNull { input, negated } if !is_row(&input.ty()) => {
-            condition(Expr::IsNull { input, negated: !negated })
-        }
+        Expr::IsNull { input, negated } => condition(Expr::IsNull { input, negated: !negated }),
         Expr::IsBool { input, value, negated } => condition(Expr::IsBool { input, value, negated: !negated }),
         Expr::InSet { input, set, has_null, negated } => {
             Expr::InSet { input, set, has_null, negated: !negated }

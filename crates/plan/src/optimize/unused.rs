@@ -1,7 +1,6 @@
 //! Removes what no result depends on: columns of subqueries and views, and joins that can't change the rows.
 
 use super::push_down::{rejects_nulls, split};
-use super::simplify::is_row;
 use super::strip_relabel;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Conjuncts, Rel};
@@ -201,10 +200,9 @@ fn make_anti_join(input: &mut Rel, conds: &mut Conjuncts, needed: &ColSet) {
     let (tests, rest): (Vec<_>, Vec<_>) =
         conds.iter().cloned().flat_map(split).partition(|c| c.cols().intersects(&own));
     let [Expr::IsNull { input: tested, negated: false }] = tests.as_slice() else { return };
-    let Expr::Column { index, ty } = &**tested else { return };
+    let Expr::Column { index, .. } = &**tested else { return };
     let is_required = get.ordinal(*index).is_some_and(|at| !get.table.columns[at].nullable);
-    if !is_row(ty)
-        && on.iter().all(Expr::is_pure)
+    if on.iter().all(Expr::is_pure)
         && (is_required || on.iter().any(|c| rejects_nulls(c, &ColSet::from_cols([*index]))))
     {
         *kind = JoinKind::Anti;
