@@ -194,7 +194,7 @@ pub(super) fn order(
         }
         // What is not connected is joined after all that is.
         left.extend(semis.drain(..).map(|beside| beside.semi));
-        let left_over = parts.len() - 1;
+        let left_over = (parts.len() - 1).max(1);
         parts = reduce(parts, left_over, &conditions, est);
     }
 }
