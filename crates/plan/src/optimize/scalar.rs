@@ -18,7 +18,7 @@ use super::selectivity::Input;
 use super::{cost, push_down, strip_relabel, unnest};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Conjuncts, LogicalAggregate, Rel, Unplanned, UnplannedKind};
-use crate::physical::JoinKind;
+use crate::physical::{Aggregation, JoinKind};
 
 /// Aggregates that are NULL of no rows.
 const NULL_OF_NOTHING: &[&str] = &[
@@ -123,6 +123,10 @@ impl Grouped {
         let mut read = ColSet::new();
         for (c, call) in &aggregate.aggs {
             match &*call.name {
+                // A user's aggregate may have one of these names, and any value for no rows.
+                _ if !matches!(call.function, Aggregation::BuiltIn(_)) => return None,
+                // Arrays that are NULL, empty or of unlike shapes would fail in groups that no row asks for.
+                "array_agg" if call.args.iter().any(|arg| arg.ty().is_array()) => return None,
                 "count" => or_zero(&mut value, *c),
                 name if NULL_OF_NOTHING.contains(&name) => {}
                 _ => return None,
