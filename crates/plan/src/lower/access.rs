@@ -110,8 +110,11 @@ impl Lowerer<'_> {
         if let Some(nearest) = self.nearest(get, conds, demand, best.cost)? {
             return Ok(nearest);
         }
-        if FEW_ROWS.is_exceeded_by(best.rows)
-            && let Some(lowered) = self.decided_once(get, conds, demand, choices)?
+        // A scan computes its bounds before its filter, so `$1 <> 0` must guard `id = 10 / $1` from above.
+        let is_long = FEW_ROWS.is_exceeded_by(best.rows);
+        let may_fail = || conds.len() > 1 && best.used().iter().any(|at| !conds[*at].is_total());
+        if (is_long || may_fail())
+            && let Some(lowered) = self.decided_once(get, conds, demand, if is_long { choices } else { 0 })?
         {
             return Ok(lowered);
         }

@@ -88,8 +88,12 @@ fn common_checks(plan: &Plan) -> (Vec<Expr>, usize) {
     }
 }
 
-/// The weaker of two comparisons of one value with constants.
+/// The weaker of two comparisons of one value with constants, or a condition that is the same in both. That may guard
+/// the comparisons.
 fn looser(a: &Expr, b: &Expr) -> Option<Expr> {
+    if same_expr(a, b) {
+        return Some(a.clone());
+    }
     let (Expr::Call { function: f, args: x }, Expr::Call { function: g, args: y }) = (a, b) else {
         return None;
     };

@@ -152,6 +152,12 @@ pub(super) fn push_down(rel: Rel, mut conds: Conjuncts, est: &Estimator<'_>) -> 
                 Some(implied) => conds.put_first(implied.conjuncts().iter().cloned()),
                 None => {}
             }
+            // The checks of a partition's bounds compute the key's value, which other fixed conditions may guard.
+            if !once.iter().all(Expr::is_total) {
+                let own = ColSet::from_cols(get.cols.iter().copied());
+                let guards = conds.copies(|cond| !cond.has_subquery() && !cond.cols().intersects(&own));
+                once = guards.into_iter().chain(once).collect();
+            }
             let (mut conds, semis) = unnest::take(conds, est);
             // What runs for each row comes after what takes rows away. Where rows are locked, only those that meet all
             // conditions may be.

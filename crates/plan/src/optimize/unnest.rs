@@ -22,6 +22,19 @@ pub(super) struct SemiJoin {
     pub(super) is_done: bool,
 }
 
+impl SemiJoin {
+    /// Copies of the conditions on the outer row alone, if another condition can fail. A join computes its keys first,
+    /// so `EXISTS (... WHERE o.n <> 0 AND id = 10 / o.n)` needs its guard below the join.
+    fn outer_guards(&self) -> Vec<Expr> {
+        if self.kind != JoinKind::Semi || self.on.iter().all(Expr::may_speculate) {
+            return Vec::new();
+        }
+        let own = self.right.col_set();
+        let is_guard = |c: &&Expr| c.is_pure() && c.may_speculate() && !c.cols().intersects(&own);
+        self.on.iter().filter(is_guard).cloned().collect()
+    }
+}
+
 /// Takes the conditions that can become joins.
 pub(super) fn take(conds: Conjuncts, est: &Estimator<'_>) -> (Conjuncts, Vec<SemiJoin>) {
     if !est.guide.enabled.has(crate::PlanMethod::SemiJoin) {
@@ -35,7 +48,10 @@ pub(super) fn take(conds: Conjuncts, est: &Estimator<'_>) -> (Conjuncts, Vec<Sem
             .filter(|_| c.may_unnest())
             .filter(|semi| !semi.on.is_empty() || !est.guide.enabled.has(crate::PlanMethod::OneTimeFilter))
         {
-            Some(s) => semis.push(s),
+            Some(s) => {
+                rest.extend(s.outer_guards());
+                semis.push(s);
+            }
             None => rest.push(c),
         }
     }
