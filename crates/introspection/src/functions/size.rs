@@ -5,7 +5,9 @@
 //! rows.
 
 use meridian_catalog::objects::RelationRef;
-use meridian_catalog::{CatalogSnapshot, DatabaseId, IndexDesc, TableDesc};
+use meridian_catalog::{
+    CatalogSnapshot, DatabaseId, IndexDesc, Part, Privileges, TableDesc, permission_denied,
+};
 use meridian_datum::{DataType, Datum, Decimal, Result, SqlError, SqlState};
 
 use super::visible::resolve_class;
@@ -110,6 +112,13 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                     found
                 }
             };
+            let who = scope.authority();
+            if let Some(database) = database
+                && !who.may(scope.snapshot, database.id.into(), Part::Whole).has(Privileges::CONNECT)
+                && !who.is_member_of(scope.snapshot, "pg_read_all_stats")
+            {
+                return Err(permission_denied("database", &database.name));
+            }
             Ok(database.map(|d| database_bytes(Some(d.id), scope)).into())
         }
         F::TablespaceSize => Ok(Datum::Int(database_bytes(None, scope))),

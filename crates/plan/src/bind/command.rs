@@ -26,6 +26,9 @@ impl Binder<'_> {
                 with_snapshot(s.clone(), as_of)
             }
             Command::Maintenance { command, analyze, tables } => {
+                if *command == "CHECKPOINT" {
+                    self.effects.needs.push(Need::Member("CHECKPOINT", &["pg_checkpoint"]));
+                }
                 let verb = if *command == "VACUUM" { "vacuum" } else { "analyze" };
                 let mut named = Vec::with_capacity(tables.len());
                 let mut columns = Vec::new();

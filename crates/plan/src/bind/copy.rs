@@ -79,6 +79,7 @@ impl Binder<'_> {
                 self.refuse_policies(&table, "COPY FROM")?;
                 let target = self.reach_target(&table);
                 self.effects.accesses.target_inserts(target, ordinals.iter().copied());
+                self.need_computing(&table, None)?;
                 let table = self.with_shared_identity(table);
                 self.copy_from(table, ordinals, c.filter.as_ref(), &mut format)?
             }

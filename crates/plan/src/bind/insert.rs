@@ -40,11 +40,12 @@ impl Binder<'_> {
         let mut columns = self.insert_columns(&table, &i.columns, parent)?;
         columns.extend(self.dumped_region(&table, i, columns.len()));
         let target = self.reach_target(&table);
-        self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
+        self.need_computing(&table, None)?;
         let overriding = self.clauses.overriding(position_of(name));
         let listed = !i.columns.is_empty();
         let (input, mut given) =
             self.insert_source(&table, &columns, listed, overriding, i.source.as_deref(), parent)?;
+        self.effects.accesses.target_inserts(target, given.iter().map(|(ordinal, _)| *ordinal));
         if overriding == Some(Overriding::User) {
             given.retain(|(ordinal, _)| table.columns[*ordinal].identity.is_none());
         }
@@ -402,7 +403,9 @@ impl Binder<'_> {
         self.effects.accesses.target_known_as(target, &old_cols);
         self.effects.accesses.target_known_as(target, &excluded_cols);
         let assignments = self.assignments(table, &u.assignments, &scope, &old_cols)?;
-        self.effects.accesses.target_updates(target, assignments.iter().map(|(o, _)| *o));
+        let changed: Vec<usize> = assignments.iter().map(|(ordinal, _)| *ordinal).collect();
+        self.need_computing(table, Some(&changed))?;
+        self.effects.accesses.target_updates(target, changed.into_iter());
         let filter = match &u.selection {
             Some(w) => Some(self.condition(w, &mut Cx::new(&scope, Clause::Where))?),
             None => None,

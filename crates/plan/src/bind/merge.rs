@@ -156,9 +156,11 @@ impl Binder<'_> {
             clauses.push(self.merge_clause(clause, &rows, &mut written)?);
         }
         if let Some(columns) = written.inserted {
+            self.need_computing(&table, None)?;
             self.effects.accesses.target_inserts(reached, columns.into_iter());
         }
         if let Some(columns) = written.updated {
+            self.need_computing(&table, Some(&columns))?;
             self.effects.accesses.target_updates(reached, columns.into_iter());
         }
         if written.deletes {
@@ -319,7 +321,7 @@ impl Binder<'_> {
         let columns = self.insert_columns(table, &insert.columns, &rows.source)?;
         let extra = row.content.get(columns.len()).map_or(0, position);
         self.check_width(&columns, !insert.columns.is_empty(), row.content.len(), extra)?;
-        inserted.extend(columns.iter().map(|place| place.ordinal));
+        inserted.extend(columns.iter().take(row.content.len()).map(|place| place.ordinal));
         let at = pos(insert.insert_token.0.span);
         let overriding = self.clauses.overriding(at);
         let given = self.merge_values(&columns, &row.content, rows, overriding)?;

@@ -38,6 +38,7 @@ mod column_name;
 mod command;
 pub(crate) mod commit_timestamp;
 mod composite;
+mod computed_rights;
 mod constructs;
 mod copy;
 mod current_of;

@@ -43,7 +43,9 @@ impl Binder<'_> {
         let mut scope = Scope::child(parent);
         scope.from = target.join(others.clone())?;
         let assignments = self.assignments(&table, &u.assignments, &scope, &old_cols)?;
-        self.effects.accesses.target_updates(reached, assignments.iter().map(|(o, _)| *o));
+        let changed: Vec<usize> = assignments.iter().map(|(ordinal, _)| *ordinal).collect();
+        self.need_computing(&table, Some(&changed))?;
+        self.effects.accesses.target_updates(reached, changed.into_iter());
         let selected = self.selection(u.selection.as_ref(), &table, &old_cols, &scope)?;
         self.bind_postponed(&mut rel, postponed, &selected)?;
         let read = routed.then(|| super::routing::partitions_read(&rel));

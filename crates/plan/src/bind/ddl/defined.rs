@@ -112,6 +112,9 @@ impl DdlBinder<'_> {
     /// The function of this name that takes these types, and the type of its result. Types may be polymorphic.
     pub(super) fn callee(&mut self, name: &str, types: &[DataType]) -> Result<(Callee, DataType)> {
         let is_polymorphic = |ty: &DataType| ty.polymorphic().is_some();
+        if let Some(schema) = crate::parse::dotted::split(name).0 {
+            self.resolver.check_schema(&schema)?;
+        }
         let mut named = self.resolver.routines_named(name);
         named.retain(|r| !r.is_procedure && !r.returns_set && r.aggregate.is_none());
         let same = named.iter().find(|r| r.inputs().map(|p| p.ty.oid()).eq(types.iter().map(DataType::oid)));

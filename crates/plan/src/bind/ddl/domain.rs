@@ -134,6 +134,7 @@ impl DdlBinder<'_> {
         let Some(Object::Type(found)) = self.resolver.find_type(&name.parts)? else {
             return Err(undefined_type(&name.parts));
         };
+        self.owner_of(found.head.id)?;
         let own = &found.head.name;
         let mut desc = TypeDesc::clone(&found);
         let not_null = found

@@ -79,6 +79,7 @@ impl DdlBinder<'_> {
                         self.grant_in_system_schema(g, kind, schema, &to)?;
                         continue;
                     }
+                    self.resolver.check_schema(schema)?;
                     let schema = self.schema_named(schema)?;
                     if g.revoke
                         && !g.options

@@ -50,9 +50,7 @@ impl DdlBinder<'_> {
                 .push(format!("LIKE does not copy REGIONAL BY ROW from table \"{}\"", table.name));
         }
 
-        if !self.resolver.authority().is(&table.owner) {
-            self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
-        }
+        self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
         let mut places = Vec::new();
         for column in table.columns.iter().filter(|c| !c.hidden) {
             let merged = place_for(&column.name, heritage, d)?;

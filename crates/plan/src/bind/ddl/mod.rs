@@ -82,13 +82,14 @@ mod truncate;
 mod ttl;
 mod typed_table;
 mod unnumbered;
+mod unstable;
 mod user_type;
 mod users;
 mod view;
 mod view_rule;
 
 pub use alter_rename::with_columns_replaced;
-pub(super) use stored::is_immutable;
+pub(super) use stored::{is_immutable, reads_column};
 
 use std::mem::swap;
 

@@ -31,6 +31,7 @@ impl DdlBinder<'_> {
     /// The operator that DROP, ALTER and COMMENT name.
     pub(super) fn named_operator(&self, s: &Subject) -> Result<Arc<OperatorDesc>> {
         let (symbol, schema) = s.name.parts.split_last().expect("an operator has a symbol");
+        schema.last().map_or(Ok(()), |schema| self.resolver.check_schema(schema))?;
         let operands =
             s.arguments.iter().flatten().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
         let is_it = |o: &Arc<OperatorDesc>| {

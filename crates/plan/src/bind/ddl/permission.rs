@@ -1,14 +1,27 @@
 //! Checks the privileges for a schema change. Its plan is never cached, so they are checked while binding.
 
 use meridian_catalog::{
-    ColumnId, IndexId, ObjectId, Part, Privileges, SchemaId, Securable, TableRef, must_be_owner,
-    permission_denied,
+    ColumnId, IndexId, Object, ObjectId, Part, Privileges, Returns, SchemaId, Securable, TableId, TableRef,
+    must_be_owner, permission_denied,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use crate::bind::definition::Definition;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+
+/// The types of an object's columns, parameters and result. Its statement need not name them.
+fn signature_types(object: &Object) -> Vec<&DataType> {
+    match object {
+        Object::View(view) => view.columns.iter().map(|column| &column.ty).collect(),
+        Object::Operator(operator) => operator.operands.iter().chain([&operator.result]).collect(),
+        Object::Routine(routine) => {
+            let result = if let Returns::Value(ty) = &routine.returns { Some(ty) } else { None };
+            routine.parameters.iter().map(|parameter| &parameter.ty).chain(result).collect()
+        }
+        _ => Vec::new(),
+    }
+}
 
 impl DdlBinder<'_> {
     /// Refuses an object that the role lacks a privilege on.
@@ -21,23 +34,33 @@ impl DdlBinder<'_> {
         Err(permission_denied(kind, name))
     }
 
-    /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new table.
+    /// Refuses a definition with a type that the role may not use: one that the statement names, or one of a new column
+    /// or signature.
     fn may_use_types(&self, ddl: &Ddl) -> Result<()> {
         let mut types = self.resolver.types_used.borrow().clone();
         match ddl {
             Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
                 types.extend(table.columns.iter().filter_map(|c| Some(ObjectId(c.ty.user_type()?.oid))));
             }
-            Ddl::CreateObject(_) | Ddl::ReplaceObject(_) | Ddl::AlterTable { .. } => {}
+            Ddl::CreateObject(object) | Ddl::ReplaceObject(object) => {
+                let known = self.ctx.snapshot.object(object.id()).map(signature_types).unwrap_or_default();
+                let new = signature_types(object).into_iter().skip(known.len());
+                types.extend(new.filter_map(|ty| Some(ObjectId(ty.user_type()?.oid))));
+            }
+            Ddl::AlterTable { .. } => {}
             _ => return Ok(()),
         }
-        types.retain(|id| matches!(self.ctx.snapshot.object(*id), Some(meridian_catalog::Object::Type(_))));
+        types.retain(|id| matches!(self.ctx.snapshot.object(*id), Some(Object::Type(_))));
         let ranges: Vec<ObjectId> = types.iter().filter_map(|id| self.governing_range(*id)).collect();
         types.into_iter().chain(ranges).try_for_each(|id| self.may_use(id, Privileges::USAGE))
     }
 
     pub(super) fn owner_of(&self, id: ObjectId) -> Result<()> {
         let snapshot = self.ctx.snapshot;
+        // A cast belongs to the owners of its types, whichever role has created it.
+        if let Some(Object::Cast(cast)) = snapshot.object(id) {
+            return self.may_define_cast(cast);
+        }
         let who = self.resolver.authority();
         match snapshot.owned(id) {
             Some((kind, name, owner)) if !who.is(owner) => Err(must_be_owner(kind, name)),
@@ -78,12 +101,28 @@ impl DdlBinder<'_> {
         Err(permission_denied("table", &parent.name))
     }
 
+    /// Refuses a new partition of another role's table, or one that inherits a trigger that the role could not create.
+    fn may_add_partition(&self, parent: TableId) -> Result<()> {
+        self.owner_of(parent.into())?;
+        let snapshot = self.ctx.snapshot;
+        let Some(parent) = snapshot.table(parent) else { return Ok(()) };
+        for trigger in snapshot.triggers(parent).iter() {
+            // A built-in function has no descriptor.
+            if trigger.is_of_rows && snapshot.object(trigger.function).is_some() {
+                self.may_use(trigger.function, Privileges::EXECUTE)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Refuses a DROP of what is somebody else's. Who owns a schema may drop what is in it.
     pub(super) fn may_drop(&self, roots: &[ObjectId]) -> Result<()> {
         let who = self.resolver.authority();
         let snapshot = self.ctx.snapshot;
         for &id in roots {
-            let in_own = self.schema_of(id).is_some_and(|schema| who.owns(snapshot, schema.into()));
+            // A cast has its database's id in the place of a schema's.
+            let schema = self.schema_of(id).filter(|schema| snapshot.schema_by_id(*schema).is_some());
+            let in_own = schema.is_some_and(|schema| who.owns(snapshot, schema.into()));
             if !in_own {
                 self.owner_of(id)?;
             }
@@ -123,12 +162,12 @@ impl DdlBinder<'_> {
             Ddl::Regions { database, .. } => self.owner_of((*database).into()),
             Ddl::Locality { table: object, .. } | Ddl::Placement { object, part: Part::Whole, .. } => {
                 self.owner_of(*object)?;
-                self.may_move_family(meridian_catalog::TableId(object.0))
+                self.may_move_family(TableId(object.0))
             }
             Ddl::Placement { object, .. } => self.owner_of(*object),
             Ddl::AlterDomain(altered) => self.owner_of(altered.before.id()),
             Ddl::AlterSequence { sequence, .. } => self.owner_of(sequence.head.id),
-            Ddl::CreateObject(meridian_catalog::Object::Cast(cast)) => self.may_define_cast(cast),
+            Ddl::CreateObject(Object::Cast(cast)) => self.may_define_cast(cast),
             Ddl::CreateObject(object) => {
                 let mut schemas =
                     [object.head().schema].into_iter().chain(super::range_type::multirange_schema(object));
@@ -137,10 +176,9 @@ impl DdlBinder<'_> {
             Ddl::ReplaceObject(object) => {
                 self.owner_of(object.id())?;
                 let schema = object.head().schema;
-                let old = self.ctx.snapshot.object(object.id()).map(meridian_catalog::Object::head);
+                let old = self.ctx.snapshot.object(object.id()).map(Object::head);
                 // As in PostgreSQL, a type is renamed without CREATE. An object of the database has no schema.
-                let is_exempt =
-                    matches!(object, meridian_catalog::Object::Type(_)) || object.database().is_some();
+                let is_exempt = matches!(object, Object::Type(_)) || object.database().is_some();
                 if old
                     .is_some_and(|old| old.schema == schema && (is_exempt || old.name == object.head().name))
                 {
@@ -152,7 +190,7 @@ impl DdlBinder<'_> {
             Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
                 self.may_create(table.schema.into())?;
                 table.foreign_keys.iter().try_for_each(|key| self.may_refer(key))?;
-                table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.owner_of((*parent).into()))?;
+                table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.may_add_partition(*parent))?;
                 table.interleave.as_ref().map_or(Ok(()), |i| self.owner_of(i.parent.into()))
             }
             Ddl::Truncate { tables, restart } => {
@@ -170,7 +208,10 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } => self.owner_of(table.id.into()),
-            Ddl::DropIndex { indexes } => indexes.iter().try_for_each(|(t, id)| owns_index(t, *id)),
+            Ddl::DropIndex { indexes } => indexes
+                .iter()
+                .filter(|(t, _)| !who.owns(self.ctx.snapshot, t.schema.into()))
+                .try_for_each(|(t, id)| owns_index(t, *id)),
             Ddl::RenameIndex { table, index, .. } => {
                 owns_index(table, *index)?;
                 self.may_create(table.schema.into())
@@ -186,9 +227,8 @@ impl DdlBinder<'_> {
                         self.may_create(table.schema.into())
                     }
                     AlterAction::AddForeignKey(key) => self.may_refer(key),
-                    AlterAction::Attach { parent, .. } | AlterAction::Detach { parent } => {
-                        self.owner_of(parent.id.into())
-                    }
+                    AlterAction::Attach { parent, .. } => self.may_add_partition(parent.id),
+                    AlterAction::Detach { parent } => self.owner_of(parent.id.into()),
                     _ => Ok(()),
                 })
             }

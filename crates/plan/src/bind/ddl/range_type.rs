@@ -114,10 +114,14 @@ impl DdlBinder<'_> {
         if let Some(function) = &options.difference
             && !(subtype == DataType::Float8 && function.last().is_some_and(|name| name == "float8mi"))
         {
-            self.resolver.reg_literal(
+            let found = self.resolver.reg_literal(
                 &format!("{}({subtype},{subtype})", written(function)),
                 &DataType::RegProcedure,
             )?;
+            let id = ObjectId(found.as_int().unwrap_or_default() as u32);
+            if self.ctx.snapshot.object(id).is_some() {
+                self.may_use(id, meridian_catalog::Privileges::EXECUTE)?;
+            }
         }
         Ok(subtype)
     }

@@ -65,6 +65,7 @@ impl DdlBinder<'_> {
     pub(super) fn named_statistics(&self, name: &TableName) -> Result<ObjectId> {
         let snapshot = self.ctx.snapshot;
         let (own, qualifier) = name.parts.split_last().expect("a name has a part");
+        qualifier.last().map_or(Ok(()), |schema| self.resolver.check_schema(schema))?;
         let schemas = qualifier.last().map_or(self.ctx.search_path, std::slice::from_ref);
         let found = schemas.iter().find_map(|schema| {
             if schema == "pg_temp" {
@@ -292,7 +293,7 @@ impl DdlBinder<'_> {
     ) -> Result<Ddl> {
         let target = self.statistics_target(target)?;
         let id = match self.named_statistics(name) {
-            Err(error) if if_exists => {
+            Err(error) if if_exists && super::drop::is_missing(&error) => {
                 self.effects.notices.push(format!("{}, skipping", error.message));
                 return Ok(Ddl::Nothing);
             }

@@ -9,6 +9,7 @@ use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
+use super::unstable::is_unstable;
 use crate::bind::collation::unmarked;
 use crate::bind::commit_timestamp::refuse_commit_timestamps;
 use crate::bind::definition::Definition;
@@ -91,7 +92,11 @@ impl<'a> DdlBinder<'a> {
         // As in PostgreSQL, a function in SQL needs no label if it is replaced by an immutable body.
         let declared = declared?;
         let has_routine = declared.any(&mut |e| matches!(e, Expr::Routine { .. }));
-        check_stored(if has_routine && is_immutable(&bound) { &bound } else { &declared }, clause).at(at)?;
+        // What earlier releases have accepted stays valid where it is stored, and in a dump, which empties the search path.
+        let is_new = self.resolver.stored.is_none() && !self.ctx.search_path.is_empty();
+        let is_fit = |bound: &Expr| is_immutable(bound) && !(is_new && is_unstable(e, bound));
+        let judged = if has_routine && is_fit(&bound) { &bound } else { &declared };
+        check_stored(judged, is_fit(judged), clause).at(at)?;
         // Nodes of the last release know no programs.
         let is_too_new =
             !self.ctx.snapshot.has(Gate::Catalog3) && bound.any(&mut |e| matches!(e, Expr::Routine { .. }));
@@ -142,7 +147,7 @@ impl<'a> DdlBinder<'a> {
 }
 
 /// Whether the index's stored expressions read a column.
-pub(super) fn reads_column(
+pub(in crate::bind) fn reads_column(
     snapshot: &CatalogSnapshot,
     table: &TableDesc,
     index: &IndexDesc,
@@ -154,11 +159,11 @@ pub(super) fn reads_column(
 }
 
 /// What a stored expression may not hold.
-fn check_stored(e: &Expr, clause: Clause) -> Result<()> {
+fn check_stored(e: &Expr, is_immutable: bool, clause: Clause) -> Result<()> {
     if e.any(&mut |e| matches!(e, Expr::Param { .. })) {
         return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
-    if !is_immutable(e) {
+    if !is_immutable {
         let message = match clause {
             Clause::Generated => "generation expression is not immutable".to_owned(),
             _ => format!("functions in {} must be marked IMMUTABLE", noun(clause)),

@@ -103,6 +103,7 @@ impl DdlBinder<'_> {
         let Some(Object::Type(found)) = self.resolver.find_type(&name.parts)? else {
             return Err(undefined_type(&name.parts));
         };
+        self.owner_of(found.head.id)?;
         let mut desc = TypeDesc::clone(&found);
         match change {
             TypeChange::AddValue { label, if_not_exists, beside } => {
