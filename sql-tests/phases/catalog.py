@@ -183,6 +183,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield compare("rows and calls of random statements", "work 1000 1 --counts", 1, ["docs/internals/cliffs.md"])
     yield compare("every built-in object", "census", 1)
     yield beside_18(compare("every built-in object of 18", "census", 1))
+    yield compare("each overload's behaviour", "functions", 1)
+    yield compare("one privilege withheld", "privileges", 0.8)
     yield compare("every key word and option", "grammar", 1)
     yield compare("random statements of fixed seeds", "300 1 20", 0.8)
     yield compare("random statements from the cache", "cache 10000 1", 0.8)

@@ -27,6 +27,8 @@ class Answer:
     lines: list[str] = field(default_factory=list)
     error: str = ""
     columns: int = field(default=0, compare=False)
+    # The SQLSTATEs of warnings.
+    warnings: list[str] = field(default_factory=list, compare=False)
 
     def __str__(self) -> str:
         return f"{self.state} {self.error} {self.lines}"
@@ -72,6 +74,12 @@ class Session:
         if answer.state != SUCCESS:
             raise OSError(f"{sql}: {answer}")
 
+    def run_and_roll_back(self, sql: str) -> Answer:
+        self.require("BEGIN")
+        answer = self.run(sql)
+        self.require("ROLLBACK")
+        return answer
+
     def answer(self, is_login: bool = False) -> Answer:
         answer = Answer()
         while len(head := self.input.read(5)) == 5:
@@ -83,6 +91,9 @@ class Session:
                 answer.lines.append("|".join(row(body)))
             elif kind == b"T":
                 answer.columns = int.from_bytes(body[:2], "big")
+            elif kind == b"G":
+                # COPY FROM STDIN gets no rows.
+                self.socket.sendall(b"c" + struct.pack("!i", 4))
             elif kind in b"Cd":
                 answer.lines.append(body[:-1].decode(errors="replace"))
             elif kind in b"EN":
@@ -93,6 +104,8 @@ class Session:
                         return answer
                 elif fields["M"].startswith("told "):
                     answer.lines.insert(0, fields["M"])
+                elif fields["S"] == "WARNING":
+                    answer.warnings.append(fields["C"])
         raise ConnectionError(f"the connection is lost {answer.error}")
 
 
