@@ -74,7 +74,9 @@ def check_past(world: World, moment: Moment) -> None:
 
 
 def back_up(world: World) -> None:
-    world.ask(f"BACKUP DATABASE {DATABASE} INTO {world.backups}")
+    # A backup would keep the versions that a short `gc.ttl` is meant to remove.
+    if not world.ttl:
+        world.ask(f"BACKUP DATABASE {DATABASE} INTO {world.backups}")
 
 
 def check_restored_database(world: World, moment: Moment) -> None:

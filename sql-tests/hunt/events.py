@@ -42,7 +42,9 @@ class Event:
 
 def victim(turn: Round) -> int:
     """Mostly the node of the change, which is also that of its job."""
-    return turn.world.node if turn.random.random() < 0.5 else turn.random.choice(turn.world.cluster.nodes)
+    world = turn.world
+    is_own = world.plan.is_scripted or turn.random.random() < 0.5
+    return world.node if is_own else turn.random.choice(world.cluster.nodes)
 
 
 def node_id(world: World, node: int) -> str:
@@ -58,7 +60,7 @@ def kill(turn: Round, world: World) -> None:
     node = victim(turn)
     with turn.midway():
         world.cluster.kill([node])
-        time.sleep(turn.random.choice([0, 0, PAST_A_LEASE_SECONDS]))
+        time.sleep(0 if world.plan.is_scripted else turn.random.choice([0, 0, PAST_A_LEASE_SECONDS]))
         world.cluster.boot([node])
 
 
@@ -176,7 +178,7 @@ def collect(turn: Round, world: World) -> None:
     world.ask("VACUUM")
     for setting in settings:
         world.ask(f"SET CLUSTER SETTING {setting} = DEFAULT")
-    turn.has_lost_the_past = True
+    world.ttl, turn.has_lost_the_past = 0, True
 
 
 @cache

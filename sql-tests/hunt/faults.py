@@ -14,6 +14,8 @@ IN_DOUBT = ("08", "40003", "57", "58")
 # These follow from the schema and the rows, so PostgreSQL must refuse the statement too.
 REFUSALS = ("22", "23", "2B", "42", "44", "55000", "P0")
 UNSUPPORTED, TOO_OLD = "0A000", "72000"
+# The errors of a copy that lags by more than `gc.ttl`.
+OVERTAKEN = {"past": (TOO_OLD,), "stream": (TOO_OLD, "55000")}
 
 # The lines of each table, and of each query of facts.
 State = Mapping[str, Counter[str]]

@@ -65,11 +65,12 @@ def hunt(plan: Plan, port: int, may_shrink: bool) -> Result:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="hunt", description=__doc__)
-    parser.add_argument("seed", type=int, nargs="?", default=int(time.time()), help="a new one by default")
+    parser.add_argument("seed", type=int, nargs="?", help="a new one by default")
     parser.add_argument("seeds", type=int, nargs="?", default=1)
     parser.add_argument("--with", dest="wanted", nargs="+", default=[], choices=[*features(), *EVENTS], metavar="NAME",
                         help="features and events that each seed has")
-    parser.add_argument("--replay", nargs="+", type=Path, default=[], metavar="PLAN", help="play saved plans")
+    parser.add_argument("--replay", nargs="+", type=Path, default=[], metavar="PLAN",
+                        help="play saved plans; with seeds, play their rounds under each of those")
     parser.add_argument("--list", action="store_true", help="only print the plans")
     parser.add_argument("--no-shrinking", action="store_true")
     parser.add_argument("--port", type=int, default=16600, help="the first of 100 ports")
@@ -78,15 +79,18 @@ def main() -> int:
         sys.exit(f"no file in sql-tests/hunt/features covers: {', '.join(sorted(kinds))}")
     if not can_meet(options.wanted):
         sys.exit("these features and events exclude each other")
-    seeds = range(options.seed, options.seed + options.seeds)
-    plans = [Plan.load(file) for file in options.replay] or [draw(seed, options.wanted) for seed in seeds]
+    first = int(time.time()) if options.seed is None else options.seed
+    seeds, saved = range(first, first + options.seeds), [Plan.load(file) for file in options.replay]
+    if options.seed is not None:
+        saved = [plan.reseeded(seed) for plan in saved for seed in seeds]
+    plans = saved or [draw(seed, options.wanted) for seed in seeds]
     if options.list:
         print(*plans, sep="\n")
         return 0
     with Postgres() as postgres:
         postgres.start(options.port + POSTGRES, "fsync=off", "shared_buffers=64MB", "wal_level=logical")
         results = [hunt(plan, options.port, not options.no_shrinking) for plan in plans]
-    problems = gaps(results) if len(plans) >= LONG_RUN and not options.wanted else []
+    problems = gaps(results) if len(plans) >= LONG_RUN and not (options.wanted or saved) else []
     for plan, result in zip(plans, results, strict=True):
         if result.signature not in ("", *known_failures()):
             problems.append(f"seed {plan.seed}: {result.signature}")

@@ -30,6 +30,12 @@ class Plan:
     has_standby: bool
     # For MERIDIAN_VARIANTS.
     variants: str
+    # Only saved plans set the rest. This is `gc.ttl` in seconds, until the event `collect`. Backups begin after that.
+    ttl: int = 0
+    # No change may be refused as unsupported.
+    is_strict: bool = False
+    # Changes come in the order of their files, and an event strikes a change's own node as soon as its job runs.
+    is_scripted: bool = False
 
     @property
     def features(self) -> list[str]:
@@ -43,13 +49,18 @@ class Plan:
         rounds = ", ".join(feature if event == CALM else f"{feature} + {event}" for feature, event in self.rounds)
         return f"seed {self.seed}: {rounds}"
 
+    def reseeded(self, seed: int) -> "Plan":
+        """The same rounds with other changes, tables and victims. Every third seed adds a standby."""
+        return replace(self, seed=seed, is_scripted=False, has_standby=self.has_standby or seed % 3 == 0)
+
     def smaller(self) -> Iterator["Plan"]:
         """The plans that lack one feature, and then those that lack one event."""
         for dropped in self.features:
             rest = [(feature, event) for feature, event in self.rounds if feature != dropped]
             if rest and can_meet([name for pair in rest for name in pair if name != CALM], is_whole=True):
                 yield replace(self, rounds=rest)
-        for dropped in self.events:
+        # Without `collect`, a plan with a short `gc.ttl` would have no backups to restore.
+        for dropped in (event for event in self.events if not (self.ttl and event == "collect")):
             yield replace(self, rounds=[(each, CALM if event == dropped else event) for each, event in self.rounds])
 
     def save(self, file: Path) -> None:

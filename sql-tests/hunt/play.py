@@ -2,9 +2,10 @@
 
 import shutil
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -12,7 +13,7 @@ import copies
 import psycopg
 from cluster import DATABASE, OWNER, Cluster, connect
 from events import EVENTS, Event, calm, last_release
-from faults import Fault, State, expect_equal, sqlstate
+from faults import OVERTAKEN, Fault, State, expect_equal, sqlstate
 from feature import Sql, features
 from plan import Pair, Plan, pairs_of
 from replay import replay
@@ -65,8 +66,12 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
 class Play:
     def __init__(self, world: World, result: Result) -> None:
         self.world, self.result = world, result
-        seed = world.plan.seed
-        self.decks = {name: Deck(each.changes, Random(f"{seed} {name}")) for name, each in world.features.items()}
+        self.decks = {
+            name: Deck(each.changes, Random(f"{world.plan.seed} {name}"), not world.plan.is_scripted)
+            for name, each in world.features.items()
+        }
+        # The copies that were compared although `gc.ttl` was short.
+        self.in_time: set[str] = set()
 
     def open_shop(self) -> None:
         world = self.world
@@ -77,6 +82,8 @@ class Play:
         for sql, table in [*tables, *((sql, "") for sql in setup)]:
             if not world.do(sql, table):
                 raise Fault("setup", world.log[-3:])
+        if world.ttl:
+            world.ask(f"SET CLUSTER SETTING gc.ttl = '{world.ttl}s'")
         self.refill()
         self.compare()
 
@@ -97,6 +104,25 @@ class Play:
             expect_equal("transfers", {"money": world.moments[0].state["money"]}, {"money": state["money"]})
         return state
 
+    def is_in_time(self, copy: str, check: Callable[[], None]) -> bool:
+        """Runs the check. Returns `False` if a short `gc.ttl` has overtaken the copy."""
+        try:
+            check()
+        except Fault as fault:
+            if self.world.ttl and fault.check.endswith(OVERTAKEN[copy]):
+                return False
+            raise
+        if self.world.ttl:
+            self.in_time.add(copy)
+        return True
+
+    def check_coverage(self) -> None:
+        plan = self.world.plan
+        if plan.ttl and (missed := {"past", *["stream"] * plan.has_stream} - self.in_time):
+            raise Fault("overtaken", f"gc.ttl has passed before each comparison of {missed}: raise the plan's ttl")
+        if plan.is_strict and self.world.declined:
+            raise Fault("unsupported", f"{self.world.declined} changes were refused")
+
     def compare(self, given_up: set[str] | None = None) -> None:
         world, state = self.world, self.present()
 
@@ -109,15 +135,14 @@ class Play:
         self.result.counts.update(each.outcome.value for each in world.history)
         if given_up is not None:
             return
-        for moment in world.moments[-2:]:
-            copies.check_past(world, moment)
+        for moment in world.moments[-3:]:
+            self.is_in_time("past", partial(copies.check_past, world, moment))
         if not world.moments:
             copies.back_up(world)
         world.moments.append(Moment(world.now(), state))
         copies.back_up(world)
-        if WHOLE in world.streams:
-            world.streams[WHOLE].check()
-        elif world.plan.has_stream:
+        is_following = WHOLE in world.streams and self.is_in_time("stream", world.streams[WHOLE].check)
+        if world.plan.has_stream and not is_following:
             world.streams[WHOLE] = Stream(world)
         copies.check_standby(world)
         for feature in world.features.values():
@@ -150,6 +175,7 @@ class Play:
                 world.begin_round(event.errors)
                 copies.check_restored_database(world, world.random.choice(world.moments))
                 copies.check_dump(world)
+            self.check_coverage()
             self.result.counts["unsupported"] = world.declined
             self.result.met = pairs_of(world.plan.features, world.plan.events)
         except (Fault, TimeoutError, psycopg.Error) as error:

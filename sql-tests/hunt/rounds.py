@@ -26,14 +26,17 @@ UNSUITED = ("0A", "2B", "42", "55")
 class Deck:
     """Changes are drawn without replacement, so that a short run has many kinds."""
 
-    def __init__(self, changes: Sequence[Change], random: Random) -> None:
-        self.changes, self.random = changes, random
+    def __init__(self, changes: Sequence[Change], random: Random, is_shuffled: bool = True) -> None:
+        self.changes, self.random, self.is_shuffled = changes, random, is_shuffled
         self.left: list[Change] = []
 
     def draw(self, world: World) -> Callable[[], object]:
         """A change that suits the schema, or else one that does nothing. No client may be running."""
         for _ in range(4 * len(self.changes)):
-            self.left = self.left or self.random.sample(self.changes, len(self.changes))
+            if not self.left:
+                self.left = list(reversed(self.changes))
+                if self.is_shuffled:
+                    self.left = self.random.sample(self.changes, len(self.changes))
             change = self.left.pop()
             if callable(change):
                 return partial(change, world)
@@ -56,7 +59,7 @@ class Round:
         self.world, self.feature, self.change = world, feature, deck.draw(world)
         # The event's own generator, since the change draws from the world's in another thread.
         self.random = Random(world.random.random())
-        self.stage, self.delay = self.random.choice(STAGES)
+        self.stage, self.delay = STAGES[0] if world.plan.is_scripted else self.random.choice(STAGES)
         # Set by an event after which the tables that it names are allowed to lack rows.
         self.given_up: set[str] | None = None
         # Set by an event that ends the history which a slot and the moments rely on.

@@ -48,6 +48,8 @@ class World:
         self.log: list[str] = []
         # Changes that Meridian has refused as unsupported.
         self.declined = 0
+        # A short `gc.ttl` that is in force, in seconds.
+        self.ttl = plan.ttl
         self.begin_round(())
 
     def begin_round(self, errors: tuple[str, ...]) -> None:
