@@ -1,9 +1,11 @@
 """A site of Meridian processes, and what can be done to its machines."""
 
 import os
+import shutil
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cache
+from pathlib import Path
 from random import choice
 from typing import Any, TypeAlias
 
@@ -17,6 +19,8 @@ DATABASE, OWNER = "shop", "owner"
 PATIENCE_SECONDS = 120
 # The ports of the relays, as an offset like PEERS.
 RELAYS = 40
+# The ports of further clusters begin so far behind the primary's.
+STANDBY, RESTORED, OUTSIDE = 50, 52, 55
 
 
 def connect(port: int, user: str = "root", database: str = DATABASE) -> Database:
@@ -60,6 +64,9 @@ class Cluster(Meridian):
 
     def form(self, *flags: str) -> None:
         self.spawn("time", self.binary, "time-master", "--listen", self.at(TIME, 0))
+        self.initialise(*flags)
+
+    def initialise(self, *flags: str) -> None:
         self.boot(self.nodes)
         self.command("init", *flags)
         self.await_clients()
@@ -79,11 +86,21 @@ class Cluster(Meridian):
             self.awake.discard(node)
             self.end(f"node{node}")
 
-    def stop(self, node: int) -> None:
-        self.awake.discard(node)
-        process = self.processes.pop(f"node{node}")
-        process.terminate()
-        process.wait(PATIENCE_SECONDS)
+    def data(self, node: int) -> Path:
+        return self.folder / f"node{node}"
+
+    def destroy(self, nodes: Sequence[int]) -> None:
+        self.kill(nodes)
+        for node in nodes:
+            shutil.rmtree(self.data(node))
+
+    def stop(self, *nodes: int) -> None:
+        self.awake -= set(nodes)
+        for node in nodes:
+            self.processes[f"node{node}"].terminate()
+        for node in nodes:
+            self.processes[f"node{node}"].wait(PATIENCE_SECONDS)
+            del self.processes[f"node{node}"]
 
     def any_node(self) -> int:
         """Timing decides how often this is called, so it must not draw from a seed."""

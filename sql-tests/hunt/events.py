@@ -3,7 +3,7 @@
 import os
 import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from functools import cache
@@ -13,16 +13,15 @@ import psutil
 from cluster import DATABASE
 from disk import Disk
 from faults import OF_OUTAGES, TOO_OLD, Fault
+from operators import fail_over, recover, rehearse, restart, set_back
 from pairs.pair import run, until
-from rounds import Deck, Round
-from servers.meridian import SQL
+from rounds import Deck, Play, Round
 from shop import ROOT, TABLES
 from world import OPEN_JOBS, World
 
 TESTS = Path(__file__).parents[1]
 # Longer than the lease of a job, and so than that of a leader.
 PAST_A_LEASE_SECONDS = 12
-Play = Callable[[Round, World], None]
 
 
 @dataclass(frozen=True)
@@ -47,11 +46,6 @@ def victim(turn: Round) -> int:
     return world.node if is_own else turn.random.choice(world.cluster.nodes)
 
 
-def node_id(world: World, node: int) -> str:
-    query = f"SELECT max(node_id) FROM meridian.nodes WHERE sql_address = '{world.cluster.at(SQL, node)}'"
-    return str(world.ask(query)[0][0])
-
-
 def calm(turn: Round, _: World) -> None:
     turn.play_calmly()
 
@@ -68,10 +62,18 @@ def pause(turn: Round, world: World) -> None:
     """A node sleeps past its leases, and wakes once others have taken its work over."""
     cluster, node = world.cluster, victim(turn)
     with turn.midway():
+        if world.plan.is_scripted and not world.has_met_a_job:
+            raise Fault("no job", "the change has ended before the pause")
         cluster.awake.remove(node)
         cluster.processes[f"node{node}"].suspend()
-        time.sleep(PAST_A_LEASE_SECONDS)
-        cluster.processes[f"node{node}"].resume()
+        try:
+            time.sleep(PAST_A_LEASE_SECONDS)
+            # The rows of a region may be out of reach while its node sleeps.
+            if len(set(cluster.regions)) == 1:
+                copying = f"SELECT {OPEN_JOBS} AND kind IN ('backup', 'restore')"
+                until("other nodes end the backups and restores", lambda: not world.ask(copying))
+        finally:
+            cluster.processes[f"node{node}"].resume()
         cluster.awake.add(node)
 
 
@@ -208,24 +210,17 @@ def upgrade(turn: Round, world: World) -> None:
 
 def switch(turn: Round, world: World) -> None:
     """The sites exchange their roles twice."""
-
-    def exchange() -> None:
-        assert world.standby
-        world.cluster.command("standby", "switch")
-        world.cluster, world.standby, world.node = world.standby, world.cluster, 0
-        until("the new primary takes writes", lambda: world.ask("SELECT WHERE NOT pg_is_in_recovery()"))
-
     with turn.midway() as clients:
-        exchange()
+        world.switch_over()
         clients.await_progress(1)
-        exchange()
+        world.switch_over()
 
 
 def give_up(turn: Round, world: World) -> None:
     """A region is lost for good. Only the tables that the command names may lose rows."""
     cluster = world.cluster
     asia = [node for node in cluster.nodes if cluster.regions[node] == "asia"]
-    recover = ["node", "recover", "--lost", ",".join(node_id(world, node) for node in asia), "--give-up", "--yes"]
+    recover = ["node", "recover", "--lost", ",".join(map(world.node_id, asia)), "--give-up", "--yes"]
     world.node = 0
     with turn.midway() as clients:
         tell_jobs(world, "PAUSE")
@@ -256,6 +251,10 @@ EVENTS = {
         Event(collect),
         Event(upgrade, OF_OUTAGES),
         Event(switch, (*OF_OUTAGES, "25006"), needs_standby=True),
+        *(
+            Event(operation, (*OF_OUTAGES, "25006"), needs=["partners"], needs_standby=True)
+            for operation in (restart, rehearse, fail_over, set_back, recover)
+        ),
         Event(give_up, (*OF_OUTAGES, "57014"), needs=["regions"], nodes=6, is_last=True),
     ]
 }

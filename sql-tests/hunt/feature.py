@@ -61,6 +61,8 @@ class Feature:
     changes: Sequence[Change] = ()
     # They compare further copies after each round, while no client writes.
     checks: Sequence[Callable[["World"], None]] = ()
+    # They run once, after the last round.
+    last_checks: Sequence[Callable[["World"], None]] = ()
     # A query whose answer must be equal in all copies.
     facts: str | Sql | None = None
 

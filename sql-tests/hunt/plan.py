@@ -119,7 +119,7 @@ def draw(seed: int, wanted: Sequence[str] = ()) -> Plan:
         key_type=random.choice(list(KEYS)),
         ids=random.choice([30, 30, 30, 30, 300]),
         levels=random.choices(LEVELS, k=WRITERS),
-        nodes=max([random.choice([3, 3, 4]), *(EVENTS[event].nodes for event in events)]),
+        nodes=max([random.choice([3, 3, 3 if "recover" in events else 4]), *(EVENTS[event].nodes for event in events)]),
         has_stream=random.random() < 0.6,
         has_standby=random.random() < 0.2 or any(EVENTS[event].needs_standby for event in events),
         variants=f"small,seed={seed}" if random.random() < 0.5 else "",

@@ -11,7 +11,7 @@ from random import Random
 
 import copies
 import psycopg
-from cluster import DATABASE, OWNER, Cluster, connect
+from cluster import DATABASE, OWNER, STANDBY, Cluster, connect
 from events import EVENTS, Event, calm, last_release
 from faults import OVERTAKEN, Fault, State, expect_equal, sqlstate
 from feature import Sql, features
@@ -22,8 +22,6 @@ from shop import BOOKS, CREATE, INDEX, ROOT, TABLES
 from stream import PUBLICATION, WHOLE, Stream
 from world import Moment, World
 
-# The standby's ports begin so far behind the primary's.
-STANDBY = 50
 ROLES = [OWNER, "clerk"]
 
 
@@ -43,7 +41,6 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
     regions = ["asia" if has_regions and node >= min(3, plan.nodes - 1) else "us" for node in range(plan.nodes)]
     with ExitStack() as stack:
         cluster, standby = stack.enter_context(Cluster(port, regions, plan.variants)), None
-        (cluster.folder / "backups").mkdir()
         if "cut" in plan.events:
             cluster.add_relays()
         if "upgrade" in plan.events:
@@ -60,7 +57,9 @@ def servers(plan: Plan, port: int, postgres_port: int) -> Iterator[World]:
                 for role in ROLES:
                     db.execute(f"CREATE ROLE {role} LOGIN")
                 db.execute(f"CREATE DATABASE {DATABASE} OWNER {OWNER}")
-        yield World(plan, cluster, standby, stack.enter_context(connect(postgres_port)))
+        world = World(plan, cluster, standby, stack.enter_context(connect(postgres_port)))
+        with world.stack:
+            yield world
 
 
 class Play:
@@ -175,6 +174,8 @@ class Play:
                 world.begin_round(event.errors)
                 copies.check_restored_database(world, world.random.choice(world.moments))
                 copies.check_dump(world)
+                for last_check in (each for feature in world.features.values() for each in feature.last_checks):
+                    last_check(world)
             self.check_coverage()
             self.result.counts["unsupported"] = world.declined
             self.result.met = pairs_of(world.plan.features, world.plan.events)
@@ -194,6 +195,6 @@ def play(plan: Plan, port: int, postgres_port: int, folder: Path) -> Result:
             folder.mkdir(parents=True, exist_ok=True)
             plan.save(folder / "plan.json")
             (folder / "history").write_text("\n".join([*world.log, result.details, ""]))
-            for log in world.cluster.folder.glob("node*.log"):
+            for log in world.folder.glob("node*.log"):
                 shutil.copy(log, folder)
     return result

@@ -104,3 +104,7 @@ class Round:
     def brake(self, is_on: bool) -> None:
         for setting, value in BRAKES.items():
             self.world.ask(f"SET CLUSTER SETTING {setting} = {value if is_on else 'DEFAULT'}")
+
+
+# How an event plays a round.
+Play = Callable[[Round, World], None]

@@ -51,6 +51,13 @@ class Plans(unittest.TestCase):
         self.assertEqual(small.events, ["kill"])
         self.assertEqual(set(small.features), {"views", *(name for name, event in small.rounds if event != CALM)})
 
+    def test_the_saved_plans_are_whole(self):
+        plans = [Plan.load(file) for file in Path(__file__).with_name("plans").iterdir()]
+        self.assertTrue(plans)
+        for plan in plans:
+            self.assertTrue(can_meet([*plan.features, *plan.events], is_whole=True), plan)
+            self.assertTrue("collect" in plan.events or not plan.ttl, plan)
+
     def test_a_saved_plan_loads(self):
         with tempfile.TemporaryDirectory() as folder:
             draw(1).save(Path(folder, "plan"))

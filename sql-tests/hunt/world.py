@@ -2,7 +2,9 @@
 
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass
+from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,6 +14,7 @@ from faults import IN_DOUBT, PASSING, REFUSALS, UNSUPPORTED, Fault, State, descr
 from feature import Feature, Sql, features
 from pairs.pair import until
 from replay import Outcome, Transaction
+from servers.meridian import SQL
 from shop import TABLES, Shop
 
 if TYPE_CHECKING:
@@ -37,10 +40,14 @@ def user_of(sql: Sql) -> str:
 
 class World:
     def __init__(self, plan: "Plan", cluster: Cluster, standby: Cluster | None, oracle: Database) -> None:
+        # These stay with the first primary when the sites exchange their roles.
+        self.port, self.folder = cluster.port, cluster.folder
+        # It ends the clusters that features start.
+        self.stack = ExitStack()
         self.plan, self.cluster, self.standby, self.oracle = plan, cluster, standby, oracle
         self.shop, self.random = Shop(plan.key_type, plan.ids), Random(plan.seed)
         self.features: dict[str, Feature] = {name: features()[name] for name in plan.features}
-        self.backups = f"'file://{cluster.folder}/backups'"
+        self.backups = f"'file://{self.new_folder('backups')}'"
         # The chain of backups covers them all.
         self.moments: list[Moment] = []
         # By the names of their slots.
@@ -62,6 +69,28 @@ class World:
         self.replaced: set[str] = set()
         self.has_met_a_job = False
 
+    def new_folder(self, name: str) -> Path:
+        (self.folder / name).mkdir()
+        return self.folder / name
+
+    def new_cluster(self, offset: int, nodes: int) -> Cluster:
+        cluster = self.stack.enter_context(Cluster(self.port + offset, ["us"] * nodes, self.plan.variants))
+        cluster.form()
+        return cluster
+
+    def exchange_roles(self) -> None:
+        assert self.standby
+        self.cluster, self.standby, self.node = self.standby, self.cluster, 0
+        until("the new primary takes writes", lambda: self.ask("SELECT WHERE NOT pg_is_in_recovery()"))
+
+    def switch_over(self) -> None:
+        self.cluster.command("standby", "switch")
+        self.exchange_roles()
+
+    def node_id(self, node: int) -> str:
+        query = f"SELECT max(node_id) FROM meridian.nodes WHERE sql_address = '{self.cluster.at(SQL, node)}'"
+        return str(self.ask(query)[0][0])
+
     def note(self, line: str) -> None:
         self.log.append(f"{time.monotonic():.3f} {line}")
 
@@ -77,18 +106,22 @@ class World:
         if since and time.monotonic() > since + PATIENCE_SECONDS:
             raise Fault(f"{check} outage", error) from error
 
-    def patiently(self, check: str, work: Callable[[Database], T], database: str = DATABASE) -> T:
+    def patiently(
+        self, check: str, work: Callable[[Database], T], database: str = DATABASE, cluster: Cluster | None = None
+    ) -> T:
         """Repeats idempotent work of a superuser, at any node, while it fails for a listed reason."""
         began = time.monotonic()
         while True:
             try:
-                with self.cluster.connect(database=database) as db:
+                with (cluster or self.cluster).connect(database=database) as db:
                     return work(db)
             except psycopg.Error as error:
                 self.tolerate(error, check, since=began)
                 time.sleep(0.2)
 
-    def ask(self, text: str, *refusals: str, database: str = DATABASE) -> list[tuple[Any, ...]]:
+    def ask(
+        self, text: str, *refusals: str, database: str = DATABASE, cluster: Cluster | None = None
+    ) -> list[tuple[Any, ...]]:
         """The rows of a statement that PostgreSQL does not replay, or none after one of `refusals`."""
 
         def work(db: Database) -> list[tuple[Any, ...]]:
@@ -101,7 +134,7 @@ class World:
                 self.note(f"{text}: {error}")
                 return []
 
-        return self.patiently(" ".join(text.split()[:2]).split("(")[0].lower(), work, database)
+        return self.patiently(" ".join(text.split()[:2]).split("(")[0].lower(), work, database, cluster)
 
     def now(self) -> str:
         return str(self.ask("SELECT now()::text")[0][0])

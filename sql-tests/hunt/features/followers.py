@@ -67,7 +67,7 @@ def check_subscription(world: World) -> None:
 
 FEATURE = Feature(
     # These events end the history that a slot relies on, or leave the slots at the other site.
-    excludes=["collect", "give_up", "switch", "upgrade"],
+    excludes=["collect", "give_up", "switch", "upgrade", "fail_over", "set_back", "recover"],
     setup=[
         *(Sql(f"CREATE PUBLICATION {name} WITH (publish_via_partition_root)", "", as_root=True) for name in HALVES),
         Sql("CREATE PUBLICATION books FOR TABLE books.ledger, books.accounts", "", as_root=True),
