@@ -91,7 +91,7 @@ chaos: release
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/blocks --families 1 200
 	./sql-tests/variants/run wrapped:family statements scripts --seeds 1-20
-	for seed in 1 2 3; do ./sql-tests/drills/families --standby $$seed || exit; done
+	./sql-tests/drills/hunt 1 9 --replay sql-tests/hunt/plans/families.json
 	./sql-tests/variants/run wrapped:regional files
 	./sql-tests/drills/residence
 	./sql-tests/drills/growth

@@ -127,9 +127,8 @@ def scripts(server: Path) -> Iterator[Phase]:
     yield needing("compat", earlier)
     yield outside("outside cases that wait", CI, cases.WAITING, 0.8, server)
     yield in_ci(vary("SQL files under their deals", '--turn "${MERIDIAN_DEAL:-0}"'))
-    replay = "hunt --port $port --no-shrinking --replay sql-tests/hunt/plans/*"
-    yield in_ci(drill("members of a family come and go", "families --port $port 1 7", 0.8))
-    yield drill("the hunt's saved plans", replay, 0.8)
+    replay = "hunt --port $port --no-shrinking --replay sql-tests/hunt/plans"
+    yield in_ci(drill("the hunt's plan for families", f"{replay}/families.json", 0.8))
     own_tests = "PYTHONPATH=benches:sql-tests/power /usr/bin/python3 -B -m unittest discover -s sql-tests/hunt"
     yield Phase("the hunt's own tests", CI, own_tests, 0.2)
     yield in_ci(drill("losses of power", "power --port $port --losses 3", 0.8))
