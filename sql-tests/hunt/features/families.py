@@ -41,9 +41,9 @@ FEATURE = Feature(
     setup=[joining(table, ROOT) for table in TABLES],
     changes=[
         leave_or_join,
-        leave_or_join,
         create_again,
         "DROP INDEX IF EXISTS @t_by_v / CREATE INDEX @t_by_v ON @t (tenant, v DESC)",
+        leave_or_join,
     ],
     facts=Sql(MEMBERS, "SELECT relname FROM pg_class WHERE obj_description(oid, 'pg_class') = 'member'"),
 )
