@@ -38,7 +38,8 @@ class Clients:
 
     def __init__(self, world: World, is_calm: bool) -> None:
         self.world, self.is_calm, self.stopped = world, is_calm, Event()
-        self.lockings = ADVISORY if world.random.random() < 0.1 else LOCKINGS
+        # A standby refuses advisory locks, and a round that explains 25006 may leave its clients at one.
+        self.lockings = ADVISORY if world.random.random() < 0.1 and "25006" not in world.errors else LOCKINGS
         self.writes = [*WRITES, *(write for each in world.features.values() for write in each.writes)]
         works = [*(self.writer(*each) for each in enumerate(world.plan.levels)), *[self.transfer] * TRANSFERRERS]
         self.done = [0] * len(works)

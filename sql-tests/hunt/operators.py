@@ -24,7 +24,10 @@ def at_either_site(move: Play) -> Play:
             world.switch_over()
         partners_of(world).settle()
         move(turn, world)
+        partners_of(world).await_slot()
         if len(world.cluster.nodes) == 1:
+            # The large site may be a new copy, which has no past.
+            turn.has_lost_the_past = True
             world.switch_over()
 
     return play
@@ -135,3 +138,4 @@ def recover(turn: Round, world: World) -> None:
     primary.await_clients()
     until("all shards have three voters", lambda: not world.ask(SHORT_OF_VOTERS))
     partners_of(world).settle(may_have_forked=True)
+    partners_of(world).await_slot()

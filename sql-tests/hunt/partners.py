@@ -145,6 +145,14 @@ class Partners:
         for table in TABLES:
             until(f"{table} has arrived", self.subscriber(table).is_equal)
 
+    def await_slot(self) -> None:
+        """A change of roles loses a slot that stands before the standby's copy, so the slot must first pass it."""
+        self.settle()
+        [now] = lines(self.world.cluster, "SELECT pg_current_wal_lsn()::text")
+        self.write()
+        passed = f"SELECT 1 FROM pg_replication_slots WHERE slot_name LIKE 'item%' AND confirmed_flush_lsn > '{now}'"
+        until("the subscriber confirms its place", lambda: lines(self.world.cluster, passed))
+
     def settle(self, may_have_forked: bool = False) -> None:
         """After new writes each follower equals its source. After a fork it may say why not, and then begins anew."""
         world, followers = self.world, [self.subscriber("feed"), self.subscriber("item")]

@@ -136,7 +136,8 @@ class Play:
             return
         for moment in world.moments[-3:]:
             self.is_in_time("past", partial(copies.check_past, world, moment))
-        if not world.moments:
+        # A full backup covers no earlier time, and a change of roles begins a new chain.
+        if not world.moments or world.has_changed_roles:
             copies.back_up(world)
         world.moments.append(Moment(world.now(), state))
         copies.back_up(world)

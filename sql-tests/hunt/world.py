@@ -68,6 +68,7 @@ class World:
         # Tables that were dropped. A stream does not tell of that.
         self.replaced: set[str] = set()
         self.has_met_a_job = False
+        self.has_changed_roles = False
 
     def new_folder(self, name: str) -> Path:
         (self.folder / name).mkdir()
@@ -81,6 +82,7 @@ class World:
     def exchange_roles(self) -> None:
         assert self.standby
         self.cluster, self.standby, self.node = self.standby, self.cluster, 0
+        self.has_changed_roles = True
         until("the new primary takes writes", lambda: self.ask("SELECT WHERE NOT pg_is_in_recovery()"))
 
     def switch_over(self) -> None:
