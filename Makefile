@@ -76,7 +76,7 @@ chaos: release
 	$(TARGET)/release/chaos network
 	for seed in 1 2; do $(TARGET)/release/chaos outages 10 $$seed || exit; done
 	for seed in 1 2 3; do $(TARGET)/release/chaos regions $$seed || exit; done
-	$(TARGET)/release/chaos backup
+	./sql-tests/drills/hunt 1 3 --replay sql-tests/hunt/plans/archives.json
 	$(TARGET)/release/chaos standby
 	$(TARGET)/release/chaos available
 	$(TARGET)/release/chaos growth
@@ -91,7 +91,7 @@ chaos: release
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/blocks --families 1 200
 	./sql-tests/variants/run wrapped:family statements scripts --seeds 1-20
-	./sql-tests/drills/hunt 1 9 --replay sql-tests/hunt/plans/families.json
+	./sql-tests/drills/hunt 1 6 --replay sql-tests/hunt/plans/families-long.json
 	./sql-tests/variants/run wrapped:regional files
 	./sql-tests/drills/residence
 	./sql-tests/drills/growth

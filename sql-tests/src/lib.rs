@@ -5,7 +5,6 @@
 #![allow(clippy::unwrap_used, reason = "a test harness stops at the first surprise")]
 
 pub mod available_drill;
-pub mod backup_drill;
 mod cached;
 pub mod chaos;
 mod client;

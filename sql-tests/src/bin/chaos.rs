@@ -5,7 +5,6 @@
 //!                         status 1 when anything was seen that must not be
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
 //! chaos outages [MIXES] [SEED]  mixes of kills, wrong clocks, sick links and flipped bits; panics on a silent outage
-//! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
 //! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
 //! chaos available [ROUNDS] [SEED]  carts and counters in three regions that are cut apart, with kills
 //! chaos cut-off [SECONDS] [SEED]   the same with one region cut off for an hour, a restart, and no time masters
@@ -28,7 +27,7 @@ use meridian_sql_tests::chaos::{
 };
 use meridian_sql_tests::standby_drill::{self, Change};
 use meridian_sql_tests::{
-    Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, outages, regions_drill, soak,
+    Cluster, ClusterKind, Sites, available_drill, growth, objects, outages, regions_drill, soak,
 };
 
 /// At least as long are the workloads run under faults.
@@ -75,13 +74,6 @@ async fn main() -> ExitCode {
                     .unwrap_or_else(|wrong| panic!("WRONG: {wrong}"));
                 println!("{mixes} mixes of faults: no outage was silent");
             }
-            ExitCode::SUCCESS
-        }
-        Some("backup") => {
-            let every = Duration::from_secs(numbers.get(1).copied().unwrap_or(60));
-            let wrong = backup_drill::run(number.unwrap_or(3).max(1) as usize, every).await;
-            assert!(wrong.is_empty(), "something is WRONG: {wrong:#?}");
-            println!("the restored cluster is the old one a second before the mistake");
             ExitCode::SUCCESS
         }
         Some("standby") => {
@@ -150,7 +142,7 @@ async fn main() -> ExitCode {
         _ => {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
-                 chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
+                 chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
                  chaos available [ROUNDS] [SEED] | chaos cut-off [SECONDS] [SEED] | \
                  chaos outages [MIXES] [SEED] | chaos regions [SEED] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
