@@ -248,6 +248,10 @@ fn heeds_order(name: &str) -> bool {
 
 /// Replaces the outermost parts of an expression that equal a group key.
 fn replace_keys(e: &mut Expr, keys: &[(ColId, Expr)]) {
+    // A key is NULL in the grouping sets that leave it out. A constant that merely has its value is not.
+    if matches!(e, Expr::Const(..)) {
+        return;
+    }
     if let Some((id, key)) = keys.iter().find(|(_, k)| same_item(k, e)) {
         *e = Expr::column(*id, key.ty());
         return;

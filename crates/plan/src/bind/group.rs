@@ -284,6 +284,18 @@ impl Binder<'_> {
         // What stands before WITHIN GROUP has one value for a group.
         let direct = || aggs.iter().flat_map(|(_, call)| call.direct_arguments());
         direct().for_each(|e| e.collect_cols(&mut used));
+        let mut later: Vec<Expr> = distinct_on.iter().flatten().map(|key| key.expr().clone()).collect();
+        later.extend(parts.functions.args_mut().map(|a| a.clone()));
+        parts.windows.rewrite(&mut |e| {
+            later.push(e.clone());
+            Ok(e)
+        })?;
+        let mut only_later = ColSet::new();
+        for e in &later {
+            only_later
+                .extend(e.cols().iter().filter(|col| !used.contains(*col) && is_ungrouped(*col, e, &keys)));
+        }
+        used.union(&only_later);
         let mut sets = g.sets;
         let mut tables = self.partitioned.clone();
         tables.retain(|(_, cols)| cols.iter().any(|col| g.own.contains(*col)));
@@ -291,11 +303,20 @@ impl Binder<'_> {
         for (table, cols) in tables {
             let more = dependent_keys(&table, &cols, (&keys[..], sets.as_deref().unwrap_or_default()), &used);
             let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
-            if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys))) {
+            if above
+                .chain(&having)
+                .chain(&later)
+                .any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys)))
+            {
                 self.effects.grouping_keys.push(table.id);
                 if let Some(findings) = &mut self.findings {
                     findings.keys.insert(table.id);
                 }
+            }
+            if more.iter().any(|(col, _)| only_later.contains(*col)) {
+                self.check_stored_syntax(
+                    "an ungrouped column in a window, DISTINCT ON or a set-returning call",
+                )?;
             }
             if sets.is_some() && !more.is_empty() {
                 self.check_stored_syntax("a column that depends on a key of all grouping sets")?;
