@@ -64,7 +64,7 @@ impl Binder<'_> {
     /// the query in which it stands.
     fn level_of(&self, call: &AggregateCall, cx: &Cx<'_, '_>) -> Result<Option<usize>> {
         let mut used = ColSet::new();
-        call.args.iter().chain(&call.filter).for_each(|e| e.collect_cols(&mut used));
+        call.args.iter().chain(&call.order_args).chain(&call.filter).for_each(|e| e.collect_cols(&mut used));
         if used.is_empty() || used.intersects(&cx.scope.from.cols()) {
             return Ok(None);
         }

@@ -389,22 +389,18 @@ pub(super) fn ambiguous(name: &str, position: u32) -> SqlError {
     SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(position)
 }
 
-/// Finds the innermost table with this alias.
+/// Finds the innermost visible table with this alias, or else the innermost invisible one.
 pub(super) fn find_table<'s>(
     scope: &'s Scope<'_>,
     schema: Option<&str>,
     name: &str,
 ) -> Option<&'s ScopeTable> {
-    let mut level = Some(scope);
-    while let Some(s) = level {
-        let matches =
-            |t: &&ScopeTable| *t.alias == *name && schema.is_none_or(|s| t.schema.as_deref() == Some(s));
-        if let Some(t) = s.from.tables.iter().filter(matches).min_by_key(|t| t.invisible) {
-            return Some(t);
-        }
-        level = s.parent;
-    }
-    None
+    let levels = std::iter::successors(Some(scope), |scope| scope.parent);
+    let mut named = levels
+        .flat_map(|level| &level.from.tables)
+        .filter(|t| *t.alias == *name && schema.is_none_or(|s| t.schema.as_deref() == Some(s)));
+    let first = named.next()?;
+    if first.invisible { named.find(|t| !t.invisible).or(Some(first)) } else { Some(first) }
 }
 
 /// 42P01 for a qualifier that no FROM clause has.
