@@ -496,10 +496,15 @@ pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn
 /// that detects them.
 fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
     let value = Expr::Const(Datum::Int(i64::from(oid)), DataType::Oid);
+    // A composite key may have fields that are NULL.
+    let is_there = |column: Expr| match column.ty().is_composite() {
+        true => super::constructs::is_present(column),
+        false => Expr::IsNull { input: Box::new(column), negated: true },
+    };
     let expr = match never_null {
         None => value,
         Some(column) => Expr::Case {
-            branches: vec![(Expr::IsNull { input: Box::new(column), negated: true }, value)],
+            branches: vec![(is_there(column), value)],
             otherwise: Box::new(Expr::null(DataType::Oid)),
             ty: DataType::Oid,
         },

@@ -5,9 +5,11 @@
 
 use meridian_catalog::{Language, RoutineDesc, RoutineVolatility};
 use meridian_datum::{CastContext, DataType};
+use meridian_types::Gate;
 
 use super::Binder;
-use super::expr::{disjunction, strip_nested};
+use super::constructs::is_present;
+use super::expr::{disjunction, negate, strip_nested};
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::planner::only_value;
@@ -121,7 +123,14 @@ impl Binder<'_> {
         if parts(&body, &|at| parts(&args[at], &|_| 1)) > PARTS_MAX {
             return None;
         }
-        let is_null = |a: &Expr| Expr::IsNull { input: Box::new(a.clone()), negated: false };
+        // IS NULL also holds for a row of NULLs. Indexes have entries by that test until the upgrade is finished.
+        let tells_rows = self.ctx.snapshot.has(Gate::Sql6);
+        let is_null = |a: &Expr| match a.ty() {
+            ty if tells_rows && (ty.is_composite() || ty == DataType::Record) => {
+                negate(is_present(a.clone()))
+            }
+            _ => Expr::IsNull { input: Box::new(a.clone()), negated: false },
+        };
         // `(a IS NULL) IS NULL` is never true, but has the errors of `a`.
         let mut tests: Vec<Expr> =
             skipped_arguments(desc, &body, args).map(|a| is_null(&is_null(a))).collect();
