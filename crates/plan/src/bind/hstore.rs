@@ -3,7 +3,10 @@
 //! The names of a row's fields are known here alone. So such a call becomes one of the functions for keys and texts.
 
 use meridian_catalog::EXTENSIONS;
-use meridian_datum::{ArrayValue, CastContext, DataType, Datum, Result, SqlError, SqlState, lookup_function};
+use meridian_datum::{
+    ArrayValue, CastContext, Code, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, lookup_function,
+};
 use meridian_types::Gate;
 use sqlparser::ast;
 
@@ -18,6 +21,25 @@ fn text(value: impl Into<String>) -> Expr {
 fn texts(elements: Vec<Expr>) -> Expr {
     Expr::Array { elements, ty: DataType::array(DataType::Text) }
 }
+
+/// The key in `SET pairs[key] = value`. A NULL would make all of `pairs` NULL.
+static ASSIGNED_KEY: FunctionDef = FunctionDef {
+    name: "hstore_assigned_key",
+    args: &[Ty::Text],
+    variadic: false,
+    result: Ty::Text,
+    strict: false,
+    volatility: Volatility::Immutable,
+    eval: Code::Plain(|_, args| match &args[0] {
+        Datum::Null => Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "hstore subscript in assignment must not be null",
+        )),
+        key => Ok(key.clone()),
+    }),
+    kernel: None,
+    extension: "",
+};
 
 /// Whether a type is `hstore`.
 pub(super) fn is_hstore(ty: &DataType) -> bool {
@@ -56,6 +78,7 @@ impl Binder<'_> {
                 (names, items)
             }
             row if !names.is_empty() => {
+                let row = self.shared(row);
                 let fields = names.iter().map(|name| self.field(row.clone(), name, at));
                 let values = fields.collect::<Result<Vec<Expr>>>()?;
                 (names, values)
@@ -68,14 +91,17 @@ impl Binder<'_> {
 
     /// A value as clients see it, which is not the cast to `text` of all types.
     fn output_text(&mut self, value: Expr, at: u32) -> Result<Expr> {
-        let value = if self.ctx.snapshot.has(Gate::Sql6) { self.shown_if_inet(value)? } else { value };
-        if !matches!(value.ty().base(), DataType::Bool | DataType::Char(_)) {
-            return self.coerce(value, &DataType::Text, CastContext::Explicit, at);
+        let ty = value.ty().base();
+        // Indexes have the casts of `inet` and `xml` until the upgrade is finished.
+        let differs = matches!(ty, DataType::Bool | DataType::Char(_))
+            || matches!(&*ty.pg_name(), "inet" | "xml") && self.ctx.snapshot.has(Gate::Sql6);
+        if !differs {
+            return self.built_in_cast(value, &DataType::Text, CastContext::Explicit, at);
         }
-        // Of NULL alone is this text empty.
-        let shown = self.call_named("concat", vec![value], at)?;
-        let args = vec![(shown, at), (text(""), at)];
-        self.conditional("nullif", args, at)?.ok_or_else(|| SqlError::internal("nullif is a conditional"))
+        let value = self.shared(value);
+        let is_there = Expr::IsNull { input: Box::new(value.clone()), negated: true };
+        let branches = vec![(is_there, self.call_named("concat", vec![value], at)?)];
+        Ok(Expr::Case { branches, otherwise: Box::new(Expr::null(DataType::Text)), ty: DataType::Text })
     }
 
     /// An `inet` as the text that clients see, which has no full mask. Other values stay as they are.
@@ -108,6 +134,7 @@ impl Binder<'_> {
         }
         let hstore = DataType::from_name("hstore").expect("it is built in");
         let pairs = self.coerce(pairs, &hstore, CastContext::Implicit, at)?;
+        let (row, pairs) = (self.shared(row.clone()), self.shared(pairs));
         let mut fields = Vec::with_capacity(ty.fields().len());
         for field in ty.fields() {
             let test = self.call_named("exist", vec![pairs.clone(), text(&*field.name)], at)?;
@@ -148,6 +175,12 @@ impl Binder<'_> {
         let nothing = self.call_named("hstore", vec![empty], at)?;
         let old = self.conditional("coalesce", vec![(pairs, at), (nothing, at)], at)?;
         let old = old.ok_or_else(|| SqlError::internal("coalesce is a conditional"))?;
+        let function = ResolvedFunction {
+            def: &ASSIGNED_KEY,
+            arg_types: vec![DataType::Text],
+            result_type: DataType::Text,
+        };
+        let key = self.folded(function, vec![key]);
         let pair = self.call_named("hstore", vec![key, value], at)?;
         self.operator("||", old, pair, at)
     }
