@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Callee, Fold};
-use meridian_datum::{CastContext, DataType, Datum, Result, is_aggregate, parse_text};
+use meridian_datum::{CastContext, DataType, Datum, Result, is_aggregate, is_ordered_set, parse_text};
 
 use super::Binder;
+use super::collation::Derived;
 use super::func::CallSyntax;
+use crate::collated::unlabel;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
 use crate::needs::Need;
@@ -16,8 +18,10 @@ use crate::routine::Routine;
 impl Binder<'_> {
     /// Whether a call of this name is one of an aggregate.
     pub(super) fn names_aggregate(&self, name: &str) -> bool {
-        let is_taken =
-            || self.resolver.gives_way(name, &[]) && !self.resolver.routines_named(name).is_empty();
+        let is_taken = || {
+            (self.resolver.gives_way(name, &[]) || is_ordered_set(name))
+                && !self.resolver.routines_named(name).is_empty()
+        };
         is_aggregate(name.trim_start_matches("pg_catalog.")) && !is_taken()
             || self.resolver.routines_named(name).iter().any(|r| r.aggregate.is_some())
     }

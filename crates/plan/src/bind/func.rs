@@ -139,7 +139,9 @@ impl Binder<'_> {
         if is_row_constructor(f) {
             return self.row(&call.args, cx);
         }
-        if !call.within_group.is_empty() || is_ordered_set(&call.name) {
+        // Without WITHIN GROUP or OVER, a name that needs one of them is free for users.
+        let is_users = |b: &Self| !b.resolver.routines_named(&call.written).is_empty();
+        if !call.within_group.is_empty() || is_ordered_set(&call.name) && !is_users(self) {
             let refused = |state, message: String| Err(SqlError::new(state, message).at(at));
             if call.within_group.is_empty() {
                 let message = format!("WITHIN GROUP is required for ordered-set aggregate {}", call.name);
@@ -161,7 +163,7 @@ impl Binder<'_> {
             self.chose(|| Choice::Aggregate);
             return self.aggregate(&call, cx);
         }
-        if is_window_function(&call.name) {
+        if is_window_function(&call.name) && !is_users(self) {
             let message = format!("window function {} requires an OVER clause", call.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
