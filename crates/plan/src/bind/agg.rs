@@ -278,7 +278,9 @@ fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
         (Aggregation::BuiltIn(f), Aggregation::BuiltIn(g)) => {
             f.name == g.name && (f.direct_arguments() == 0 || !a.order_by.is_empty())
         }
-        (Aggregation::Defined(f), Aggregation::Defined(g)) => f.aggregate == g.aggregate,
+        (Aggregation::Defined(f), Aggregation::Defined(g)) => {
+            (f.aggregate, f.collation) == (g.aggregate, g.collation)
+        }
         _ => false,
     };
     same_function

@@ -74,14 +74,21 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Folding> {
         let cols = self.draft.new_cols(1 + args.len());
+        let collation = self.collation_of_call(args)?;
         let types = std::iter::once(fold.state.of_values()).chain(args.iter().map(Expr::ty));
         let row: Vec<Expr> = cols.iter().zip(types).map(|(col, ty)| Expr::column(*col, ty)).collect();
+        if let Some(oid) = collation {
+            for (col, value) in cols.iter().zip(&row) {
+                self.note_collation(*col, &value.ty(), Derived::Implicit(oid));
+            }
+        }
         let declared = std::iter::once(&fold.state).chain(routine.desc.inputs().map(|p| &p.ty));
         let domains: Vec<_> = declared.map(|ty| ty.is_domain().then(|| ty.clone())).collect();
         // The functions check their own results, and the state of an empty group is NULL in any domain.
         let beneath = |ty: &DataType| if ty.is_domain() { ty.of_values() } else { ty.clone() };
         let state = beneath(&fold.state);
-        let step = self.call_callee(&fold.step, row.clone(), &domains, at)?;
+        let mut step = self.call_callee(&fold.step, row.clone(), &domains, at)?;
+        unlabel(&mut step);
         let is_strict = match (fold.step.routine().and_then(|id| self.ctx.snapshot.object(id)), &step) {
             (Some(meridian_catalog::Object::Routine(step)), _) => step.is_strict,
             (_, Expr::Call { function, .. }) => function.def.strict,
@@ -101,9 +108,14 @@ impl Binder<'_> {
         let finish = self.coerce(finish, &beneath(&routine.result), CastContext::Assignment, at)?;
         let initial =
             fold.initial.as_ref().map(|text| parse_text(self.ctx.eval, text, &fold.state)).transpose()?;
-        let lowered = |e: &Expr| Lowerer::new(self.ctx.snapshot).expr_over(e, &cols);
+        let lowered = |e: &Expr| {
+            let mut e = e.clone();
+            unlabel(&mut e);
+            Lowerer::new(self.ctx.snapshot).expr_over(&e, &cols)
+        };
         Ok(Folding {
             aggregate: routine.desc.head.id,
+            collation,
             initial: initial.unwrap_or(Datum::Null),
             step: lowered(&step)?,
             is_strict,

@@ -80,6 +80,8 @@ impl Aggregation {
 /// A user's aggregate for the types of one call.
 #[derive(Debug)]
 pub struct Folding {
+    /// The collation of the arguments, under which its functions run. `None` is the default.
+    pub collation: Option<u32>,
     /// Which aggregate this is. Its name does not tell: other schemas may have the same.
     pub aggregate: meridian_catalog::ObjectId,
     /// The first state.
