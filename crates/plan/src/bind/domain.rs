@@ -15,6 +15,15 @@ use super::{Binder, Resolver};
 use crate::expr::{DomainRules, Expr};
 use crate::lower::Lowerer;
 
+/// The array over another domain that lies beneath a domain. Its rules are for the elements.
+fn array_beneath(ty: &DataType) -> Option<&DataType> {
+    let DataType::User(domain) = ty else { return None };
+    match domain.base()? {
+        array @ DataType::Array(_) if array.is_domain() => Some(array),
+        other => array_beneath(other),
+    }
+}
+
 impl Binder<'_> {
     /// A value of a domain, or of an array over one.
     pub(super) fn make_domain(
@@ -26,7 +35,10 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let base = to.base();
         let context = super::types::fitting_context(&expr, &base, context);
-        let input = self.coerce(expr, &base, context, at)?;
+        let input = match array_beneath(to) {
+            Some(array) => self.make_domain(expr, array, context, at)?,
+            None => self.coerce(expr, &base, context, at)?,
+        };
         let of = to.user_type().expect("a domain is a user's type");
         let mut rules = DomainRules {
             ty: to.clone(),
@@ -82,16 +94,14 @@ impl Binder<'_> {
         let row = ty.base();
         let row = row.element().unwrap_or(row).base();
         let mut all = Vec::new();
-        for (at, field) in row.fields().iter().enumerate() {
-            let fields = self.field_rules(&field.ty)?;
-            let mut rules = DomainRules {
-                ty: field.ty.clone(),
-                not_null: false,
-                checks: Vec::new(),
-                fields,
-                is_test: false,
-            };
-            if let Some(of) = field.ty.user_type().filter(|_| field.ty.is_domain()) {
+        let types = row.fields().iter().enumerate().flat_map(|(at, field)| {
+            array_beneath(&field.ty).into_iter().chain([&field.ty]).map(move |ty| (at, ty))
+        });
+        for (at, ty) in types {
+            let fields = self.field_rules(ty)?;
+            let mut rules =
+                DomainRules { ty: ty.clone(), not_null: false, checks: Vec::new(), fields, is_test: false };
+            if let Some(of) = ty.user_type().filter(|_| ty.is_domain()) {
                 self.add_rules(of, &mut rules)?;
             }
             if rules.not_null || !rules.checks.is_empty() || !rules.fields.is_empty() {
