@@ -1,6 +1,6 @@
 //! Scalar expressions.
 
-use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast::{self, Spanned, UnaryOperator};
 
 use super::agg::Aggregates;
@@ -422,8 +422,19 @@ impl Binder<'_> {
         if self.user_operator(None, "=", &[l.ty(), r.ty()]).at(position)?.is_some() {
             return Err(SqlError::unsupported("IS DISTINCT FROM by an operator of one's own").at(position));
         }
-        // The comparison is chosen as for `=`; only its argument types are used.
-        let equal = self.compare_values(l, r, position)?;
+        // A comparison with the constant NULL needs no equality, which `json` lacks.
+        let lacks_equality =
+            |ty: DataType| !ty.is_comparable() && lookup_operator("=", Some(&ty), &ty).is_err();
+        let mut sides = [(&l, &r), (&r, &l)].into_iter();
+        if let Some((value, _)) = sides.find(|&(value, other)| is_null(other) && lacks_equality(value.ty())) {
+            self.check_stored_call("IS DISTINCT FROM NULL for a type without equality", position)?;
+            return Ok(Expr::IsNull { input: Box::new(value.clone()), negated: !negated });
+        }
+        // The comparison is chosen as for `=`; only its argument types are used. So it gets no condition for an index.
+        let was_filter = std::mem::replace(&mut self.draft.collations.in_filter, false);
+        let equal = self.compare_values(l, r, position);
+        self.draft.collations.in_filter = was_filter;
+        let equal = equal?;
         let Expr::Call { function, args } = equal else {
             return match equal {
                 // Folded: both sides were constant, and NULL came out if either was NULL.
