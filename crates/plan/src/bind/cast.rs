@@ -36,6 +36,7 @@ impl Binder<'_> {
         cast: &CastDesc,
         value: Expr,
         to: &DataType,
+        context: CastContext,
         at: u32,
     ) -> Result<Expr> {
         self.effects.note_use(cast.head.id);
@@ -52,11 +53,13 @@ impl Binder<'_> {
                 let count =
                     self.resolver.routines_named(&function.name()).first().map_or(1, |r| r.inputs().count());
                 let modifier = Expr::Const(Datum::Int(i64::from(to.type_modifier())), DataType::Int4);
-                let args = [value, modifier, Expr::bool(cast.context == CastContext::Explicit)];
+                let args = [value, modifier, Expr::bool(context == CastContext::Explicit)];
                 self.call_callee(function, args.into_iter().take(count).collect(), &[], at)?
             }
         };
-        self.built_in_cast(value, to, CastContext::Assignment, at)
+        // Only a written cast cuts a value to the target's length.
+        let fitting = if context == CastContext::Explicit { context } else { CastContext::Assignment };
+        self.built_in_cast(value, to, fitting, at)
     }
 
     /// What `lookup` finds once one of the arguments has gone through an implicit cast of a user's, with those arguments.
@@ -78,7 +81,7 @@ impl Binder<'_> {
                 types[place] = cast.to.clone();
                 if let Some(found) = lookup(&types) {
                     let mut args = args.to_vec();
-                    args[place] = self.apply_cast(&cast, arg.clone(), &cast.to, at)?;
+                    args[place] = self.apply_cast(&cast, arg.clone(), &cast.to, CastContext::Implicit, at)?;
                     return Ok(Some((found, args)));
                 }
             }

@@ -95,7 +95,7 @@ impl Binder<'_> {
     fn json_by_casts(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let (ty, value) = (value.ty().base(), self.shared(value));
         let json = if let Some(cast) = self.cast_to_json(&ty) {
-            self.apply_cast(&cast, value.clone(), &DataType::Json, at)?
+            self.apply_cast(&cast, value.clone(), &DataType::Json, CastContext::Explicit, at)?
         } else if ty.is_composite() {
             let (mut fields, mut values) = (Vec::new(), Vec::new());
             for field in self.fields(&value, at)? {

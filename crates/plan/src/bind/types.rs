@@ -54,7 +54,7 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let (from, since) = (expr.ty(), self.findings.as_ref().map(|findings| findings.begin()));
         let value = match self.resolver.user_cast(&from, to, context) {
-            Some(cast) => self.apply_cast(&cast, expr, to, position),
+            Some(cast) => self.apply_cast(&cast, expr, to, context, position),
             None => self.built_in_cast(expr, to, context, position),
         };
         if let (Some(findings), Some(since)) = (&mut self.findings, since) {
