@@ -150,7 +150,8 @@ impl Binder<'_> {
             Command::LargeObjects(oids, syntax) => self.alter_large_objects(oids, syntax)?,
             Command::Copy(c) => SessionStatement::Copy(Box::new(self.copy(c)?)),
             Command::SetConstraints { names, is_deferred } => {
-                let constraints = names.as_ref().map(|names| self.resolver.deferrable(names)).transpose()?;
+                let constraints =
+                    names.as_ref().map(|names| self.resolver.deferrable(names, *is_deferred)).transpose()?;
                 SessionStatement::SetConstraints { constraints, is_deferred: *is_deferred }
             }
             Command::Routine(statement) => match &**statement {
@@ -241,7 +242,7 @@ fn with_snapshot(mut s: SessionStatement, as_of: Option<AsOf>) -> SessionStateme
 
 impl Resolver<'_> {
     /// The oids of constraints that SET CONSTRAINTS names: all of a name in the first schema that has one.
-    pub(super) fn deferrable(&self, names: &[TableName]) -> Result<Vec<u32>> {
+    pub(super) fn deferrable(&self, names: &[TableName], defers: bool) -> Result<Vec<u32>> {
         let snapshot = self.ctx.snapshot;
         let database = snapshot.database(self.ctx.database).map(|d| d.id);
         let mut found = Vec::new();
@@ -278,11 +279,13 @@ impl Resolver<'_> {
                 let message = format!("constraint \"{}\" does not exist", wanted.parts.join("."));
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             };
-            if constraints.iter().any(|(_, is_deferrable)| !is_deferrable) {
+            if defers && constraints.iter().any(|(_, is_deferrable)| !is_deferrable) {
                 let message = format!("constraint \"{name}\" is not deferrable");
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            found.extend(constraints.into_iter().map(|(oid, _)| oid));
+            found.extend(
+                constraints.into_iter().filter(|(_, is_deferrable)| *is_deferrable).map(|(oid, _)| oid),
+            );
         }
         Ok(found)
     }
