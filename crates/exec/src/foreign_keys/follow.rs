@@ -8,12 +8,13 @@ use meridian_datum::{CastContext, Datum, Result, SqlError, SqlState, cast};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, InsertSource, Modify, ModifyAction};
 use meridian_plan::partition::PARTITION_CHECK;
-use meridian_plan::{Expr, Operator, Plan, PlanContext, plan_check, plan_default};
+use meridian_plan::{Expr, Operator, Plan, PlanContext, plan_check, plan_default, plan_domain_check};
 
 use super::link::{Finder, Link, Side};
 use super::{moving, turn};
 use crate::context::Statement;
 use crate::dml::{Changes, TableRow, Target, Triggers};
+use crate::eval::Row;
 use crate::table::unfinished_change;
 
 /// Keys of a foreign key that a write has touched.
@@ -183,6 +184,8 @@ pub(super) struct Setter<'a> {
     table: &'a TableRef,
     changed: &'a [usize],
     defaults: Vec<Expr>,
+    /// The ordinals of changed columns that have a domain, each with its check. A default checks its own value.
+    domains: Vec<(usize, Expr)>,
 }
 
 impl<'a> Setter<'a> {
@@ -196,7 +199,15 @@ impl<'a> Setter<'a> {
             with_context(stmt, |ctx| plan_default(ctx, &stmt.owner_of(table), table, &table.columns[*o]))
         };
         let defaults = changed.iter().filter(|_| action == KeyAction::SetDefault).map(default);
-        Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()? })
+        let mut domains = Vec::new();
+        for &ordinal in changed {
+            let ty = table.part_type(ordinal);
+            if action != KeyAction::SetDefault && ty.is_domain() {
+                let check = with_context(stmt, |ctx| plan_domain_check(ctx, &stmt.owner_of(table), ty))?;
+                domains.push((ordinal, check));
+            }
+        }
+        Ok(Setter { action, table, changed, defaults: defaults.collect::<Result<_>>()?, domains })
     }
 
     /// The row after the action.
@@ -213,10 +224,13 @@ impl<'a> Setter<'a> {
                 (KeyAction::SetDefault, _) => stmt.ctx().constant(&self.defaults[at]).await?,
                 (KeyAction::Cascade, Some(key)) => {
                     let (from, to) = (link.parent().part_type(link.to()[at]), self.table.part_type(ordinal));
-                    cast(&stmt.eval, key[at].clone(), from, to, CastContext::Assignment)?
+                    cast(&stmt.eval, key[at].clone(), &from.base(), &to.base(), CastContext::Assignment)?
                 }
                 _ => Datum::Null,
             };
+        }
+        for (ordinal, check) in &self.domains {
+            stmt.ctx().value(check, Row::Values(std::slice::from_ref(&next[*ordinal]))).await?;
         }
         Ok(next)
     }
