@@ -114,9 +114,9 @@ impl<'a> Target<'a> {
     }
 
     /// Like `new`, for a referential action, which runs in a statement of its own.
-    pub(crate) fn of_action(stmt: &'a Statement, plan: &'a Modify) -> Result<Self> {
+    pub(crate) fn of_action(stmt: &'a Statement, plan: &'a Modify, defaults: &[Expr]) -> Result<Self> {
         stmt.open_sight();
-        Ok(Target { pace: Pace::of_triggers(stmt, plan), ..Target::new(stmt.ctx(), plan)? })
+        Ok(Target { pace: Pace::of_action(stmt, plan, defaults), ..Target::new(stmt.ctx(), plan)? })
     }
 
     /// Like `new`, on a catalog that includes the transaction's own schema changes.

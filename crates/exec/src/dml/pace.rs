@@ -10,7 +10,7 @@ use meridian_catalog::{
 };
 use meridian_datum::Result;
 use meridian_plan::modify::Modify;
-use meridian_plan::{Plan, Stride};
+use meridian_plan::{Expr, Plan, Stride};
 
 use super::{Parts, ROWS_AT_ONCE, Target};
 use crate::context::Statement;
@@ -93,7 +93,7 @@ fn may_write(stmt: &Statement, routine: ObjectId, tables: &[TableId]) -> bool {
 
 impl Pace {
     /// The pace that the WHEN conditions of a write's triggers allow. They run as their row is written.
-    pub(super) fn of_triggers(stmt: &Statement, plan: &Modify) -> Pace {
+    fn of_triggers(stmt: &Statement, plan: &Modify) -> Pace {
         let mut is_observed = false;
         for_each_trigger(stmt, plan, |trigger| {
             is_observed |= trigger.is_of_rows
@@ -101,6 +101,18 @@ impl Pace {
                     .any(|id| is_volatile(stmt, id) && uses_written(stmt, id, plan));
         });
         Pace::unless(is_observed, stmt)
+    }
+
+    /// The pace of a referential action. The statement's plan does not name the functions of its checks and `defaults`.
+    pub(super) fn of_action(stmt: &Statement, plan: &Modify, defaults: &[Expr]) -> Pace {
+        let mut observes = |e: &Expr| {
+            matches!(e, Expr::Routine { routine, .. }
+                if is_volatile(stmt, routine.desc.head.id) && uses_written(stmt, routine.desc.head.id, plan))
+        };
+        let leaves = plan.routing.iter().flat_map(|routing| &routing.leaves);
+        let checks = leaves.flat_map(|leaf| &leaf.write.checks).chain(&plan.checks);
+        let is_observed = checks.map(|check| &check.condition).chain(defaults).any(|e| e.any(&mut observes));
+        Pace::unless(is_observed || Pace::of_triggers(stmt, plan) == Pace::Row, stmt)
     }
 
     /// The pace that a write's triggers and its statement's functions allow.

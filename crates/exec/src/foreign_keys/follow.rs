@@ -13,7 +13,7 @@ use meridian_plan::{Expr, Operator, Plan, PlanContext, plan_check, plan_default,
 use super::link::{Finder, Link, Side};
 use super::{moving, turn};
 use crate::context::Statement;
-use crate::dml::{Changes, TableRow, Target, Triggers};
+use crate::dml::{Changes, Pace, TableRow, Target, Triggers};
 use crate::eval::Row;
 use crate::table::unfinished_change;
 
@@ -175,7 +175,7 @@ impl KeyEvent {
 pub(crate) async fn delete_children(stmt: &Statement, child: &TableRef, rows: Vec<TableRow>) -> Result<()> {
     let plan = delete_of(stmt, child)?;
     let changes = Changes { old: rows, ..Changes::default() };
-    Target::of_action(stmt, &plan)?.apply(changes, &[], &mut Vec::new()).await.map(drop)
+    Target::of_action(stmt, &plan, &[])?.apply(changes, &[], &mut Vec::new()).await.map(drop)
 }
 
 /// Computes the values that an action gives to columns of referring rows.
@@ -248,7 +248,10 @@ async fn write_children(
         Some(setter) => update_of(stmt, link.child(), setter.changed)?,
         None => delete_of(stmt, link.child())?,
     };
-    let target = Target::of_action(stmt, &plan)?;
+    let defaults = setter.as_ref().map(|setter| setter.defaults.as_slice()).unwrap_or_default();
+    let target = Target::of_action(stmt, &plan, defaults)?;
+    // A default may read the rows that have got theirs.
+    let is_by_row = target.pace == Pace::Row && !defaults.is_empty();
     // In PostgreSQL each key's action is a statement, which finds the rows as earlier triggers have left them.
     let is_by_key = keys.len() > 1 && target.triggers_may_write_own_table() && !takes_later_key(keys);
     let mut changes = Changes::default();
@@ -265,6 +268,9 @@ async fn write_children(
                 changes.new.push(setter.apply(stmt, link, change, &row).await?);
             }
             changes.old.push(row);
+            if is_by_row {
+                target.apply(std::mem::take(&mut changes), &[], &mut Vec::new()).await?;
+            }
         }
     }
     let is_unique = |setter: &Setter<'_>| {

@@ -59,7 +59,7 @@ pub(super) async fn follow(
     let changed: Vec<usize> = set.iter().map(|id| root.ordinal(*id)).collect();
     let routing = Some(with_context(stmt, |ctx| plan_routing(ctx, &stmt.owner_of(root), root))?);
     let update = Modify { routing, ..update_of(stmt, root, &changed)? };
-    let target = Target::of_action(stmt, &update)?;
+    let target = Target::of_action(stmt, &update, &[])?;
     target.check_replica_identity()?;
     target.call_statement_triggers(false).await?;
     stmt.nested_writes.hold_rows();
