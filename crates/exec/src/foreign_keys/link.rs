@@ -348,6 +348,14 @@ impl<'a> Finder<'a> {
             let Some(value) = value else { return Ok(Vec::new()) };
             own.push(value);
         }
+        // A column that the key names twice cannot have two values.
+        let (key, columns) = (&self.link.key, &self.link.key.columns);
+        let differs = |at: usize, other: usize| {
+            columns[at] == columns[other] && own[at] != own[other] && key.equality(columns[at]).is_none()
+        };
+        if (1..own.len()).any(|at| (0..at).any(|other| differs(at, other))) {
+            return Ok(Vec::new());
+        }
         let mut ordered: Vec<Datum> = self.order.iter().map(|(at, _)| own[*at].clone()).collect();
         if let (Some((position, _)), Side::Parent) = (&self.padded, side) {
             ordered.truncate(position + 1);
