@@ -97,6 +97,9 @@ pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     let keys = rows.iter().map(|row| target.writer.primary.key(row)).collect::<Result<_>>()?;
     super::lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
     lock_vacated(target.ctx.stmt, &target.writer, rows, None).await?;
+    if let Some(watch) = &target.watch {
+        Box::pin(watch.before_removal(target.ctx.stmt, rows)).await?;
+    }
     target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));

@@ -30,7 +30,7 @@ mod upsert;
 
 use std::sync::Arc;
 
-use meridian_catalog::{TableDesc, TriggerEvent};
+use meridian_catalog::{TableDesc, TableRef, TriggerEvent};
 use meridian_datum::{Batch, Datum, Result};
 use meridian_plan::modify::{ConflictAction, Modify, ModifyAction};
 use meridian_plan::{Expr, Operator as Op, Plan};
@@ -207,10 +207,10 @@ impl<'a> Target<'a> {
         self.ctx.stmt.nested_writes.check(verb, rows.iter().map(|row| self.writer.primary.key(row)))
     }
 
-    /// Runs foreign key actions for rows that have moved to another partition. `new` has this partition's layout.
-    async fn moved_away(&self, old: &[TableRow], new: &[TableRow]) -> Result<()> {
+    /// Runs foreign key actions for rows that have moved to the partition `to`. `new` has this partition's layout.
+    async fn moved_away(&self, old: &[TableRow], new: &[TableRow], to: &TableRef) -> Result<()> {
         match &self.watch {
-            Some(watch) => Box::pin(watch.rekeyed(self.ctx.stmt, old, new, |_| true)).await,
+            Some(watch) => Box::pin(watch.moved(self.ctx.stmt, old, new, to)).await,
             None => Ok(()),
         }
     }

@@ -363,8 +363,7 @@ pub(super) async fn change(
         moves.arrive(target.ctx.stmt, &target.writer.primary, new).await?;
     }
     for (&(from, to), (old, there, here)) in &moving {
-        // Foreign keys see a row with another key, not one that goes and one that comes.
-        parts.target(from)?.moved_away(old, here).await?;
+        parts.target(from)?.moved_away(old, here, &parts.routing.leaves[to].write.table).await?;
         parts.target(to)?.added(there).await?;
     }
     Ok(())

@@ -129,7 +129,9 @@ impl Watch {
         for link in self.pointing.iter().filter(|link| link.keeps_flags()) {
             Box::pin(link.flag_moved(stmt, old, new)).await?;
         }
-        self.rekeyed(stmt, old, new, |ordinal| changed.contains(&ordinal)).await?;
+        for link in self.pointing.iter().filter(|link| link.to().iter().any(|o| changed.contains(o))) {
+            self.rekeyed(stmt, link, old, new).await?;
+        }
         let differs = |link: &Link, at: usize| {
             link.from().iter().any(|&o| changed.contains(&o) && old[at][o] != new[at][o])
                 || link.moves_child(&old[at], &new[at])
@@ -137,21 +139,44 @@ impl Watch {
         self.refer(stmt, new, differs).await
     }
 
-    /// Parents have got other keys: in columns that may have changed.
-    pub(crate) async fn rekeyed(
+    /// Parents may have got other keys.
+    async fn rekeyed(
+        &self,
+        stmt: &Statement,
+        link: &Arc<Link>,
+        old: &[TableRow],
+        new: &[TableRow],
+    ) -> Result<()> {
+        let keys = old.iter().zip(new).map(|(old, new)| (link.key_with_region(old), pick(new, link.to())));
+        // Children follow a key that is only spelled differently, such as 1.0 and 1.00.
+        let changes = keys.filter(|(old, new)| !old.iter().zip(new).all(|(a, b)| same_value(a, b)));
+        let changes = changes.map(|(key, next)| KeyChange { key, next: Some(next) }).collect();
+        self.gone(stmt, link, Cause::Changed, changes).await
+    }
+
+    /// Rows have moved to the partition `to`. A key that refers to a table above both partitions sees an update. One that
+    /// refers to the old partition itself sees a deletion.
+    ///
+    /// # Errors
+    /// 0A000 if the rows leave a partitioned table that a key refers to, as in PostgreSQL.
+    pub(crate) async fn moved(
         &self,
         stmt: &Statement,
         old: &[TableRow],
         new: &[TableRow],
-        may_differ: impl Fn(usize) -> bool,
+        to: &TableRef,
     ) -> Result<()> {
-        for link in self.pointing.iter().filter(|l| l.to().iter().any(|o| may_differ(*o))) {
-            let keys =
-                old.iter().zip(new).map(|(old, new)| (link.key_with_region(old), pick(new, link.to())));
-            // Children follow a key that is only spelled differently, such as 1.0 and 1.00.
-            let changes = keys.filter(|(old, new)| !old.iter().zip(new).all(|(a, b)| same_value(a, b)));
-            let changes = changes.map(|(key, next)| KeyChange { key, next: Some(next) }).collect();
-            self.gone(stmt, link, Cause::Changed, changes).await?;
+        let above = stmt.catalog.partition_ancestors(to);
+        for link in &self.pointing {
+            let referenced = link.key().parent;
+            if above.iter().any(|table| table.id == referenced) {
+                self.rekeyed(stmt, link, old, new).await?;
+            } else if referenced == link.parent().id {
+                self.lost(stmt, link, old).await?;
+            } else {
+                let what = "moving a row out of a partitioned table that a foreign key references";
+                return Err(SqlError::unsupported(what).with_hint("Delete the row, and insert it again."));
+            }
         }
         Ok(())
     }
@@ -165,10 +190,14 @@ impl Watch {
     /// Rows were removed.
     pub(crate) async fn removed(&self, stmt: &Statement, rows: &[TableRow]) -> Result<()> {
         for link in &self.pointing {
-            let changes = rows.iter().map(|row| KeyChange { key: link.key_with_region(row), next: None });
-            self.gone(stmt, link, Cause::Removed, changes.collect()).await?;
+            self.lost(stmt, link, rows).await?;
         }
         Ok(())
+    }
+
+    async fn lost(&self, stmt: &Statement, link: &Arc<Link>, rows: &[TableRow]) -> Result<()> {
+        let changes = rows.iter().map(|row| KeyChange { key: link.key_with_region(row), next: None });
+        self.gone(stmt, link, Cause::Removed, changes.collect()).await
     }
 
     async fn gone(
