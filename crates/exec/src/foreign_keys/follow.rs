@@ -102,8 +102,7 @@ impl KeyEvent {
         }
         let deletes = (action, self.cause) == (KeyAction::Cascade, Cause::Removed);
         if self.writes()
-            && !deletes
-            && let Some(declared) = moving::declared(&stmt.catalog, &self.link)
+            && let Some(declared) = moving::origin(&stmt.catalog, &self.link, action, deletes)
         {
             return Box::pin(moving::follow(stmt, self, action, declared)).await;
         }
@@ -305,7 +304,7 @@ pub(super) fn update_of(stmt: &Statement, table: &TableRef, changed: &[usize]) -
 }
 
 /// The DELETE of an action.
-fn delete_of(stmt: &Statement, table: &TableRef) -> Result<Modify> {
+pub(super) fn delete_of(stmt: &Statement, table: &TableRef) -> Result<Modify> {
     Ok(Modify { action: ModifyAction::Delete { input: no_input() }, ..nested(stmt, table, false)? })
 }
 
