@@ -377,7 +377,12 @@ pub(super) async fn broken_by(
     let side = cause.side();
     // What is likely to settle it comes first.
     let keys = match side {
-        Side::Child => link.without_parent(stmt, side, keys).await?,
+        Side::Child => {
+            let (mut orphans, whole): (Vec<_>, Vec<_>) =
+                keys.into_iter().partition(|key| link.mixes_nulls(key));
+            orphans.extend(link.without_parent(stmt, side, whole).await?);
+            orphans
+        }
         Side::Parent if link.key().has_period => return Box::pin(link.still_needed(stmt, keys)).await,
         Side::Parent => keys,
     };
@@ -407,6 +412,9 @@ pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datu
     let (child, parent) = (link.child(), link.parent());
     if link.is_unfinished() {
         return unfinished_change(child);
+    }
+    if cause == Cause::Referring && link.mixes_nulls(key) {
+        return link.mixed(stmt);
     }
     let text = link.text(stmt, cause.side(), key);
     if cause == Cause::Referring {

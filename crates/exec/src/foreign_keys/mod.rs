@@ -332,13 +332,22 @@ impl Link {
 
     /// The same for the values of the key's columns.
     fn reference_of(&self, stmt: &Statement, values: Vec<Datum>) -> Result<Option<Vec<Datum>>> {
-        match values.iter().filter(|v| v.is_null()).count() {
-            0 => Ok(Some(values)),
-            nulls if nulls < values.len() && self.key().matching == Matching::Full => Err(self
-                .refused(stmt)
-                .with_detail("MATCH FULL does not allow mixing of null and nonnull key values.")),
-            _ => Ok(None),
+        if self.mixes_nulls(&values) {
+            return Err(self.mixed(stmt));
         }
+        Ok(Some(values).filter(|values| !values.iter().any(Datum::is_null)))
+    }
+
+    /// `true` if MATCH FULL refuses the values, because only some of them are NULL.
+    fn mixes_nulls(&self, values: &[Datum]) -> bool {
+        self.key().matching == Matching::Full
+            && values.iter().any(Datum::is_null)
+            && !values.iter().all(Datum::is_null)
+    }
+
+    #[cold]
+    fn mixed(&self, stmt: &Statement) -> SqlError {
+        self.refused(stmt).with_detail("MATCH FULL does not allow mixing of null and nonnull key values.")
     }
 
     /// 23503 for whoever has written a row that refers.

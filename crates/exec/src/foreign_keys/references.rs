@@ -11,7 +11,7 @@ use meridian_plan::PlanMethod;
 use meridian_tuning::tunable;
 use meridian_types::Key;
 
-use super::{Cause, KeyChange, Link, Side, push};
+use super::{Cause, KeyChange, Link, Side, pick, push};
 use crate::context::Statement;
 use crate::dml::TableRow;
 
@@ -45,7 +45,13 @@ impl<'w> References<'w> {
     pub(super) fn add(&mut self, stmt: &Statement, link: &'w Arc<Link>, rows: &[&TableRow]) -> Result<()> {
         let mut own = Vec::with_capacity(rows.len());
         for row in rows {
-            let Some(values) = link.reference(stmt, row)? else { continue };
+            let values = pick(row, link.from());
+            // A later write may still complete the key, so it counts as one without a parent.
+            if link.mixes_nulls(&values) && !link.key().has_period {
+                own.push(Reference { key: None, link, values });
+                continue;
+            }
+            let Some(values) = link.reference_of(stmt, values)? else { continue };
             let key = if link.key().has_period { None } else { link.parent_key(stmt, Side::Child, &values)? };
             own.push(Reference { key, link, values });
         }
