@@ -28,6 +28,8 @@ pub(crate) enum Event {
     Key(KeyEvent),
     /// To rows that a trigger is about.
     Trigger(Fired),
+    /// Like `Trigger`, for the calls that come before the keys of their write.
+    EarlyTriggers(Vec<Fired>),
     /// To rows that have interleaved children.
     Orphans(Orphans),
 }
@@ -77,6 +79,26 @@ impl Queue {
 impl Events {
     pub(crate) fn push(&self, event: Event) {
         self.0.lock().waiting.push_back(event);
+    }
+
+    /// Adds a call ahead of the keys that the present write has touched in the trigger's table.
+    pub(crate) fn push_before_keys(&self, fired: Fired) {
+        let Queue { waiting, joinable, .. } = &mut *self.0.lock();
+        let is_of_table = |at: &usize| {
+            let Event::Key(KeyEvent { link, cause, .. }) = &waiting[*at] else { return false };
+            let table = if *cause == Cause::Referring { link.child() } else { link.parent() };
+            table.id == fired.table()
+        };
+        let Some(first) = joinable.iter().map(|open| open.2).filter(is_of_table).min() else {
+            return waiting.push_back(Event::Trigger(fired));
+        };
+        if let Some(before) = first.checked_sub(1)
+            && let Event::EarlyTriggers(earlier) = &mut waiting[before]
+        {
+            return earlier.push(fired);
+        }
+        waiting.insert(first, Event::EarlyTriggers(vec![fired]));
+        joinable.iter_mut().filter(|open| open.2 >= first).for_each(|open| open.2 += 1);
     }
 
     /// Adds keys of a foreign key. They join the write's earlier keys with the same cause, unless the other action lies
@@ -169,6 +191,12 @@ impl Statement {
                 }
                 Event::Key(event) => event.follow(self).await?,
                 Event::Trigger(fired) => fired.follow(self).await?,
+                Event::EarlyTriggers(all) => {
+                    for fired in all {
+                        self.checkpoint().await?;
+                        Box::pin(fired.follow(self)).await?;
+                    }
+                }
                 Event::Orphans(orphans) => Box::pin(orphans.follow(self)).await?,
             }
         }

@@ -23,6 +23,9 @@ use crate::eval::Row;
 use crate::events::{Event, Written};
 use crate::routine::{TriggerCall, TriggerVariables, fire, plan_context};
 
+/// PostgreSQL's foreign keys are triggers whose names begin so, and a row's triggers run in the order of their names.
+const KEY_TRIGGERS: &str = "RI_ConstraintTrigger";
+
 /// The triggers of a table that are not disabled, in the order of their names.
 #[derive(Debug)]
 pub struct Triggers {
@@ -300,7 +303,11 @@ impl Triggers {
         if stmt.deferred.waits(fired.constraint()) {
             return stmt.deferred.call(fired, held, &stmt.memory);
         }
-        stmt.events.push(Event::Trigger(fired));
+        if trigger.desc.is_of_rows && trigger.desc.name.as_str() < KEY_TRIGGERS {
+            stmt.events.push_before_keys(fired);
+        } else {
+            stmt.events.push(Event::Trigger(fired));
+        }
         Ok(())
     }
 
