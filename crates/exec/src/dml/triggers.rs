@@ -432,6 +432,14 @@ impl Fired {
         (desc.oid, desc.constraint.unwrap_or_default())
     }
 
+    /// `true` if the trigger has been dropped since the call was deferred.
+    pub(crate) fn is_dropped(&self, stmt: &Statement) -> bool {
+        let oid = self.trigger.desc.oid;
+        stmt.catalog
+            .table(self.table.id)
+            .is_some_and(|table| stmt.catalog.triggers(table).iter().all(|own| own.oid != oid))
+    }
+
     /// Whether it is a call at the end of the write that has these rows.
     pub(crate) fn ends(&self, rows: &Arc<Written>) -> bool {
         !self.trigger.desc.is_of_rows && self.written.as_ref().is_some_and(|own| Arc::ptr_eq(own, rows))

@@ -540,6 +540,9 @@ impl Statement {
     async fn run_deferred(&self, is_end: bool) -> Result<()> {
         // They may write, and defer more.
         while let Some(fired) = self.deferred.next_call(is_end) {
+            if fired.is_dropped(self) {
+                continue;
+            }
             fired.follow(self).await?;
             self.settle().await?;
         }
