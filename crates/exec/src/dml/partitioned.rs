@@ -161,6 +161,23 @@ impl<'a> Parts<'a> {
         Ok(own)
     }
 
+    /// Gives a row the values that its partition generates, which may have other expressions than the table.
+    pub(super) fn generate(&self, row: &mut [Datum]) -> Result<()> {
+        // The write reports a row that has no partition.
+        let Ok(leaf) = self.place(row) else { return Ok(()) };
+        let Leaf { write, columns } = &self.routing.leaves[leaf];
+        let is_generated = |at: usize| write.table.columns[at].generated && !write.table.columns[at].hidden;
+        if !(0..columns.len()).any(is_generated) {
+            return Ok(());
+        }
+        for (at, value) in self.lower(leaf, row)?.into_iter().enumerate() {
+            if let Some(place) = columns[at].filter(|place| is_generated(at) && *place < row.len()) {
+                row[place] = value;
+            }
+        }
+        Ok(())
+    }
+
     /// Puts values that the partition has given back into the row.
     pub(super) fn raise(&self, leaf: usize, own: &[Datum], row: &mut TableRow) {
         let Leaf { write, columns } = &self.routing.leaves[leaf];

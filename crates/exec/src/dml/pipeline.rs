@@ -108,7 +108,12 @@ impl Target<'_> {
         new: &mut [Datum],
         assigned: &[usize],
     ) -> Result<()> {
-        self.writer.complete_change(self.ctx.stmt, old, new, assigned.iter().copied())
+        self.writer.complete_change(self.ctx.stmt, old, new, assigned.iter().copied())?;
+        match &self.parts {
+            // Policies and check options must see the values that will be stored.
+            Some(parts) if !self.plan.checks.is_empty() => parts.generate(new),
+            _ => Ok(()),
+        }
     }
 
     /// `true` if the table or a partition has a BEFORE ROW trigger for the event.
