@@ -24,6 +24,7 @@ mod constrain;
 mod contexts;
 mod conversions;
 mod copies;
+mod copy_input;
 mod counters;
 mod ctid;
 mod cursors;

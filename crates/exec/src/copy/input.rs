@@ -341,7 +341,7 @@ impl CopyIn {
         let record = self.records.bytes(range);
         self.fields.split(record, p.format)?;
         let wanted = self.types.len();
-        if self.fields.len() > wanted && !(wanted == 0 && self.fields.len() == 1) {
+        if self.fields.len() > wanted && !(wanted == 0 && record.is_empty()) {
             return Err(bad_format("extra data after last expected column".to_owned()));
         }
         self.origins.push(self.records.line(), record);
@@ -400,7 +400,8 @@ impl CopyIn {
             self.writer.clone().map(|writer| Target::with_writer(ctx, p.insert, writer)).transpose()?;
         let mut rows = ops::project(ctx, p.row, &batch).await?;
         if let Some(filter) = p.filter {
-            let wanted = ctx.scope().filter(filter, &rows)?;
+            let resolved = ctx.resolve([filter], &rows).await?;
+            let wanted = ctx.scope_with(&resolved).filter(filter, &rows)?;
             (rows, origins) = (rows.gather(&wanted), origins.gather(&wanted));
         }
         let Some(target) = target else {

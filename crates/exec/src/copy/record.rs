@@ -301,6 +301,9 @@ impl Fields {
 
     fn split_text(&mut self, record: &[u8], format: &CopyFormat) {
         let null = format.null.as_bytes();
+        // A backslash at the end of the stream escapes nothing, and PostgreSQL drops it.
+        let backslashes = record.iter().rev().take_while(|b| **b == b'\\').count();
+        let record = &record[..record.len() - backslashes % 2];
         for raw in (Unescaped { rest: Some(record), delimiter: format.delimiter }) {
             // NULL is recognised before escapes are resolved.
             if raw == null {

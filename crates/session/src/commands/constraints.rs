@@ -27,6 +27,7 @@ impl Session {
             t.attempt.deferred.set(constraints, is_deferred);
             if !is_deferred {
                 self.check_deferred(false).await?;
+                self.client.send_warnings(sink);
             }
         }
         Ok("SET CONSTRAINTS")
