@@ -173,3 +173,16 @@ async fn a_statement_that_has_written_runs_again_within_its_transaction() {
         assert!(state.contains(&format!("11 | {logged}")), "{work}: {state}");
     }
 }
+
+#[tokio::test]
+async fn an_execute_that_no_replay_repeats_shows_the_conflict() {
+    let prepare = "prepare p (bigint) as insert into t (n) values ($1)";
+    for argument in ["nextval('s')", "set_config('a.b', '1', false)::int", "pg_try_advisory_lock(1)::int"] {
+        let work = block(&[prepare, &format!("execute p ({argument})")]);
+        assert_eq!(outcome(&work, true).await.0, "40001", "{argument}");
+    }
+    assert_eq!(outcome(&block(&[prepare, "execute p (random())"]), true).await.0, "COMMIT\n");
+    let other = "prepare p (bigint) as insert into t (n) values (-$1)";
+    let work = block(&[prepare, &routine(&["execute p (1)"])[0], "deallocate p", other]);
+    assert_eq!(outcome(&work, true).await.0, "40001");
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_plan::ddl::CopyDirection;
 use meridian_plan::session::{ArgumentCalls, Discard, SessionStatement};
-use meridian_plan::{CommandTag, PlannedStatement, StatementPlan};
+use meridian_plan::{CommandTag, Expr, PlannedStatement, StatementPlan};
 
 use crate::cache::CachedPlan;
 use crate::commands::routines::is_routine;
@@ -46,6 +46,10 @@ impl Kind {
         match statement {
             // A replay of the prepared statement would leave out the functions' reads and writes.
             SessionStatement::Execute { calls: ArgumentCalls::Read | ArgumentCalls::Write, .. } => {
+                Kind::Once(Lost::Arguments)
+            }
+            // It would also leave out the effects of `nextval`, `set_config` and their like.
+            SessionStatement::Execute { args, .. } if args.iter().any(Expr::has_effects) => {
                 Kind::Once(Lost::Arguments)
             }
             SessionStatement::Savepoint(_)

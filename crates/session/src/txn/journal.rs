@@ -137,8 +137,10 @@ pub(crate) enum Lost {
     SessionLock,
     /// A routine has changed prepared statements or held cursors in a way that no retry takes back.
     SessionState,
-    /// The arguments of an EXECUTE have called a user-defined function, which is not recorded.
+    /// The arguments of an EXECUTE have called a user-defined function or one with effects, which is not recorded.
     Arguments,
+    /// PREPARE has followed a routine's EXECUTE, whose replay might find another statement.
+    Prepared,
     /// COPY data has exceeded `copy_retry_limit` or the node's budget.
     CopyTooLong,
     /// A statement failed before it ran, so its error is not recorded.
@@ -178,6 +180,7 @@ impl Lost {
             Lost::Arguments => {
                 "An argument of EXECUTE has called a function, so it is not run again unnoticed."
             }
+            Lost::Prepared => "It has prepared a statement after a routine has executed one.",
             Lost::CopyTooLong => {
                 "It copies in more data than is kept to run it again unnoticed (copy_retry_limit)."
             }

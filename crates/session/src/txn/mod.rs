@@ -133,6 +133,8 @@ pub(crate) struct Attempt {
     pub(crate) began_stale: bool,
     /// A statement may have read a table.
     pub(crate) has_read_tables: bool,
+    /// A routine has executed a prepared statement, which a replay looks up by its name.
+    pub(crate) has_nested_execute: bool,
     /// The catalog that its statements are planned on.
     pub(crate) lease: Option<Lease>,
     pub(crate) carry: CarryState,

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::protocol::statements::{Prepared, PreparedStatements, duplicate_statement, unknown_statement};
 use crate::run::statement::Task;
 use crate::session::Session;
-use crate::txn::journal::{Call, Request};
+use crate::txn::journal::{Call, Lost, Request};
 
 impl Session {
     pub(super) fn prepare(
@@ -25,6 +25,10 @@ impl Session {
             return Err(duplicate_statement(name));
         }
         let plan = Arc::new(self.plan(&parsed, types)?);
+        if self.txn.attempt.has_nested_execute {
+            // The name may be that of a statement which a routine has executed, and which is deallocated by now.
+            self.txn.journal.lose(Lost::Prepared);
+        }
         let text = parsed.query_string();
         self.statements.by_name.insert(
             name.to_owned(),
@@ -115,6 +119,7 @@ impl Session {
         let plan = self.plan_for(plan, &params)?;
         if self.txn.calls.is_nested() {
             // The journal has the statement that has called the routine.
+            self.txn.attempt.has_nested_execute = true;
             let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
             let result = self.run_nested(Task::Call(&Call::new(plan.clone(), params, rows)), sink).await;
             crate::audit::end(&self.client, audited, result.as_ref().err(), false);
