@@ -1,6 +1,7 @@
 //! The session's state is the same with and without a hidden retry.
 
 use meridian_kv_api::{KvError, RetryReason};
+use meridian_session::BindParams;
 
 use super::walks::run;
 use super::{TextSink, World, run_block};
@@ -185,4 +186,37 @@ async fn an_execute_that_no_replay_repeats_shows_the_conflict() {
     let other = "prepare p (bigint) as insert into t (n) values (-$1)";
     let work = block(&[prepare, &routine(&["execute p (1)"])[0], "deallocate p", other]);
     assert_eq!(outcome(&work, true).await.0, "40001");
+}
+
+#[tokio::test]
+async fn a_replay_keeps_what_an_interrupted_statement_has_left() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, SCHEMA).await;
+    run(&mut session, "select nextval('s')").await;
+    run(&mut session, "begin; savepoint a").await;
+    let interrupted =
+        "do $$ begin perform nextval('s'), pg_advisory_lock(7); raise lock_not_available; end $$";
+    assert!(run_block(&mut session, interrupted).await.contains("55P03"));
+    run(&mut session, "rollback to a").await;
+    run(&mut session, "insert into t (n) values (currval('s'))").await;
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    run(&mut session, "commit").await;
+    let left = run(&mut session, "select n, pg_advisory_unlock(7)::int from t").await;
+    assert!(left.contains("2 | 1"), "{left}");
+}
+
+#[tokio::test]
+async fn a_savepoint_closes_its_portals_after_a_replay() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, SCHEMA).await;
+    run(&mut session, "begin; insert into t (n) values (1); savepoint a").await;
+    session.parse("", "select n from t", &[]).await.unwrap();
+    let params = BindParams { parameter_formats: &[], parameters: &[], result_formats: &[] };
+    session.bind("p", "", params).await.unwrap();
+    assert!(world.kv.wound(session.attempt_id().unwrap()));
+    run(&mut session, "update t set n = 2").await;
+    run(&mut session, "rollback to a").await;
+    assert!(session.describe_portal("p").is_err());
 }

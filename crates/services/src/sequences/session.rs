@@ -214,6 +214,15 @@ impl SessionSequences {
         self.state.lock().current = mark.clone();
     }
 
+    /// Gives `currval` and `lastval` the values that a statement has drawn which does not run again.
+    pub fn recall(&self, drawn: &[Drawn]) {
+        let mut state = self.state.lock();
+        for drawn in drawn.iter().filter(|drawn| drawn.set.is_none()) {
+            state.current.set(drawn.of, drawn.value);
+            state.current.last = Some(drawn.of);
+        }
+    }
+
     /// Says whether the steps of a journal are running again.
     pub fn set_replaying(&self, is_replaying: bool) {
         self.state.lock().is_replaying = is_replaying;

@@ -92,7 +92,7 @@ impl Session {
         let result = loop {
             seed = self.client.seed_for(&request, part, seed);
             self.client.volatile.pinned = seed;
-            let was_failed = self.txn.is_failed();
+            let (was_failed, portals) = (self.txn.is_failed(), self.portals.created());
             let mut digest = None;
             let out: &mut dyn ResultSink =
                 match part == Part::Step || (part == Part::Lone && self.txn.has_more) {
@@ -133,6 +133,8 @@ impl Session {
                         data: None,
                         seed,
                         drawn: Vec::new(),
+                        locks: (ending == Ending::Interrupted).then(|| self.client.locks.mark()),
+                        portals,
                         answer,
                         ending,
                         is_loose_read: false,

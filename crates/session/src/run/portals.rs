@@ -25,6 +25,11 @@ impl Portals {
         self.created
     }
 
+    /// Lets a replay number its portals and savepoints as the first attempt has, although it repeats no Bind.
+    pub(crate) fn set_created(&mut self, created: u64) {
+        self.created = created;
+    }
+
     pub(crate) fn any(&self, is: impl Fn(&Portal) -> bool) -> bool {
         self.unnamed.iter().chain(self.named.values()).any(is)
     }

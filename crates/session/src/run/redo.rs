@@ -297,6 +297,7 @@ impl Session {
         let has_more = std::mem::replace(&mut self.txn.has_more, true);
         // These values belong to the request that met the conflict. Each step has its own.
         let reserved = self.client.sequences.take_reserved();
+        let created = self.portals.created();
 
         self.client.sequences.set_replaying(true);
         let outcome = self.compare_steps(journal.steps(), sink).await;
@@ -305,13 +306,19 @@ impl Session {
         assert!(self.txn.journal.steps().is_empty(), "a replay records no steps");
         (self.txn.journal, self.txn.has_more, self.client.last_tag) = (journal, has_more, last_tag);
         self.client.sequences.begin(reserved);
+        self.portals.set_created(created.max(self.portals.created()));
         let has_portals = self.portals.restore(portals);
         outcome.map(|is_same| is_same && has_portals)
     }
 
     async fn compare_steps(&mut self, steps: &[Step], sink: &mut dyn ResultSink) -> Result<bool, SqlError> {
         for step in steps {
-            // An interrupted step is skipped: the ROLLBACK TO that follows it undoes its effects anyway.
+            self.portals.set_created(step.portals);
+            // An interrupted step is skipped. The ROLLBACK TO that follows it undoes all its effects but these.
+            if let Some(locks) = &step.locks {
+                self.client.locks.rewind(locks);
+                self.client.sequences.recall(&step.drawn);
+            }
             if matches!(step.ending, Ending::Done | Ending::Failed) {
                 self.lease().await?;
                 if self.txn.is_barred() {

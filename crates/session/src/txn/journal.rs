@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
+use meridian_services::advisory::LockCounts;
 use meridian_services::copied::Copied;
 use meridian_services::sequences::Drawn;
 use smallvec::SmallVec;
@@ -74,6 +75,10 @@ pub(crate) struct Step {
     pub(crate) seed: Option<Seed>,
     /// The sequence values that the step has drawn.
     pub(crate) drawn: Vec<Drawn>,
+    /// The session's advisory locks after an interrupted step, which a replay skips.
+    pub(crate) locks: Option<LockCounts>,
+    /// The number of portals that had been created before the step.
+    pub(crate) portals: u64,
     /// The digest of the step's answer; `None` for a lone statement whose commit is expected at once.
     pub(crate) answer: Option<u64>,
     pub(crate) ending: Ending,
@@ -351,6 +356,8 @@ mod tests {
             data: None,
             seed: None,
             drawn: Vec::new(),
+            locks: None,
+            portals: 0,
             answer: None,
             ending: Ending::Done,
             is_loose_read: false,
