@@ -159,3 +159,20 @@ async fn a_large_object_is_read_as_it_was_opened() {
     let told = last(&mut reader, &["select lo_put(7, 0, 'own')", "select loread(0, 1)"]).await;
     assert!(told.contains("0A000"), "{told}");
 }
+
+#[tokio::test]
+async fn a_cursor_gives_no_row_whose_writes_are_undone() {
+    let mut session = World::new().await.session().await;
+    let objects = "create table log (n int primary key);
+        create function logged(n int) returns int language plpgsql as 'begin insert into log values (n); return n; end';
+        create function same(n int) returns int language plpgsql as 'begin return n; end'";
+    run_block(&mut session, objects).await;
+    for (function, expected) in [("logged", "ERROR 55000"), ("same", "FETCH 3")] {
+        let declare = format!("declare c cursor for select {function}(n) from generate_series(1, 3) n");
+        let script =
+            ["begin", &declare, "savepoint a", "insert into log values (9)", "rollback to a", "fetch all c"];
+        let told = last(&mut session, &script).await;
+        assert!(told.contains(expected), "{function}: {told}");
+        run_block(&mut session, "rollback").await;
+    }
+}

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
 
-use crate::run::portal::Portal;
+use crate::run::portal::{Portal, PortalState};
 
 /// Most drivers use only the unnamed portal, so it is kept outside the map.
 #[derive(Default)]
@@ -71,6 +71,29 @@ impl Portals {
             self.unnamed = None;
         }
         self.named.retain(|_, portal| keep(portal));
+    }
+
+    /// The serial of each portal whose functions have written, with the number of such batches.
+    pub(crate) fn writers(&self) -> Vec<(u64, u32)> {
+        let of = |(_, portal): (&str, &Portal)| match &portal.state {
+            PortalState::Running(running) if running.writing_batches > 0 => {
+                Some((portal.serial, running.writing_batches))
+            }
+            _ => None,
+        };
+        self.all().filter_map(of).collect()
+    }
+
+    /// Follows a rollback to the moment of these [`Portals::writers`]. A portal computes rows ahead of its fetches, and
+    /// must not give a row whose writes are undone.
+    pub(crate) fn fail_undone(&mut self, writers: &[(u64, u32)]) {
+        for portal in self.unnamed.iter_mut().chain(self.named.values_mut()) {
+            let kept = writers.iter().find(|(serial, _)| *serial == portal.serial).map_or(0, |known| known.1);
+            if portal.as_running().is_some_and(|running| running.writing_batches > kept && running.is_ahead())
+            {
+                portal.fail();
+            }
+        }
     }
 
     /// Takes back the routines' moves of held cursors, for a retry.

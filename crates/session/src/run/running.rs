@@ -43,6 +43,8 @@ pub(crate) struct Running {
     first_key: Option<usize>,
     /// Has the key of the last row that was passed.
     place: CursorPlace,
+    /// The number of batches whose functions have written rows.
+    pub(crate) writing_batches: u32,
     /// An estimate for the batches that suspended operators hold.
     pub(crate) batch_bytes: usize,
     /// Holds off the schema changes that would spoil the rows yet to compute.
@@ -69,6 +71,7 @@ impl Running {
             scroll,
             first_key,
             place,
+            writing_batches: 0,
             batch_bytes: 0,
             reliance: None,
         }
@@ -136,6 +139,11 @@ impl Running {
         self.at == 0
     }
 
+    /// `true` if it has computed rows that are not fetched yet.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.at < self.tape.count()
+    }
+
     pub(crate) fn is_on_row(&self) -> bool {
         (1..=self.tape.count()).contains(&self.at)
     }
@@ -154,8 +162,13 @@ impl Running {
 
     async fn compute(&mut self) -> Result<Option<Batch>, SqlError> {
         let Some(execution) = &mut self.execution else { return self.error.clone().map_or(Ok(None), Err) };
+        let statement = &self.statement;
+        let before = statement.planned.writes_by_calls.then(|| statement.txn.written_bytes());
         let rows = execution.next().await;
         execution.leave_place();
+        if before.is_some_and(|bytes| bytes != statement.txn.written_bytes()) {
+            self.writing_batches = self.writing_batches.saturating_add(1);
+        }
         match &rows {
             Ok(Some(batch)) => {
                 self.batch_bytes = BATCHES_HELD * batch.heap_size();

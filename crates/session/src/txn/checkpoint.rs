@@ -28,6 +28,8 @@ pub(crate) struct Checkpoint {
     settings: SettingsMark,
     /// The number of portals that had been created.
     portals: u64,
+    /// See [`Portals::writers`].
+    writers: Vec<(u64, u32)>,
     /// The number of earlier savepoints.
     savepoints: usize,
     draft: Option<Box<Draft>>,
@@ -76,6 +78,7 @@ impl Client {
             modes: t.modes.clone(),
             settings: self.settings.lock().mark(),
             portals: portals.created(),
+            writers: portals.writers(),
             savepoints: t.attempt.savepoints.len(),
             draft: t.draft().map(Box::new),
             guards: t.guards.mark(),
@@ -101,6 +104,7 @@ impl Client {
             modes,
             settings,
             portals: created,
+            writers,
             savepoints,
             draft,
             guards,
@@ -127,6 +131,7 @@ impl Client {
             } else {
                 txn.modes.read_only = modes.read_only;
                 portals.retain(|portal| portal.is_held_over() || portal.serial <= *created);
+                portals.fail_undone(writers);
             }
             self.settings.lock().restore(settings);
             self.note_modes(txn);
