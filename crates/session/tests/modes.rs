@@ -176,3 +176,30 @@ async fn a_cursor_gives_no_row_whose_writes_are_undone() {
         run_block(&mut session, "rollback").await;
     }
 }
+
+#[tokio::test]
+async fn a_read_after_a_lock_sees_its_last_holder_at_read_committed() {
+    let world = World::new().await;
+    let (mut reader, mut writer) = (world.session().await, world.session().await);
+    run_block(&mut writer, "set cluster setting isolation.weakest = 'read committed'").await;
+    let objects = "create table t (n int primary key);
+        create function wait_and_count() returns bigint language plpgsql as
+            'begin perform count(*) from t; perform pg_advisory_xact_lock(1); return (select count(*) from t); end'";
+    run_block(&mut writer, objects).await;
+    run_block(&mut reader, "set default_transaction_isolation = 'read committed'").await;
+    let reads = [
+        ("off", "select count(*) from t; select pg_advisory_xact_lock(1); select count(*) as n from t"),
+        ("on", "select wait_and_count() as n"),
+    ];
+    for ((read_only, read), rows) in reads.into_iter().zip(1..) {
+        run_block(&mut reader, &format!("set default_transaction_read_only = {read_only}")).await;
+        run_block(&mut writer, "select pg_advisory_lock(1)").await;
+        let write = async {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            run_block(&mut writer, &format!("insert into t values ({rows})")).await;
+            run_block(&mut writer, "select pg_advisory_unlock(1)").await;
+        };
+        let (told, ()) = tokio::join!(run_block(&mut reader, read), write);
+        assert!(told.ends_with(&format!("[n]\n{rows}\nSELECT 1\n")), "{read}: {told}");
+    }
+}

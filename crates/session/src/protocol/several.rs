@@ -1,8 +1,8 @@
 //! Query strings of several statements.
 //!
 //! Outside a block they form one transaction. If any of them may write, all run in a read-write transaction, so that
-//! the earlier reads still hold at the commit. Otherwise all read one snapshot. To find out, each statement is planned
-//! once more before the first runs.
+//! the earlier reads still hold at the commit. Otherwise all read one snapshot, or at READ COMMITTED one each. To find
+//! out, each statement is planned once more before the first runs.
 //!
 //! That forecast, the [`Outlook`], can be wrong: the string may replace a prepared statement, for example. A write
 //! after snapshot reads is then a conflict, and the retry reads under locks. So the forecast affects cost, never

@@ -39,7 +39,7 @@ const NEARBY_AGE: meridian_types::Duration = meridian_types::Duration::from_secs
 pub(crate) enum Outlook {
     /// A lone statement or a pipeline. Each read-only statement gets its own snapshot.
     Unknown,
-    /// All statements only read, and share one snapshot.
+    /// All statements only read. Above READ COMMITTED they share one snapshot.
     Reads,
     /// A statement may write, so all run in a read-write transaction.
     MayWrite,
@@ -85,23 +85,27 @@ impl Txn {
         let as_of = planned.as_of.or(self.modes.as_of);
         let stays_read_only =
             self.modes.read_only && self.attempt.savepoints.iter().all(|(_, mark)| mark.modes.read_only);
-        // Only a read-write transaction has a snapshot for each statement, and follows schema changes between them.
-        let reads_committed = self.is_explicit()
-            && self.modes.reads(cluster.weakest_isolation()) == Reads::Statement
+        let reads_committed = self.modes.reads(cluster.weakest_isolation()) == Reads::Statement
             && staleness == Staleness::Strong
             && past.or(self.frontier()).is_none();
-        let stays_read_only = stays_read_only && self.modes.pinned.is_none() && !reads_committed;
+        // Only a read-write transaction has a snapshot for each statement of a block or a routine, and follows schema
+        // changes between them.
+        let has_statements =
+            self.is_explicit() || planned.writes_by_calls || self.attempt.carry.routine.is_some();
+        let needs_snapshots = reads_committed && has_statements;
+        let stays_read_only = stays_read_only && self.modes.pinned.is_none();
         let is_read =
             planned.is_read_only && !(staleness == Staleness::Strong && self.must_lock_ahead(planned));
-        let only_reads = as_of.is_some() || stays_read_only || (is_read && !self.may_write());
+        let only_reads =
+            as_of.is_some() || (!needs_snapshots && (stays_read_only || (is_read && !self.may_write())));
         let kv = if only_reads {
             let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
                 None if staleness == Default::default() || planned.needs.has_lookups() => ReadBound::Strong,
                 None => self.stale_bound(staleness, floors, store.now().map_err(sql_error)?),
             };
-            let is_shared =
-                self.is_explicit() || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
+            let is_shared = self.is_explicit()
+                || (self.outlook != Outlook::Unknown && planned.as_of.is_none() && !reads_committed);
             let single_operation = !is_shared && planned.single_operation && SINGLE_OPERATION.is_allowed();
             self.attempt.kv_is_spent = !is_shared;
             self.attempt.began_stale = matches!(bound, ReadBound::AtLeast(_));
