@@ -18,6 +18,8 @@ pub struct Modes {
     pub requested: Option<Isolation>,
     pub(crate) deferrable: bool,
     pub as_of: Option<AsOf>,
+    /// `as_of` comes from SET TRANSACTION SNAPSHOT.
+    is_imported: bool,
     /// `as_of` is an imported snapshot, and only that makes the transaction read-only.
     pub may_begin_writing: bool,
     /// The imported snapshot, once the transaction has begun to [write](crate::imported).
@@ -56,6 +58,7 @@ impl Modes {
             isolation,
             deferrable: effective.default_deferrable,
             as_of: None,
+            is_imported: false,
             may_begin_writing: false,
             pinned: None,
         }
@@ -82,8 +85,20 @@ impl Modes {
         }
         if requested.as_of.is_some() {
             self.may_begin_writing = requested.is_imported && (self.may_begin_writing || !self.read_only);
-            self.as_of = requested.as_of;
+            (self.as_of, self.is_imported) = (requested.as_of, requested.is_imported);
             self.read_only = true;
+        }
+    }
+
+    /// The modes that AND CHAIN passes on. An imported snapshot ends with its transaction.
+    pub fn chained(&self) -> Modes {
+        Modes {
+            read_only: self.read_only && !self.may_begin_writing,
+            as_of: self.as_of.filter(|_| !self.is_imported),
+            is_imported: false,
+            may_begin_writing: false,
+            pinned: None,
+            ..self.clone()
         }
     }
 

@@ -47,3 +47,14 @@ async fn a_serializable_transaction_only_reads() {
     let out = run_block(&mut importer, "insert into t values (3, 3)").await;
     assert!(out.contains("ERROR 25006"), "{out}");
 }
+
+#[tokio::test]
+async fn a_chained_transaction_has_a_snapshot_of_its_own() {
+    for end in ["commit and chain", "rollback and chain"] {
+        let world = World::new().await;
+        let (mut importer, _other) = sessions(&world, "repeatable read").await;
+        run_block(&mut importer, end).await;
+        assert_eq!(run_block(&mut importer, "select b from t where a = 2").await, "[b]\n20\nSELECT 1\n(T)\n");
+        assert_eq!(run_block(&mut importer, "update t set b = 21 where a = 2").await, "UPDATE 1\n(T)\n");
+    }
+}

@@ -387,10 +387,9 @@ impl Client {
     }
 
     /// AND CHAIN: begins a block with the modes of the previous one.
-    fn chain(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals, mut modes: Modes) {
-        modes.pinned = None;
+    fn chain(&mut self, txn: &mut Txn, temporary: &Option<Temporaries>, portals: &Portals, modes: Modes) {
         self.open_txn(txn, temporary, portals);
-        txn.modes = modes;
+        txn.modes = modes.chained();
         self.open_block(txn, temporary, portals);
     }
 

@@ -266,7 +266,7 @@ impl Host for TopLevel<'_> {
             || t.effects.has(Effect::Session)
             || session.client.view.outside_calls() > 0
             || session.portals.any(Portal::is_moved_by_routine);
-        let modes = chain.then(|| t.modes.clone());
+        let modes = chain.then(|| t.modes.chained());
         let (age, retries) = (session.attempt_id(), t.retries());
         let routine = t.attempt.carry.routine.clone();
         session.txn.attempt.carry.mark = None;
