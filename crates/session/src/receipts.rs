@@ -46,8 +46,10 @@ impl Session {
             at = self.client.await_given(&self.txn, database, &context).await?.unwrap_or(at);
         }
         let has_cursors = self.portals.any(crate::run::portal::Portal::has_pending_reads);
+        // A read-only transaction may have written temporary tables.
+        let has_written = self.temporary.is_some() && self.client.info.lock().has_id;
         if let Some(t) = self.txn.open_mut().filter(|t| !t.available.has_begun()) {
-            t.raise_snapshot(at, has_cursors)?;
+            t.raise_snapshot(at, has_cursors || has_written)?;
         }
         let site = self.client.shared.kv.site();
         let mut causes = self.client.info.lock().causes.clone();
@@ -177,13 +179,11 @@ impl Client {
 
 impl Txn {
     /// Makes later reads see the commits up to `at`, which has passed. Returns 25001 if the snapshot is fixed below it.
-    fn raise_snapshot(&mut self, at: Timestamp, has_cursors: bool) -> Result<()> {
+    /// The store's transaction is not replaced while it `is_in_use`.
+    fn raise_snapshot(&mut self, at: Timestamp, is_in_use: bool) -> Result<()> {
         let Some(kv) = self.attempt.kv.as_ref().filter(|_| !self.attempt.kv_is_spent) else { return Ok(()) };
         let snapshot = kv.read_timestamp();
-        if self.attempt.kv_read_only
-            && snapshot.is_none()
-            && self.attempt.savepoints.is_empty()
-            && !has_cursors
+        if self.attempt.kv_read_only && snapshot.is_none() && self.attempt.savepoints.is_empty() && !is_in_use
         {
             // Nothing was read, as after `SELECT set_config(...)`. The next statement begins with the new bound.
             self.attempt.kv = None;

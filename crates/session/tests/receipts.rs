@@ -103,3 +103,16 @@ async fn a_stale_read_finds_a_new_table_with_its_first_rows() {
     run_block(&mut writer, "CREATE TABLE u (n int); INSERT INTO u VALUES (1)").await;
     assert_eq!(ask(&mut reader, "SELECT count(*) FROM u").await, "1");
 }
+
+#[tokio::test]
+async fn a_receipt_does_not_drop_the_writes_of_temporary_tables() {
+    let (_world, mut writer, mut reader) = sessions().await;
+    ask(&mut writer, "CREATE TABLE other (n int)").await;
+    let receipt = ask(&mut writer, "SHOW receipt").await;
+    for sql in ["CREATE TEMP TABLE own (n int)", "BEGIN READ ONLY", "INSERT INTO own VALUES (1)"] {
+        ask(&mut reader, sql).await;
+    }
+    ask(&mut reader, &format!("SET after_receipt = '{receipt}'")).await;
+    let count = ask(&mut reader, "SELECT count(*) FROM own").await;
+    assert!(["1", "25001"].contains(&count.as_str()), "{count}");
+}
