@@ -11,6 +11,7 @@ use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::trips::{Cause, Trip};
 use meridian_kv_api::{Cluster, KvError, trips};
+use meridian_plan::session::SessionStatement;
 use meridian_services::Services;
 use meridian_services::advisory::SessionLocks;
 use meridian_services::peers::message::{Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
@@ -19,6 +20,7 @@ use meridian_types::{Key, NodeId, Timestamp};
 use prost::Message;
 
 use super::answers;
+use super::route::command;
 use crate::api::{CommandTag, ResultSink};
 use crate::cache::CachedPlan;
 use crate::client::Client;
@@ -287,7 +289,7 @@ impl Request {
     }
 
     /// Makes the session what it would be if it had run the request.
-    fn adopt(
+    pub(super) fn adopt(
         &self,
         client: &mut Client,
         txn: &mut Txn,
@@ -296,6 +298,16 @@ impl Request {
         ending: Ending,
         begun: std::time::Instant,
     ) -> Result<(), SqlError> {
+        // The caller fails the block. It opens before the visit's settings are adopted, so that ROLLBACK undoes them.
+        if ending.is_in_block {
+            client.open_txn(txn, temporary, portals);
+            if let Some(SessionStatement::Begin(modes)) =
+                self.plans.first().and_then(|plan| command(&plan.planned))
+            {
+                txn.modes.apply(modes);
+            }
+            client.open_block(txn, temporary, portals);
+        }
         if let Some(state) = &ending.state {
             client.settings.lock().adopt_layers(&state.defaults, &state.settings);
             client.sequences.adopt(&state.current_values, state.last_sequence);
@@ -321,11 +333,6 @@ impl Request {
         if !ending.is_in_block {
             let event = if result.is_ok() { Event::Commit } else { Event::Rollback };
             client.origin.count(&client.shared, event);
-        }
-        if ending.is_in_block {
-            // The caller fails it.
-            client.open_txn(txn, temporary, portals);
-            client.open_block(txn, temporary, portals);
         }
         result
     }

@@ -52,8 +52,8 @@ impl Sender {
         self.run("SELECT n FROM t WHERE id = 1").await != "[n]\n0\nSELECT 1\n"
     }
 
-    fn send(&mut self, sql: &str) -> Sent {
-        let request = Request {
+    fn request(&self, sql: &str) -> Request {
+        Request {
             node: NodeId::new(1),
             shelf: home(),
             catalog_version: self.session.snapshot().version(),
@@ -64,7 +64,11 @@ impl Sender {
             is_block: false,
             plans: Vec::new(),
             sequences: None,
-        };
+        }
+    }
+
+    fn send(&mut self, sql: &str) -> Sent {
+        let request = self.request(sql);
         self.requests += 1;
         let at = self.world.kv.now().unwrap().earliest();
         let key = home().key(at, request.node, self.requests);
@@ -246,4 +250,17 @@ async fn an_answer_in_a_directory_is_no_row_and_is_swept_alone() {
         assert_eq!(matches!(sender.settle(&sent).await, Ok(Some(_))), is_kept);
         assert_eq!(sender.run("TABLE root").await, "[id]\n7\nSELECT 1\n");
     }
+}
+
+#[tokio::test]
+async fn a_rollback_undoes_the_settings_of_a_block_that_has_failed_in_a_visit() {
+    let mut sender = Sender::new(None).await;
+    let before = sender.run("SHOW timezone").await;
+    let sql = "BEGIN; SET timezone = 'Asia/Tokyo'; INSERT INTO t VALUES (1, 1); COMMIT";
+    let (_, ending) = sender.visit(sql).await;
+    let request = sender.request(sql);
+    let Session { client, txn, temporary, portals, .. } = &mut sender.session;
+    assert!(request.adopt(client, txn, temporary, portals, ending, std::time::Instant::now()).is_err());
+    sender.run("ROLLBACK").await;
+    assert_eq!(sender.run("SHOW timezone").await, before);
 }
