@@ -12,6 +12,7 @@ use meridian_plan::subscription::{
     PublicationChange, SubscriptionAction, SubscriptionOption, SubscriptionStatement,
 };
 use meridian_publisher::Connection;
+use meridian_services::modes::read_only_violation;
 use meridian_services::settings::parse_bool;
 use meridian_types::Gate;
 
@@ -263,6 +264,24 @@ impl Client {
         statement: &SubscriptionStatement,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
+        if txn.modes.read_only {
+            return Err(read_only_violation(statement.tag()));
+        }
+        self.change_subscription(catalog, txn, statement, sink).await?;
+        if txn.is_explicit() {
+            let message = format!("{} has taken effect, and ROLLBACK will not undo it", statement.tag());
+            self.notice(sink, Severity::Warning, &SqlError::new(SqlState::WARNING, message));
+        }
+        Ok(())
+    }
+
+    async fn change_subscription(
+        &mut self,
+        catalog: &Arc<CatalogSnapshot>,
+        txn: &Txn,
+        statement: &SubscriptionStatement,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
         let name = statement.name.as_str();
         let store = Subscriptions::new(self.shared.kv.clone());
         let database = catalog.database(&self.database).map(|d| d.id).unwrap_or_default();
@@ -372,7 +391,11 @@ impl Client {
                 store.rename(database, name, to).await
             }
             SubscriptionAction::Owner(owner) => {
-                let owner = if owner == "current_user" { self.role().to_string() } else { owner.clone() };
+                let owner = match owner.as_str() {
+                    "current_user" | "current_role" => self.role().to_string(),
+                    "session_user" => self.settings.effective().session_user.to_string(),
+                    _ => owner.clone(),
+                };
                 let Some(is_superuser) = catalog.roles().named(&owner).map(|role| role.attributes.superuser)
                 else {
                     let message = format!("role \"{owner}\" does not exist");
