@@ -188,6 +188,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let owner = catalog.roles().id_of(owner);
             let default = || catalog.access_list(g.object, part).unwrap_or_default();
             let mut list = notes.grants.get(&part).cloned().unwrap_or_else(default);
+            list.refuse_circle(&g.change, owner)?;
             change(&mut list, g, owner).map_err(dependents)?;
             // A column without grants is like one that never had any.
             match part {
@@ -238,13 +239,16 @@ pub(crate) fn forget_roles(
         if !roles.iter().any(is_named) {
             return None;
         }
+        let owner = catalog.roles().id_of(catalog.owned(id)?.2);
+        let mut grants = std::mem::take(&mut notes.grants);
         for &role in roles {
-            if is_shared {
-                notes.grants.values_mut().for_each(|list| list.forget(role))
-            } else {
-                notes.forget(role)
+            grants.values_mut().for_each(|list| list.revoke_all_of(role, owner));
+            if !is_shared {
+                notes.forget(role);
             }
         }
+        grants.retain(|part, list| *part == Part::Whole || !list.0.is_empty());
+        notes.grants = grants;
         notes.defaults.retain(|(of, kind), list| *list != initial_defaults(*of, *kind, is_database));
         notes.revocations += 1;
         catalog.annotated(id, notes)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_datum::PostgresVersion;
+use meridian_datum::{PostgresVersion, SqlError, SqlState};
 
 use super::{NAMES, Privileges, Securable};
 use crate::role::{RoleId, Roles};
@@ -104,6 +104,43 @@ impl AccessList {
         self.follow(to, lost, owner, cascade)
     }
 
+    /// Refuses a grant option for a role from which the grantor has its own. Such options would found each other, and no
+    /// REVOKE by the owner would end them.
+    ///
+    /// # Errors
+    /// 0LP01.
+    pub fn refuse_circle(&self, change: &GrantChange, owner: RoleId) -> meridian_datum::Result<()> {
+        let GrantChange { to, by, privileges, revoke, options, .. } = *change;
+        if revoke || !options || by == owner || privileges.is_empty() {
+            return Ok(());
+        }
+        let mut rest = self.clone();
+        if to != owner {
+            rest.revoke_entries(|e| e.to == to, owner);
+        }
+        let held = |list: &AccessList| list.options_of(&BTreeSet::from([by])).common(privileges);
+        if to != by && held(&rest) == held(self) {
+            return Ok(());
+        }
+        let message = "grant options cannot be granted back to your own grantor";
+        Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+    }
+
+    /// Revokes all that a role has and has granted, and all that others have passed on from that. The owner's grants stay.
+    pub fn revoke_all_of(&mut self, role: RoleId, owner: RoleId) {
+        if role != owner {
+            self.revoke_entries(|e| e.to == role || e.by == role, owner);
+        }
+    }
+
+    /// Revokes the chosen entries with CASCADE.
+    fn revoke_entries(&mut self, is_chosen: impl Fn(&Grant) -> bool, owner: RoleId) {
+        while let Some(at) = self.0.iter().position(&is_chosen) {
+            let entry = self.0.remove(at);
+            self.follow(entry.to, entry.options, owner, true).expect("CASCADE leaves no dependents");
+        }
+    }
+
     /// Revokes what a role has passed on by virtue of options that it has lost.
     fn follow(
         &mut self,
@@ -195,13 +232,11 @@ pub fn explode(item: &str, roles: &Roles) -> Vec<(RoleId, RoleId, &'static str, 
         name if name.is_empty() => RoleId::PUBLIC,
         name => roles.named(&name).map_or_else(|| RoleId(name.parse().unwrap_or(0)), |role| role.id),
     };
-    // Names may have either sign in them, letters of privileges have none.
-    let Some((rest, by)) = item.rfind('/').map(|at| (&item[..at], &item[at + 1..])) else {
-        return Vec::new();
-    };
-    let Some((to, letters)) = rest.rfind('=').map(|at| (&rest[..at], &rest[at + 1..])) else {
-        return Vec::new();
-    };
+    // A quoted name may have either sign in it. The grantee's ends where the quotes are balanced.
+    let is_unquoted = |at: &usize| item[..*at].bytes().filter(|b| *b == b'"').count().is_multiple_of(2);
+    let Some(at) = item.match_indices('=').map(|(at, _)| at).find(is_unquoted) else { return Vec::new() };
+    let Some((letters, by)) = item[at + 1..].split_once('/') else { return Vec::new() };
+    let to = &item[..at];
     let mut found: Vec<(RoleId, RoleId, &'static str, bool)> = Vec::new();
     for letter in letters.chars() {
         match letter {

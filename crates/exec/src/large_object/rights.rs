@@ -60,7 +60,9 @@ fn grant(stmt: &Statement, oid: u32, head: &mut Head, change: GrantChange) -> Re
             format!("no privileges {done} for \"large object {oid}\""),
         ));
     }
-    list.change(&GrantChange { by, privileges, ..change }, head.owner).map_err(|_| {
+    let change = GrantChange { by, privileges, ..change };
+    list.refuse_circle(&change, head.owner)?;
+    list.change(&change, head.owner).map_err(|_| {
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
             .with_hint("Use CASCADE to revoke them too.")
     })?;
@@ -121,7 +123,7 @@ pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
         if roles.contains(&head.owner) {
             objects.unlink(oid).await?;
         } else if let Some(list) = &mut head.grants {
-            roles.iter().for_each(|role| list.forget(*role));
+            roles.iter().for_each(|role| list.revoke_all_of(*role, head.owner));
             objects.put_head(oid, &head).await?;
         }
     }
