@@ -12,7 +12,7 @@ use crate::job::{Job, JobWork};
 use crate::object::Object;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, CatalogError, Descriptor, ObjectKind};
-use crate::{Notes, SchemaDesc};
+use crate::{Notes, Part, SchemaDesc};
 
 /// The first id of temporary objects. The counter of all others does not get here.
 pub const FIRST_TEMPORARY_OID: u32 = 0x7000_0000;
@@ -149,31 +149,60 @@ impl Temporary {
         Ok(())
     }
 
-    /// A transaction has committed: returns the tables that are empty now. Those of them that were to go are gone.
+    /// A transaction has committed: returns the tables that are empty now. Those that were to go are gone, as
+    /// after DROP ... CASCADE.
     pub fn end_transaction(&mut self) -> Vec<TableId> {
-        self.doom_children();
-        let concerned = self.on_commit.iter().filter(|(_, what)| **what != OnCommit::PreserveRows);
-        let concerned: Vec<(TableId, OnCommit)> = concerned.map(|(id, what)| (*id, *what)).collect();
-        let storages = concerned.iter().filter_map(|(id, _)| match self.descriptors.get(&id.0) {
-            Some(Descriptor::Table(t)) => Some(t.storage),
-            _ => None,
-        });
-        let emptied = storages.collect();
-        concerned.iter().filter(|(_, what)| *what == OnCommit::Drop).for_each(|(id, _)| self.remove(id.0));
+        let tables = |wanted: OnCommit| {
+            self.on_commit.iter().filter(move |(_, what)| **what == wanted).map(|(id, _)| id.0)
+        };
+        let mut emptied: Vec<TableId> =
+            tables(OnCommit::DeleteRows).filter_map(|id| self.storage(id)).collect();
+        let mut doomed: Vec<u32> = tables(OnCommit::Drop).collect();
+        while let Some(id) = doomed.pop() {
+            emptied.extend(self.storage(id));
+            self.remove(id);
+            for (user, part) in self.users(ObjectId(id)) {
+                if part == Part::Whole {
+                    doomed.push(user.0);
+                } else {
+                    self.remove_part(user, part);
+                }
+            }
+        }
         emptied
     }
 
-    /// Extends ON COMMIT DROP to the partitions and descendants of such tables.
-    fn doom_children(&mut self) {
-        while self.on_commit.values().any(|what| *what == OnCommit::Drop) {
-            let goes = |id: &TableId| self.on_commit.get(id) == Some(&OnCommit::Drop);
-            let orphan = self.descriptors.values().find_map(|descriptor| {
-                let Descriptor::Table(t) = descriptor else { return None };
-                let mut parents = t.partition.iter().map(|p| &p.parent).chain(&t.notes.lineage.parents);
-                (!goes(&t.id) && parents.any(goes)).then_some(t.id)
-            });
-            let Some(orphan) = orphan else { return };
-            self.on_commit.insert(orphan, OnCommit::Drop);
+    fn storage(&self, id: u32) -> Option<TableId> {
+        match self.descriptors.get(&id)? {
+            Descriptor::Table(table) => Some(table.storage),
+            _ => None,
+        }
+    }
+
+    /// The objects and parts that go with a dropped object. Composite types stay, because stored values have their fields.
+    fn users(&self, dropped: ObjectId) -> Vec<(ObjectId, Part)> {
+        let references = self.descriptors.values().flat_map(|descriptor| match descriptor {
+            Descriptor::Table(table) => table.references(),
+            Descriptor::Object(Object::Type(ty)) if ty.relation().is_some() => Vec::new(),
+            Descriptor::Object(object) => object.references(),
+            Descriptor::Database(_) | Descriptor::Schema(_) => Vec::new(),
+        });
+        references.filter(|r| r.to.0 == dropped).map(|r| r.from).collect()
+    }
+
+    /// Removes a constraint, a default or the like. Columns and their generation expressions stay, as rows have them.
+    fn remove_part(&mut self, id: ObjectId, part: Part) {
+        match Arc::make_mut(&mut self.descriptors).get_mut(&id.0) {
+            Some(Descriptor::Table(table)) => {
+                let is_generated = table.columns.iter().any(|c| c.generated && part == Part::Default(c.id));
+                if !is_generated && !matches!(part, Part::Column(_)) {
+                    **table = crate::TableDesc::next(table);
+                    table.remove(part);
+                    table.prune_notes();
+                }
+            }
+            Some(Descriptor::Object(object)) => object.remove(part),
+            _ => {}
         }
     }
 
