@@ -28,12 +28,13 @@ const MODDATETIME: ObjectId = ObjectId(16_163);
 
 const SUPPRESS: ObjectId = ObjectId(1291);
 
-/// Rows are compared as texts: not all types have `=`, and `1.0` is no redundant update of `1.00`.
+/// Rows are compared by their representation: not all types have `=`, `1.0` is no redundant update of `1.00`, and
+/// different values may have one text.
 const SUPPRESS_BODY: &str = "BEGIN
     IF (TG_OP, TG_WHEN, TG_LEVEL) <> ('UPDATE', 'BEFORE', 'ROW') THEN
         RAISE 'suppress_redundant_updates_trigger: must be called before update for each row' USING ERRCODE = '39P01';
     END IF;
-    IF NEW::pg_catalog.text = OLD::pg_catalog.text THEN RETURN NULL; END IF;
+    IF NEW OPERATOR(pg_catalog.*=) OLD THEN RETURN NULL; END IF;
     RETURN NEW;
 END";
 
@@ -95,6 +96,13 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
     })
 }
 
+impl TriggerDesc {
+    /// The names of the columns from which a built-in function makes its `tsvector`. `None` for other functions.
+    pub fn text_columns(&self) -> Option<&[String]> {
+        self.arguments.get(2..).filter(|_| matches!(self.function, ObjectId(3752 | 3753)))
+    }
+}
+
 fn stamp_body(column: &str) -> String {
     format!(
         "BEGIN
@@ -131,8 +139,9 @@ fn tsvector_body(trigger: &TriggerDesc) -> String {
         _ => column(config),
     };
     let texts: Vec<String> = texts.iter().map(column).collect();
+    // No tag has a semicolon, so a `<` in one column hides no words of the next.
     format!(
-        "BEGIN {} := pg_catalog.to_tsvector({config}, pg_catalog.concat_ws(' ', {})); RETURN NEW; END",
+        "BEGIN {} := pg_catalog.to_tsvector({config}, pg_catalog.concat_ws(' ; ', {})); RETURN NEW; END",
         column(result),
         texts.join(", ")
     )

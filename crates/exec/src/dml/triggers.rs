@@ -188,7 +188,16 @@ impl Triggers {
         event: TriggerEvent,
         changed: &[usize],
     ) -> Result<bool> {
-        if event != TriggerEvent::Update || trigger.desc.columns.is_empty() {
+        if event != TriggerEvent::Update {
+            return Ok(true);
+        }
+        // A `tsvector` stays unless one of its texts is assigned. The function reports a missing column.
+        let stays =
+            |name: &String| self.table.column_by_name(name).is_some_and(|(at, _)| !changed.contains(&at));
+        if trigger.desc.text_columns().is_some_and(|names| names.iter().all(stays)) {
+            return Ok(false);
+        }
+        if trigger.desc.columns.is_empty() {
             return Ok(true);
         }
         for ordinal in trigger.desc.columns.iter().map(|id| self.table.ordinal(*id)) {
