@@ -73,7 +73,10 @@ impl DdlBinder<'_> {
                 return Ok((self.drop_database(names, if_exists, force)?, "DROP DATABASE"));
             }
             DropKind::Extension => return Ok((self.drop_extensions(d)?, "DROP EXTENSION")),
-            DropKind::Index { .. } => return Ok((self.drop_indexes(names, if_exists)?, "DROP INDEX")),
+            DropKind::Index { concurrently } => {
+                // CONCURRENTLY cannot drop other objects in the same step.
+                return Ok((self.drop_indexes(names, if_exists, cascade && !concurrently)?, "DROP INDEX"));
+            }
             DropKind::Schema => return Ok((self.drop_schemas(names, if_exists, cascade)?, "DROP SCHEMA")),
             DropKind::MaterializedView => MATERIALIZED_VIEW,
             DropKind::Sequence => SEQUENCE,

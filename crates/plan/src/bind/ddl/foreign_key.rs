@@ -16,7 +16,7 @@ use super::temporal::referenced_period;
 use crate::bind::definition::{Definition, exclusion_keys, unique_keys};
 use crate::bind::stored::not_on_virtual;
 use crate::bind::{At, name_of, undefined_table};
-use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
+use crate::ddl::{AlterAction, Dropped, NewColumn, NewForeignKey};
 use crate::parse::TableName;
 use crate::parse::ddl::{Constraint, ForeignKey};
 
@@ -308,6 +308,33 @@ impl DdlBinder<'_> {
         let needed = format!("index {}", index.name);
         let needs = |k: &ForeignKeyDesc| table.key_for(k, &k.referenced).is_some_and(|i| i.id == index.id);
         self.drop_keys(table, &what, &needed, needs, cascade, out)
+    }
+
+    /// The foreign keys that refer to these indexes, and so go with them. Without CASCADE a key goes on with an equal
+    /// index, and the statement fails if there is none.
+    pub(super) fn keys_on_indexes(
+        &mut self,
+        indexes: &[(TableRef, IndexId)],
+        cascade: bool,
+    ) -> Result<Option<Dropped>> {
+        let mut actions = Vec::new();
+        for (table, id) in indexes {
+            let what = format!("index {}", table.index(*id).map_or("", |index| index.name.as_str()));
+            let mut rest = meridian_catalog::TableDesc::clone(table);
+            rest.indexes.retain(|index| !indexes.iter().any(|(t, i)| t.id == table.id && *i == index.id));
+            let needs = |k: &ForeignKeyDesc| {
+                table.key_for(k, &k.referenced).is_some_and(|i| i.id == *id)
+                    && (cascade || rest.key_for(k, &k.referenced).is_none())
+            };
+            self.drop_keys(table, &what, &what, needs, cascade, &mut actions)?;
+        }
+        let mut dropped = Dropped::default();
+        for action in actions {
+            if let AlterAction::DropForeignKey { table, oid } = action {
+                dropped.parts.push((table.into(), Part::Constraint(oid)));
+            }
+        }
+        Ok((!dropped.parts.is_empty()).then_some(dropped))
     }
 
     /// Refuses to change the type of a foreign key column if its values could change.

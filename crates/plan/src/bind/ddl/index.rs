@@ -148,7 +148,12 @@ impl DdlBinder<'_> {
         Ok((key, expressions))
     }
 
-    pub(super) fn drop_indexes(&mut self, names: &[TableName], if_exists: bool) -> Result<Ddl> {
+    pub(super) fn drop_indexes(
+        &mut self,
+        names: &[TableName],
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<Ddl> {
         let mut indexes = Vec::new();
         for n in names {
             let parts = &n.parts;
@@ -186,7 +191,11 @@ impl DdlBinder<'_> {
             }
         }
         let indexes = self.with_partitions_of_indexes(indexes)?;
-        Ok(if indexes.is_empty() { Ddl::Nothing } else { Ddl::DropIndex { indexes } })
+        Ok(match self.keys_on_indexes(&indexes, cascade)? {
+            Some(keys) => Ddl::Several(vec![Ddl::Drop(keys), Ddl::DropIndex { indexes }]),
+            None if indexes.is_empty() => Ddl::Nothing,
+            None => Ddl::DropIndex { indexes },
+        })
     }
 }
 
