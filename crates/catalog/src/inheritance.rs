@@ -104,7 +104,11 @@ impl TableDesc {
 impl CatalogSnapshot {
     fn tables_needing(&self, id: ObjectId) -> impl Iterator<Item = &TableRef> {
         let wholes = self.users(id).iter().filter(|r| r.from.1 == Part::Whole && r.bond == Bond::Normal);
-        wholes.filter_map(|r| self.table(TableId(r.from.0.0)))
+        // A table may need its parent twice, as one that is also nested in it does. Its references are adjacent.
+        let mut last = None;
+        wholes
+            .filter(move |r| last.replace(r.from.0) != Some(r.from.0))
+            .filter_map(|r| self.table(TableId(r.from.0.0)))
     }
 
     /// The tables that inherit directly from this one. Partitions are not among them.
