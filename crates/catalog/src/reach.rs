@@ -11,7 +11,7 @@ use crate::RoutineVolatility;
 use crate::descriptor::TableDesc;
 use crate::directory::of_name;
 use crate::ids::{ObjectId, TableId};
-use crate::object::Object;
+use crate::object::{CastDesc, Object};
 use crate::snapshot::CatalogSnapshot;
 
 /// The tables that a routine names, itself or through views and other routines.
@@ -54,7 +54,10 @@ impl Reach {
 
 /// Everything in a body that can be an identifier, with or without quotes.
 fn names_in(body: &str) -> BTreeSet<String> {
-    words_in(body).chain(body.split('"').map(str::to_owned)).collect()
+    // A dollar sign may also begin or end a quoted text.
+    let spaced = body.replace('$', " ");
+    let names = words_in(body).chain(words_in(&spaced)).chain(body.split('"').map(str::to_owned));
+    names.map(|name| crate::truncated(&name).to_owned()).collect()
 }
 
 fn words_in(body: &str) -> impl Iterator<Item = String> {
@@ -109,7 +112,8 @@ fn has_writes(body: &str) -> bool {
         ("insert" | "merge", "into") | ("delete", "from") | ("for", "update" | "share") | ("truncate", _) => {
             true
         }
-        ("create", "table" | "temp" | "temporary") => true,
+        ("create", "table" | "temp" | "temporary") | ("key", "update" | "share") => true,
+        ("lo_creat" | "lo_create" | "lo_from_bytea" | "lo_put" | "lo_unlink" | "lowrite", _) => true,
         // ONLY, a schema, the table, AS and an alias may precede SET.
         ("update", _) => words[next..].iter().take(6).any(|word| word == "set"),
         _ => false,
@@ -149,6 +153,8 @@ impl CatalogSnapshot {
     }
 
     fn note_names(&self, text: &str, reach: &mut Reach, open: &mut Vec<ObjectId>) {
+        let operators = self.operators().filter(|operator| text.contains(operator.head.name.as_str()));
+        open.extend(operators.filter_map(|operator| operator.function.routine()));
         for name in names_in(text) {
             reach.changes_transaction |= name == "exception" || name == "create";
             reach.is_dynamic |= name == "execute";
@@ -189,7 +195,24 @@ impl CatalogSnapshot {
                     self.note_writes(table, &mut reach, &mut open);
                 }
             }
-            let Some(object @ (Object::Routine(_) | Object::View(_))) = self.object(id) else { continue };
+            let Some(object) = self.object(id) else { continue };
+            // These run the functions of their checks, defaults, casts and folds. A row type reads no table.
+            if matches!(object, Object::Routine(_) | Object::Type(_) | Object::Cast(_) | Object::Operator(_))
+            {
+                let needed = object.references().into_iter().map(|reference| reference.to.0);
+                open.extend(
+                    needed
+                        .filter(|id| matches!(self.object(*id), Some(Object::Routine(_) | Object::Type(_)))),
+                );
+            }
+            if matches!(object, Object::Type(_)) {
+                let is_cast_of_it =
+                    |cast: &&Arc<CastDesc>| [&cast.from, &cast.to].iter().any(|ty| ty.oid() == id.0);
+                open.extend(self.casts().filter(is_cast_of_it).map(|cast| cast.head.id));
+            }
+            if !matches!(object, Object::Routine(_) | Object::View(_)) {
+                continue;
+            }
             reach.definitions.push(id);
             let Object::Routine(routine) = object else {
                 open.extend(object.references().iter().map(|reference| reference.to.0));
