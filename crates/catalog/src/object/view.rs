@@ -92,7 +92,18 @@ impl ViewDesc {
                 column.default.as_deref().unwrap_or_default(),
             )
         });
-        self.query.references((self.head.id, Part::Whole)).chain(triggers).chain(defaults).collect()
+        let conditions = self.head.notes.triggers.iter().flat_map(|trigger| {
+            of_text(
+                (self.head.id, Part::Trigger(trigger.oid)),
+                trigger.condition.as_deref().unwrap_or_default(),
+            )
+        });
+        self.query
+            .references((self.head.id, Part::Whole))
+            .chain(triggers)
+            .chain(conditions)
+            .chain(defaults)
+            .collect()
     }
 
     /// The view in the guise of a table without rows: what triggers that are called instead of a write see of it.

@@ -173,10 +173,15 @@ impl DdlBinder<'_> {
 
     /// Refuses to give a column another type that a view shows, or that a trigger or a policy looks at.
     pub(super) fn refuse_new_type(&self, table: &TableRef, column: &ColumnDesc) -> Result<()> {
-        if let Some(part) = Self::parts_using(table, column)?.first() {
-            let kind = if matches!(part, Part::Trigger(_)) { "trigger" } else { "policy" };
-            let detail =
-                format!("{} depends on column \"{}\"", self.describe((table.id.into(), *part)), column.name);
+        let own = Self::parts_using(table, column)?.first().map(|part| (ObjectId::from(table.id), *part));
+        let foreign = || {
+            self.foreign_parts_using(table, column)
+                .into_iter()
+                .find(|(_, part)| matches!(part, Part::Policy(_)))
+        };
+        if let Some(user) = own.or_else(foreign) {
+            let kind = if matches!(user.1, Part::Trigger(_)) { "trigger" } else { "policy" };
+            let detail = format!("{} depends on column \"{}\"", self.describe(user), column.name);
             let message = format!("cannot alter type of a column used in a {kind} definition");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
         }
