@@ -3,11 +3,11 @@
 //! Stored values have their fields by position. A field that is added at the end reads as NULL in them, and a name can
 //! change. DROP ATTRIBUTE rewrites the columns of the type. Any other change is refused while there are such columns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CompositeDesc, Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident,
+    ColumnId, CompositeDesc, Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident,
 };
 use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
 use meridian_types::Gate;
@@ -19,6 +19,16 @@ use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl};
 use crate::parse::FieldChange;
 use crate::parse::ddl::{ColumnChange, ColumnOption, TableAction};
+
+/// The comments of a type that loses the field at a position. Those on fields go by position.
+fn without_field(comments: &BTreeMap<Part, String>, dropped: u32) -> BTreeMap<Part, String> {
+    let moved = |part: Part| match part {
+        Part::Column(ColumnId(at)) if at > dropped => Part::Column(ColumnId(at - 1)),
+        other => other,
+    };
+    let kept = comments.iter().filter(|(part, _)| **part != Part::Column(ColumnId(dropped)));
+    kept.map(|(part, text)| (moved(*part), text.clone())).collect()
+}
 
 impl DdlBinder<'_> {
     /// `ALTER TYPE ... ATTRIBUTE`, with the same change of the tables that are `OF` the type.
@@ -37,6 +47,11 @@ impl DdlBinder<'_> {
         all.extend(self.without_dropped_fields(id, &composite.fields, &actions)?);
         let mut collations = (0..composite.fields.len()).map(|at| desc.head.field_collation(at)).collect();
         for action in &actions {
+            if let TableAction::DropColumn { column, .. } = action
+                && let Some(at) = composite.fields.iter().position(|f| f.name == name_of(column))
+            {
+                desc.head.notes.comments = without_field(&desc.head.notes.comments, at as u32 + 1);
+            }
             self.alter_field(id, &name, &mut composite.fields, &mut collations, action)?;
         }
         desc.head.set_field_collations(collations);
