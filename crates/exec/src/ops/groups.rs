@@ -139,16 +139,20 @@ impl Chains {
     /// The rows with the hash of a search, latest first.
     #[inline]
     pub(super) fn matches(&self, mut search: Link) -> impl Iterator<Item = u32> + '_ {
-        std::iter::from_fn(move || {
-            while search.next != EMPTY {
-                let (row, link) = (search.next, self.links[search.next as usize]);
-                search.next = link.next;
-                if link.hash == search.hash {
-                    return Some(row);
-                }
+        std::iter::from_fn(move || self.advance(&mut search))
+    }
+
+    /// The next of those rows.
+    #[inline]
+    pub(super) fn advance(&self, search: &mut Link) -> Option<u32> {
+        while search.next != EMPTY {
+            let (row, link) = (search.next, self.links[search.next as usize]);
+            search.next = link.next;
+            if link.hash == search.hash {
+                return Some(row);
             }
-            None
-        })
+        }
+        None
     }
 }
 

@@ -87,32 +87,41 @@ impl<'a> HashKeys<'a> {
     /// Appends the right rows whose keys equal those of a left row, in their order. Right rows with a NULL are in no chain,
     /// so that a left one with a NULL equals none.
     #[inline]
-    pub(super) fn candidates(&self, left: &[Column], row: usize, search: Link, out: &mut Vec<u32>) {
+    pub(super) fn candidates(&self, left: &[Column], row: usize, mut search: Link, out: &mut Vec<u32>) {
         let first = out.len();
-        for r in self.chains.matches(search) {
-            if self.right.iter().zip(left).all(|(a, b)| a.eq_rows(r as usize, b, row)) {
-                out.push(r);
-            }
+        while let Some(r) = self.next_equal(left, row, &mut search) {
+            out.push(r);
         }
         if out.len() > first + 1 {
             out[first..].reverse();
         }
     }
 
-    /// Appends the right rows whose comparison with a left row is NULL: some key is NULL on either side, and no key
-    /// differs.
-    pub(super) fn unknown(&self, left: &[Column], row: usize, right_len: usize, out: &mut Vec<u32>) {
-        let left_null = left.iter().any(|c| c.is_null(row));
-        let agrees = |r: u32| {
-            self.right.iter().zip(left).all(|(a, b)| {
-                a.is_null(r as usize) || b.is_null(row) || a.cmp_rows(r as usize, b, row).is_eq()
-            })
-        };
-        if left_null {
-            out.extend((0..right_len as u32).filter(|&r| agrees(r)));
-        } else {
-            out.extend(self.with_null.iter().copied().filter(|&r| agrees(r)));
+    /// The next of those rows, latest first.
+    #[inline]
+    pub(super) fn next_equal(&self, left: &[Column], row: usize, search: &mut Link) -> Option<u32> {
+        loop {
+            let r = self.chains.advance(search)?;
+            if self.right.iter().zip(left).all(|(a, b)| a.eq_rows(r as usize, b, row)) {
+                return Some(r);
+            }
         }
+    }
+
+    /// The next right row whose comparison with a left row is NULL: some key is NULL on either side, and no key
+    /// differs. `passed` counts the rows that were looked at.
+    pub(super) fn next_unknown(&self, left: &[Column], row: usize, passed: &mut usize) -> Option<u32> {
+        let left_null = left.iter().any(|c| c.is_null(row));
+        let count = if left_null { self.chains.len() } else { self.with_null.len() };
+        while *passed < count {
+            let r = if left_null { *passed } else { self.with_null[*passed] as usize };
+            *passed += 1;
+            let mut keys = self.right.iter().zip(left);
+            if keys.all(|(a, b)| a.is_null(r) || b.is_null(row) || a.cmp_rows(r, b, row).is_eq()) {
+                return Some(r as u32);
+            }
+        }
+        None
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use meridian_datum::{Batch, Column, DataType, Datum, Result};
 use meridian_plan::Expr;
 use meridian_plan::physical::{JoinKind, NestedLoopJoin};
+use meridian_tuning::tunable;
 
 use super::groups::Link;
 use super::hash_join::HashKeys;
@@ -24,6 +25,11 @@ use crate::spill::{LEVELS, Part, Partitions, RowStore, Spent, StoredRows};
 
 /// What the hash table needs for a row besides the row, in bytes.
 const ROW_BYTES: usize = 24;
+
+tunable! {
+    /// A semi or anti join tries so many right rows for a left row before it looks whether one has matched.
+    const FIRST_CANDIDATES: usize = 128, small = 1;
+}
 
 /// A join.
 pub(super) struct JoinOp<'a> {
@@ -280,14 +286,67 @@ impl<'a> JoinOp<'a> {
                 Some(keys) => keys.candidates(&probe.keys, row, probe.searches[row], &mut pairs.right),
                 None => pairs.right.extend(0..self.right.len() as u32),
             }
-            // For NOT IN, a comparison that is NULL keeps a left row out as a match would.
-            if let (JoinKind::NullAwareAnti, Some(keys)) = (self.kind, &self.keys) {
-                keys.unknown(&probe.keys, row, self.right.len(), &mut pairs.right);
-            }
             pairs.left.resize(pairs.right.len(), row as u32);
             probe.row += 1;
         }
         pairs
+    }
+
+    /// The pairs that hold for the next left rows of a semi or anti join; moves `probe.row`. One pair decides a left
+    /// row, so its candidates are tried in growing steps.
+    async fn first_matches(&self, probe: &mut Probe) -> Result<Pairs> {
+        let first = if self.on.is_some() { FIRST_CANDIDATES.get() } else { 1 };
+        let (mut found, mut untried, mut listed) = (Pairs::default(), Pairs::default(), 0);
+        while probe.row < probe.batch.len() && !PAIRS_MAX.is_reached_by(listed) {
+            if self.chunks.as_ref().is_some_and(|chunks| chunks.matched[chunks.at + probe.row]) {
+                probe.row += 1;
+                continue;
+            }
+            let (mut passed, mut most) = (0, first);
+            loop {
+                let added = self.add_candidates(probe, &mut passed, most, &mut untried);
+                listed += added;
+                if added < most || self.on.is_none() {
+                    break;
+                }
+                FIRST_CANDIDATES.note_crossing();
+                let pairs = std::mem::take(&mut untried);
+                found.append(filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?);
+                if found.left.last() == Some(&(probe.row as u32)) {
+                    break;
+                }
+                self.ctx.stmt.checkpoint().await?;
+                most = PAIRS_MAX.cap(4 * most);
+            }
+            probe.row += 1;
+        }
+        found.append(filter_pairs(self.ctx, self.on, &probe.batch, &self.right, untried).await?);
+        Ok(found)
+    }
+
+    /// Adds up to `most` further candidates of `probe.row`, and returns their number. `passed` counts the right rows
+    /// that were looked at outside of the hash table.
+    fn add_candidates(&self, probe: &mut Probe, passed: &mut usize, most: usize, pairs: &mut Pairs) -> usize {
+        let (row, before) = (probe.row, pairs.right.len());
+        if let Some(keys) = &self.keys {
+            while pairs.right.len() < before + most {
+                let next = match keys.next_equal(&probe.keys, row, &mut probe.searches[row]) {
+                    // For NOT IN, a comparison that is NULL keeps a left row out as a match would.
+                    None if self.kind == JoinKind::NullAwareAnti => {
+                        keys.next_unknown(&probe.keys, row, passed)
+                    }
+                    next => next,
+                };
+                let Some(next) = next else { break };
+                pairs.right.push(next);
+            }
+        } else {
+            let end = self.right.len().min(*passed + most);
+            pairs.right.extend(*passed as u32..end as u32);
+            *passed = end;
+        }
+        pairs.left.resize(pairs.right.len(), row as u32);
+        pairs.right.len() - before
     }
 
     /// What the left rows `from..to` yield, given the pairs that hold.
@@ -402,8 +461,12 @@ impl Operator for JoinOp<'_> {
                     continue;
                 }
                 let from = probe.row;
-                let pairs = self.candidates(&mut probe);
-                let pairs = filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?;
+                let pairs = if self.kind.emits_right() {
+                    let pairs = self.candidates(&mut probe);
+                    filter_pairs(self.ctx, self.on, &probe.batch, &self.right, pairs).await?
+                } else {
+                    self.first_matches(&mut probe).await?
+                };
                 probe.joined = self.emit(from, probe.row, pairs);
                 self.probe = Some(probe);
             }

@@ -53,6 +53,8 @@ impl<'a> MergeJoinOp<'a> {
         let ((left, from), (right, at)) = (&self.left, &mut self.right);
         let keys: Vec<_> = self.plan.keys.iter().map(|(l, r)| (left.column(*l), right.column(*r))).collect();
         let (mut pairs, mut row) = (Pairs::default(), *from);
+        // Without a further condition, one match decides a row of a semi or anti join.
+        let most = if self.plan.kind.emits_right() || self.plan.on.is_some() { usize::MAX } else { 1 };
         while row < left.len() && !PAIRS_MAX.is_reached_by(pairs.left.len()) {
             if !keys.iter().any(|(key, _)| key.is_null(row)) {
                 let order = |at: usize| {
@@ -63,7 +65,7 @@ impl<'a> MergeJoinOp<'a> {
                     *at += 1;
                 }
                 let mut end = *at;
-                while order(end) == Some(Ordering::Equal) {
+                while end - *at < most && order(end) == Some(Ordering::Equal) {
                     end += 1;
                 }
                 if end == right.len() && self.right_input.is_some() {

@@ -44,6 +44,11 @@ impl Pairs {
         Batch::new(columns, to - from)
     }
 
+    pub(super) fn append(&mut self, later: Pairs) {
+        self.left.extend(later.left);
+        self.right.extend(later.right);
+    }
+
     fn push(&mut self, left: u32, right: u32) {
         self.left.push(left);
         self.right.push(right);
