@@ -213,14 +213,15 @@ struct SubqueryRows {
     rows: Vec<Vec<Datum>>,
     /// Rows without NULLs, for comparisons by equality; NULLs beside them.
     set: Option<HashSet<Vec<Datum>>>,
-    has_null: bool,
+    /// The positions of the rows that have a NULL.
+    with_null: Vec<usize>,
     /// The value of `ARRAY(...)`.
     array: OnceLock<Result<Datum>>,
 }
 
 impl SubqueryRows {
     fn new(s: &Subquery, rows: Vec<Vec<Datum>>) -> Self {
-        let has_null = rows.iter().any(|r| r.iter().any(Datum::is_null));
+        let with_null = (0..rows.len()).filter(|at| rows[*at].iter().any(Datum::is_null)).collect();
         let is_equality = match &s.kind {
             SubqueryKind::Any(c) => c.is_equality || asks_membership(c, false),
             SubqueryKind::All(c) => asks_membership(c, true),
@@ -228,7 +229,7 @@ impl SubqueryRows {
         };
         let set = (is_equality && rows.len() > 4)
             .then(|| rows.iter().filter(|r| !r.iter().any(Datum::is_null)).cloned().collect());
-        SubqueryRows { rows, set, has_null, array: OnceLock::new() }
+        SubqueryRows { rows, set, with_null, array: OnceLock::new() }
     }
 }
 
@@ -555,19 +556,20 @@ impl Scope<'_> {
         if rows.rows.is_empty() {
             return Ok(Datum::Bool(!any));
         }
-        let left_null = left.iter().any(Datum::is_null);
-        if left_null && left.len() == 1 && rows.set.is_some() {
-            return Ok(Datum::Null);
-        }
-        if !left_null && let Some(set) = &rows.set {
-            if set.contains(left) {
+        if let Some(set) = &rows.set {
+            let left_null = left.iter().any(Datum::is_null);
+            if !left_null && set.contains(left) {
                 return Ok(Datum::Bool(any));
             }
-            if !rows.has_null || left.len() == 1 {
-                return Ok(if rows.has_null { Datum::Null } else { Datum::Bool(!any) });
+            // No row is equal, so the first comparison that is NULL decides. It needs a NULL on either side.
+            for at in 0..if left_null { rows.rows.len() } else { rows.with_null.len() } {
+                let row = &rows.rows[if left_null { at } else { rows.with_null[at] }];
+                if left.len() == 1 || self.datum(&c.condition, Row::Pair(left, row))?.is_null() {
+                    return Ok(Datum::Null);
+                }
             }
+            return Ok(Datum::Bool(!any));
         }
-
         let mut unknown = false;
         for row in &rows.rows {
             match self.datum(&c.condition, Row::Pair(left, row))?.as_bool() {
