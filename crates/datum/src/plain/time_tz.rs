@@ -147,6 +147,10 @@ pub static TIMETZ_PLACE: FunctionDef = def("timetz_place", &[Z], Ty::Numeric, |_
 /// An interval in the same unit. Its months and days do not move a time.
 pub static TIMETZ_DISTANCE: FunctionDef = def("timetz_distance", &[Ty::Interval], Ty::Numeric, |_, a| {
     let Datum::Interval(by) = &a[0] else { panic!("an interval was expected") };
+    if by.us < 0 {
+        let message = "invalid preceding or following size in window function";
+        return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
+    }
     Ok(Datum::Numeric(by.us.into()))
 });
 

@@ -114,8 +114,9 @@ pub(super) fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
         T::Float4 | T::Float8 => (T::Float8, T::Float8),
         T::Date | T::Timestamp => (T::Timestamp, T::Interval),
         T::TimestampTz => (T::TimestampTz, T::Interval),
-        // As intervals, times do not go round at midnight.
-        T::Interval | T::Time => (T::Interval, T::Interval),
+        T::Interval => (T::Interval, T::Interval),
+        // As numbers, times do not go round at midnight.
+        T::Time => (T::Numeric(None), T::Interval),
         T::Plain(_) if key.pg_name() == "timetz" => (T::Numeric(None), T::Interval),
         other => {
             let message =
@@ -515,11 +516,15 @@ impl Binder<'_> {
             return Err(SqlError::internal("a frame with distances has one order"));
         };
         let (compared, distance_type) = range_types(&key.ty())?;
-        let is_zoned_time = matches!(key.ty(), DataType::Plain(_));
-        let key = if is_zoned_time {
-            crate::collated::call(&TIMETZ_PLACE, vec![key.clone()], compared.clone())
-        } else {
-            self.coerce(key.clone(), &compared, CastContext::Explicit, 0)?
+        let is_time = matches!(key.ty(), DataType::Time | DataType::Plain(_));
+        let key = match key.ty() {
+            DataType::Plain(_) => crate::collated::call(&TIMETZ_PLACE, vec![key.clone()], compared.clone()),
+            DataType::Time => {
+                let since_midnight =
+                    self.coerce(key.clone(), &DataType::Interval, CastContext::Explicit, 0)?;
+                crate::collated::call(&TIMETZ_DISTANCE, vec![since_midnight], compared.clone())
+            }
+            _ => self.coerce(key.clone(), &compared, CastContext::Explicit, 0)?,
         };
         let mut out = vec![key.clone()];
         for (distance, preceding, is_start) in edges {
@@ -531,7 +536,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
             }
             let is_endless = is_infinite(&distance);
-            if is_zoned_time {
+            if is_time {
                 distance = crate::collated::call(&TIMETZ_DISTANCE, vec![distance], compared.clone());
             }
             let edge = self.operator(symbol, key.clone(), distance, 0)?;
