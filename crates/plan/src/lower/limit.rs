@@ -17,7 +17,7 @@ use crate::bounds::last_row;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Conjuncts, Order, Rel};
 use crate::optimize::Input;
-use crate::physical::{FrameBound, JoinKind, Operator, Plan, WindowCall, WindowFunction};
+use crate::physical::{FrameBound, FrameUnit, JoinKind, Operator, Plan, WindowCall, WindowFunction};
 use crate::same::same_expr;
 
 tunable! {
@@ -175,11 +175,18 @@ impl Lowerer<'_> {
         functions: &[(ColId, WindowCall)],
         demand: &Demand,
     ) -> Result<Option<Lowered>> {
-        let Rel::Sort { input, keys } = input else { return Ok(None) };
         // Without keys of its own, a window may follow the sort of a subquery, and all rows are peers.
         if partition.is_empty() && peers.is_empty() {
-            return Ok(None);
+            let stops = demand.order.is_empty()
+                && !input.locks()
+                && functions.iter().all(|(_, call)| ends_at_row(call))
+                && self.is_enabled(PlanMethod::LimitPushdown);
+            let Some(limit) = demand.limit.as_ref().filter(|_| stops) else { return Ok(None) };
+            let first =
+                Rel::Limit { input: Box::new(input.clone()), limit: Some(limit.clone()), offset: None };
+            return self.rel(&first, Demand::columns(needed.clone())).map(Some);
         }
+        let Rel::Sort { input, keys } = input else { return Ok(None) };
         let order = if functions.iter().all(|(_, call)| looks_back(call)) {
             &keys[..]
         } else {
@@ -217,6 +224,16 @@ fn looks_back(call: &WindowCall) -> bool {
         F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_) | F::Fold(_) => {
             matches!(call.frame.end, FrameBound::CurrentRow | FrameBound::Preceding(_))
         }
+    }
+}
+
+/// `true` if a function reads no row behind the current one, not even its peers.
+fn ends_at_row(call: &WindowCall) -> bool {
+    use WindowFunction as F;
+    match call.function {
+        F::Rank | F::DenseRank => false,
+        F::RowNumber | F::Lag => looks_back(call),
+        _ => looks_back(call) && call.frame.unit == FrameUnit::Rows,
     }
 }
 
