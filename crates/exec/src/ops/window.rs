@@ -64,6 +64,15 @@ struct Partition {
     group_of: Vec<usize>,
 }
 
+impl Partition {
+    fn place(&self, row: usize) -> Place {
+        let (start, at) = (self.rows.start, row - self.rows.start);
+        let group = self.group_of[at];
+        let peers = self.peers[group].start - start..self.peers[group].end - start;
+        Place { at, len: self.rows.len(), peers, group }
+    }
+}
+
 fn equal_on(batch: &Batch, columns: impl Iterator<Item = usize>, a: usize, b: usize) -> bool {
     let mut columns = columns;
     columns.all(|c| batch.column(c).cmp_rows(a, batch.column(c), b).is_eq())
@@ -344,6 +353,9 @@ impl<'a> WindowOp<'a> {
                 continue;
             }
             self.ctx.stmt.eval.interruptible(|| {
+                if matches!(call.function, WindowFunction::Ntile) {
+                    return ntiles(&args[0], p, &mut out);
+                }
                 for row in p.rows.clone() {
                     out.push(value(&call.function, &args, p, row, &frame)?);
                 }
@@ -430,27 +442,27 @@ fn of_place(f: &WindowFunction, arg: Option<Datum>, place: &Place) -> Result<Dat
     })
 }
 
+/// `ntile` for a partition. The first row that says how many parts there are decides, and the count begins there.
+fn ntiles(parts: &Column, p: &Partition, out: &mut Column) -> Result<()> {
+    let said = p.rows.clone().find(|row| !parts.is_null(*row)).unwrap_or(p.rows.end);
+    for row in p.rows.clone() {
+        out.push(match row.checked_sub(said) {
+            Some(at) => {
+                of_place(&WindowFunction::Ntile, Some(parts.get(said)), &Place { at, ..p.place(row) })?
+            }
+            None => Datum::Null,
+        });
+    }
+    Ok(())
+}
+
 fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: &Frame<'_>) -> Result<Datum> {
     Ok(match f {
         WindowFunction::RowNumber
         | WindowFunction::Rank
         | WindowFunction::DenseRank
         | WindowFunction::PercentRank
-        | WindowFunction::CumeDist
-        | WindowFunction::Ntile => {
-            let (start, at) = (p.rows.start, row - p.rows.start);
-            let group = p.group_of[at];
-            let peers = p.peers[group].start - start..p.peers[group].end - start;
-            let mut place = Place { at, len: p.rows.len(), peers, group };
-            let mut arg = args.first().map(|c| c.get(row));
-            if matches!(f, WindowFunction::Ntile) {
-                // The first row that says how many parts there are decides, and the count begins there.
-                let said = (start..=row).find(|row| !args[0].is_null(*row));
-                place.at = row - said.unwrap_or(row);
-                arg = said.map(|row| args[0].get(row)).or(Some(Datum::Null));
-            }
-            of_place(f, arg, &place)?
-        }
+        | WindowFunction::CumeDist => of_place(f, None, &p.place(row))?,
         WindowFunction::Lag | WindowFunction::Lead => {
             let Some(offset) = args[1].get(row).as_int() else { return Ok(Datum::Null) };
             let offset = if matches!(f, WindowFunction::Lag) { offset.checked_neg() } else { Some(offset) };
@@ -482,8 +494,8 @@ fn value(f: &WindowFunction, args: &[Column], p: &Partition, row: usize, frame: 
             }
             found
         }
-        WindowFunction::Aggregate(_) | WindowFunction::Fold(_) => {
-            panic!("aggregates are computed by partition")
+        WindowFunction::Ntile | WindowFunction::Aggregate(_) | WindowFunction::Fold(_) => {
+            panic!("ntile and aggregates are computed by partition")
         }
     })
 }
