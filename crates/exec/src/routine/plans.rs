@@ -433,7 +433,9 @@ impl<'b> Run<'_, 'b> {
         self.refresh();
         kept.find(|known: &Executed| {
             *known.query.text == *text
-                && known.types == types
+                // Anonymous rows are of equal types whatever their fields are called.
+                && known.types.len() == types.len()
+                && known.types.iter().zip(types).all(|(a, b)| a.is_identical(b))
                 && known.variables == *variables
                 && self.has_basis(&known.basis)
         })

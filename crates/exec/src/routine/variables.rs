@@ -134,7 +134,10 @@ impl SlotLayout {
 
     fn describes(&self, slot: &Slot<'_>) -> bool {
         let is_alike = match (&self.held, &slot.held) {
-            (Held::Value(_), Held::Value(_)) => self.ty == slot.ty,
+            (Held::Value(_), Held::Value(_)) => match (&self.ty, &slot.ty) {
+                (VariableType::Value(a), VariableType::Value(b)) => a.is_identical(b),
+                (a, b) => a == b,
+            },
             (Held::Row(Some(a)), Held::Row(Some(b))) => a.fields == b.fields,
             (Held::Row(None), Held::Row(None)) => true,
             (Held::Alias(a), Held::Alias(b)) => a == b,

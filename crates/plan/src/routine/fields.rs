@@ -70,7 +70,11 @@ impl Fields {
 
 impl PartialEq for Fields {
     fn eq(&self, other: &Fields) -> bool {
-        (Arc::ptr_eq(&self.list, &other.list) || self.list == other.list)
+        // A field may be an anonymous row, whose own fields a plan knows by name.
+        let is_same =
+            |(a, b): (&(Arc<str>, DataType), &(Arc<str>, DataType))| a.0 == b.0 && a.1.is_identical(&b.1);
+        (Arc::ptr_eq(&self.list, &other.list)
+            || self.len() == other.len() && self.iter().zip(other.iter()).all(is_same))
             && self.collations == other.collations
             && self.row_type.as_ref().map(DataType::oid) == other.row_type.as_ref().map(DataType::oid)
     }
