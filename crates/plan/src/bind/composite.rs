@@ -1,5 +1,6 @@
 //! Composite types: rows that are cast to them, and fields that are taken out of them.
 
+use meridian_catalog::TableId;
 use meridian_datum::{
     CastContext, Code, DataType, Datum, EvalContext, Field, FunctionDef, ResolvedFunction, Result, SqlError,
     SqlState, Ty, TypeCategory, Volatility, to_text,
@@ -65,6 +66,27 @@ impl Binder<'_> {
             cast.push(self.coerce(item, &field.ty, context, at)?);
         }
         Ok(Expr::Cast { input: Box::new(Expr::Row(cast)), from: DataType::Record, to: to.clone(), context })
+    }
+
+    /// `true` for a routine's record that has all columns of the parent table `to`, but in other places. NEW and OLD
+    /// are anonymous rows, so only the names tell that they belong to a partition or an inheriting table.
+    pub(super) fn is_row_of_child(&self, value: &Expr, to: &DataType) -> bool {
+        let is_variable = |e: &Expr| matches!(e, Expr::Param { .. });
+        if !to.is_composite()
+            || !(is_variable(value)
+                || row::unpacked(value).is_some_and(|items| items.iter().all(is_variable)))
+        {
+            return false;
+        }
+        let (from, snapshot, parent) = (value.ty(), self.ctx.snapshot, TableId(to.oid()));
+        let (own, wanted) = (from.fields(), to.fields());
+        row::is_record(&from)
+            && own.iter().map(|field| &field.name).ne(wanted.iter().map(|field| &field.name))
+            && wanted.iter().all(|field| {
+                own.iter().any(|other| other.name == field.name && other.ty.same_type(&field.ty))
+            })
+            && snapshot.table(parent).is_some()
+            && (snapshot.has_heirs(parent) || !snapshot.partitions(parent).is_empty())
     }
 
     /// Gives a literal or a `ROW(...)` of a stored definition NULLs for the fields that its type has gained since.

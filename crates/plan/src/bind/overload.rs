@@ -24,6 +24,8 @@ pub(super) struct Fit {
     /// Decides between parameters of one base type: whether each argument has the very domain or type of its parameter,
     /// and then the number of parameters that are no domains.
     pub(super) domains: (bool, usize),
+    /// The anonymous rows, such as a trigger's NEW, that have the very fields of their parameters. This decides last.
+    pub(super) rows: usize,
 }
 
 /// How a routine fits what is given; `None` where it does not.
@@ -50,7 +52,8 @@ pub(super) fn fit(
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
     let (mut exact, mut texts, mut is_uncast) = (0, 0, true);
     let (mut preferred, mut literals) = (0, Vec::new());
-    let (mut domains, mut declared_oids) = ((true, 0), Vec::with_capacity(given.len()));
+    let (mut domains, mut rows) = ((true, 0), 0);
+    let mut declared_oids = Vec::with_capacity(given.len());
     for ((place, (_, ty)), (_, own)) in places.iter().zip(given).zip(with_domains) {
         let is_rest = takes_rest && *place == inputs.len() - 1;
         let wanted = match inputs[*place].ty.element() {
@@ -76,6 +79,7 @@ pub(super) fn fit(
         {
             return Ok(None);
         } else {
+            rows += usize::from(has_fields_of(ty, &wanted));
             preferred +=
                 usize::from(is_declared && wanted.is_preferred() && wanted.category() == ty.category());
         }
@@ -90,6 +94,7 @@ pub(super) fn fit(
         is_exact,
         is_uncast,
         domains,
+        rows,
     }))
 }
 
@@ -140,6 +145,15 @@ fn places(desc: &RoutineDesc, given: &[(Option<String>, DataType)], is_variadic:
     }
     let is_whole = inputs.iter().zip(&taken).all(|(p, taken)| *taken || p.default.is_some());
     is_whole.then_some(places)
+}
+
+/// `true` if an anonymous row has the names and types of a composite type's fields.
+fn has_fields_of(given: &DataType, wanted: &DataType) -> bool {
+    let (own, others) = (given.fields(), wanted.fields());
+    super::row::is_record(given)
+        && !own.is_empty()
+        && own.len() == others.len()
+        && own.iter().zip(others).all(|(a, b)| a.name == b.name && a.ty.same_type(&b.ty))
 }
 
 /// Any row is a `record`, and a `record` may be a row of any type.

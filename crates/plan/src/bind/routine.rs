@@ -567,6 +567,8 @@ impl Resolver<'_> {
         prefer_for_literals(&mut fits);
         let best = fits.iter().map(|f| f.domains).max();
         fits.retain(|f| Some(f.domains) == best);
+        let best = fits.iter().map(|f| f.rows).max();
+        fits.retain(|f| Some(f.rows) == best);
         // A built-in function comes first, unless it fits worse. So does an extension's function in its schema.
         let (shown, (schema, bare)) = (name, dotted::split(name));
         let name = if schema.is_some_and(|schema| self.is_of_extension(&schema, &bare)) {

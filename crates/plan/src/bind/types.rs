@@ -113,7 +113,7 @@ impl Binder<'_> {
                 ty: to.clone(),
             });
         }
-        if self.ctx.snapshot.is_subtype(&from, to) {
+        if self.ctx.snapshot.is_subtype(&from, to) || self.is_row_of_child(&expr, to) {
             return self.row_of_supertype(expr, to, position);
         }
         if from.is_composite() && *to == DataType::Record {
