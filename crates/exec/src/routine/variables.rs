@@ -348,8 +348,11 @@ impl<'b> Frame<'b> {
             Some(n @ 1..) => (n <= self.slots.len()).then(|| self.parameter(n - 1)),
             _ => self.find(first),
         };
-        if slot.is_none() && path.len() > 1 {
-            // The label of a block.
+        let is_scalar = |at: usize| {
+            matches!(self.slots[at].held, Held::Value(_)) && !self.slots[at].data_type().base().is_composite()
+        };
+        if path.len() > 1 && slot.is_none_or(is_scalar) {
+            // The label of a block, which a variable without fields does not hide.
             let level = self.levels.iter().rposition(|level| *level.label == **first).ok_or_else(unknown)?;
             let end = self.levels.get(level + 1).map_or(self.slots.len(), |next| next.from);
             let own = &self.slots[self.levels[level].from..end];

@@ -358,6 +358,12 @@ impl Binder<'_> {
             return Err(e);
         };
         self.note_ref(c, t, position);
+        // `function.parameter` of a row type.
+        if let Expr::Param { index, .. } = &c.expr
+            && let Some(row) = self.row_parameter(*index)
+        {
+            return Ok(row);
+        }
         Ok(c.expr.clone())
     }
 
