@@ -173,7 +173,11 @@ impl Run<'_, '_> {
         }
         check_types(&rows.fields, &wanted, "structure of query does not match function result type")?;
         for (at, ((_, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
-            if is_named_by(from, to) {
+            // The caller relies on the lengths and precisions of the columns, as when it stores the rows.
+            let base = to.base();
+            let needs_fit = base != base.without_modifier() && !is_no_op(from, &base);
+            if needs_fit || is_named_by(from, to) {
+                let to = if needs_fit { &base } else { to };
                 for row in &mut rows.rows {
                     row[at] = self.convert(std::mem::take(&mut row[at]), from, to).await?;
                 }
