@@ -144,6 +144,8 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Runs a text that was computed, over values that it names `$1`, `$2` and so on.
     async fn dynamic(&mut self, text: &Sql, using: &[Sql], wanted: Wanted) -> Result<Rows> {
+        // The queries that compute the text and the values are not the cursor's.
+        let keeps_keys = std::mem::take(&mut self.keeps_keys);
         let (command, ty) = self.value(text).await?;
         if command.is_null() {
             let message = "query string argument of EXECUTE is null";
@@ -156,6 +158,7 @@ impl<'h, 'b> Run<'h, 'b> {
             types.push(ty);
             values.push(value);
         }
+        self.keeps_keys = keeps_keys;
         self.using = values.iter().cloned().zip(types.iter().cloned()).collect();
         self.run_text(&command, &text.kept, types, values, wanted).await
     }

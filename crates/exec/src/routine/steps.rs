@@ -503,12 +503,13 @@ impl<'h, 'b> Run<'h, 'b> {
             Action::Assert(condition, message) => {
                 self.refresh();
                 if self.profile.checks_asserts && !self.holds(condition).await? {
-                    let text = match message {
-                        Some(message) => {
-                            let (value, ty) = self.value(message).await?;
-                            self.text_of(&value, &ty)
-                        }
-                        None => "assertion failed".to_owned(),
+                    let shown = match message {
+                        Some(message) => Some(self.value(message).await?),
+                        None => None,
+                    };
+                    let text = match shown {
+                        Some((value, ty)) if !value.is_null() => self.text_of(&value, &ty),
+                        _ => "assertion failed".to_owned(),
                     };
                     return Err(SqlError::new(SqlState::ASSERT_FAILURE, text));
                 }
@@ -574,6 +575,10 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "INTO used with a command that cannot return data";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
+        // A handler of STRICT's errors sees FOUND, too.
+        if sets_found {
+            self.set_found(!rows.rows.is_empty())?;
+        }
         let writes = rows.are_of_write();
         let too_many = || {
             SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
@@ -592,10 +597,10 @@ impl<'h, 'b> Run<'h, 'b> {
             2.. if !is_dynamic => self.extra_check("too_many_rows", too_many)?,
             _ => {}
         }
-        if sets_found {
-            self.set_found(!rows.rows.is_empty())?;
+        // EXECUTE runs its statement to the end, and counts all rows.
+        if !is_dynamic {
+            self.row_count = self.row_count.min(1);
         }
-        self.row_count = self.row_count.min(1);
         let Rows { fields, mut rows, .. } = rows;
         let first = if rows.is_empty() { vec![Datum::Null; fields.len()] } else { rows.swap_remove(0) };
         self.put_row(&into.targets, RowValue { fields, values: first }).await
