@@ -8,8 +8,9 @@ use crate::error::{Result, SqlError};
 use crate::func::regex_with;
 use crate::state::SqlState;
 
-/// How deeply expressions may stand in one another.
-const DEPTH_MAX: usize = 200;
+/// How deeply expressions may stand in one another, and how many operators and steps a path may have. Printing and running
+/// recurse at each of them, and the stored text has a pair of parentheses for each operator of a chain.
+const DEPTH_MAX: usize = 4000;
 
 #[derive(Clone, PartialEq, Debug)]
 enum Token {
@@ -37,6 +38,8 @@ struct Parser {
     tokens: Vec<(Token, String)>,
     at: usize,
     depth: usize,
+    /// The binary operators and steps so far.
+    links: usize,
     /// Within brackets of an array, where `last` means something; within a filter, where `@` does.
     subscripts: usize,
     filters: usize,
@@ -49,7 +52,8 @@ impl std::str::FromStr for Path {
         if text.trim().is_empty() {
             return Err(SqlError::invalid_text("jsonpath", text));
         }
-        let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0, subscripts: 0, filters: 0 };
+        let mut parser =
+            Parser { tokens: tokens(text)?, at: 0, depth: 0, links: 0, subscripts: 0, filters: 0 };
         let is_strict = parser.word("strict");
         if !is_strict {
             parser.word("lax");
@@ -64,6 +68,10 @@ impl std::str::FromStr for Path {
 
 fn syntax(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message.into())
+}
+
+fn too_deep() -> SqlError {
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "jsonpath is nested too deeply")
 }
 
 fn tokens(text: &str) -> Result<Vec<(Token, String)>> {
@@ -113,10 +121,11 @@ fn tokens(text: &str) -> Result<Vec<(Token, String)>> {
 
 /// Whether a dot after these tokens begins a step, and no number.
 fn follows_value(tokens: &[(Token, String)]) -> bool {
-    match tokens.last() {
-        Some((Token::Symbol(s), _)) => matches!(*s, ")" | "]" | "$" | "@" | "*" | "**" | "}"),
-        Some(_) => true,
-        None => false,
+    match tokens {
+        // Any other star multiplies.
+        [.., (Token::Symbol("."), _), (Token::Symbol("*"), _)] => true,
+        [.., (Token::Symbol(s), _)] => matches!(*s, ")" | "]" | "$" | "@" | "**" | "}"),
+        _ => !tokens.is_empty(),
     }
 }
 
@@ -296,8 +305,7 @@ impl Parser {
 
     fn within<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth == DEPTH_MAX {
-            let message = "jsonpath is nested too deeply";
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+            return Err(too_deep());
         }
         self.depth += 1;
         let done = read(self);
@@ -305,10 +313,17 @@ impl Parser {
         done
     }
 
+    /// Counts an operator or a step. A loop reads them, but each deepens the tree.
+    fn link(&mut self) -> Result<()> {
+        self.links += 1;
+        if self.links < DEPTH_MAX { Ok(()) } else { Err(too_deep()) }
+    }
+
     fn or(&mut self) -> Result<Expr> {
         self.within(|p| {
             let mut left = p.and()?;
             while p.symbol("||") {
+                p.link()?;
                 left = Expr::Or(p.predicate(left)?, p.and_predicate()?);
             }
             Ok(left)
@@ -318,6 +333,7 @@ impl Parser {
     fn and(&mut self) -> Result<Expr> {
         let mut left = self.comparison()?;
         while self.symbol("&&") {
+            self.link()?;
             let right = self.comparison()?;
             left = Expr::And(self.predicate(left)?, self.predicate(right)?);
         }
@@ -337,7 +353,7 @@ impl Parser {
     fn comparison(&mut self) -> Result<Expr> {
         if self.symbol("!") {
             if !matches!(self.peek(), Token::Symbol("("))
-                && !matches!(self.peek(), Token::Word(w) if w == "exists")
+                && !matches!(self.peek(), Token::Word(w) if w.eq_ignore_ascii_case("exists"))
             {
                 return Err(self.unexpected());
             }
@@ -405,6 +421,7 @@ impl Parser {
                 _ => return Ok(left),
             };
             self.next();
+            self.link()?;
             left = Expr::Arithmetic(op, Box::new(left), Box::new(self.product()?));
         }
     }
@@ -419,6 +436,7 @@ impl Parser {
                 _ => return Ok(left),
             };
             self.next();
+            self.link()?;
             left = Expr::Arithmetic(op, Box::new(left), Box::new(self.signed()?));
         }
     }
@@ -474,6 +492,7 @@ impl Parser {
         };
         let mut steps = Vec::new();
         while let Some(step) = self.step()? {
+            self.link()?;
             steps.push(step);
         }
         Ok(if steps.is_empty() { head } else { Expr::Steps(Box::new(head), steps) })
