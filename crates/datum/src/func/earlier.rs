@@ -24,7 +24,8 @@ use crate::xml::{Numbers, X, exists, xpath};
 
 /// The earlier form of a function, if it has one.
 pub fn before_version_6(function: &FunctionDef) -> Option<&'static FunctionDef> {
-    let mut all = EARLIER.iter().chain(crate::plain::EARLIER.iter().copied().flatten());
+    let plain = crate::plain::EARLIER.iter().copied().flatten();
+    let mut all = EARLIER.iter().chain(jsonb::EARLIER_PATH_FUNCTIONS).chain(plain);
     all.find(|earlier| earlier.name == function.name && earlier.args == function.args)
 }
 

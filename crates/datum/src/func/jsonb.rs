@@ -319,6 +319,8 @@ pub(super) enum Caller<'a> {
     Plain(&'a EvalContext),
     /// Its name ends with `_tz`.
     Zoned(&'a EvalContext),
+    /// Like `Plain`, with the results of cluster version 5.
+    Earlier(&'a EvalContext),
 }
 
 /// The items of a path. The arguments are the document, the path, variables, and whether to be silent.
@@ -328,13 +330,16 @@ pub(super) fn path_items(caller: Caller<'_>, a: &[Datum]) -> Result<Vec<Doc>> {
 
 fn reached(caller: Caller<'_>, a: &[Datum]) -> Result<Reached> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
-    let path = Path::cached(a[1].as_str().unwrap_or_default())?;
+    let mut path = Path::cached(a[1].as_str().unwrap_or_default())?;
+    if matches!(caller, Caller::Earlier(_)) {
+        path = path.before_version_6().into();
+    }
     let variables = a.get(2).map(|v| match v {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),
     });
     let (session, ctx) = match caller {
-        Caller::Plain(ctx) => (None, ctx),
+        Caller::Plain(ctx) | Caller::Earlier(ctx) => (None, ctx),
         Caller::Zoned(ctx) => (Some(ctx), ctx),
     };
     let run = Run::new(&path, document, variables)?.in_session(session).called_in(ctx);
@@ -427,6 +432,17 @@ macro_rules! path_functions {
             def($zoned, WITH_VARIABLES, $result, |ctx, a| $eval(Caller::Zoned(ctx), a $(, $silent)?)).stable(),
             def($zoned, SILENT, $result, |ctx, a| $eval(Caller::Zoned(ctx), a $(, $silent)?)).stable(),
         )+];
+
+        /// The immutable ones and the operators, for [`super::before_version_6`].
+        pub(super) static EARLIER_PATH_FUNCTIONS: &[FunctionDef] = &[
+            def("@?", TARGET, Bool, |ctx, a| path_exists(Caller::Earlier(ctx), a, true)),
+            def("@@", TARGET, Bool, |ctx, a| path_match(Caller::Earlier(ctx), a, true)),
+            $(
+                def($name, TARGET, $result, |ctx, a| $eval(Caller::Earlier(ctx), a $(, $silent)?)),
+                def($name, WITH_VARIABLES, $result, |ctx, a| $eval(Caller::Earlier(ctx), a $(, $silent)?)),
+                def($name, SILENT, $result, |ctx, a| $eval(Caller::Earlier(ctx), a $(, $silent)?)),
+            )+
+        ];
     };
 }
 

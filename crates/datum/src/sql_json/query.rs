@@ -83,6 +83,15 @@ static STATUSES: [FunctionDef; 2] = [
     def("JSON_STATUS", &[], Ty::Int4, status).on_null().stable(),
 ];
 
+/// The immutable ones of both, with the results of cluster version 5.
+static EARLIER: [FunctionDef; 2] = [
+    def("JSON_QUERY", &[], Ty::Any, |ctx, args| answer(ctx, args, true).map(|(value, _)| value)).on_null(),
+    def("JSON_STATUS", &[], Ty::Int4, |ctx, args| {
+        answer(ctx, args, true).map(|(_, status)| Datum::Int(status as i64))
+    })
+    .on_null(),
+];
+
 /// The `jsonb` of a behaviour as a result: of [`PathQuery::datum`], that `jsonb`, and the message in case it does not fit.
 pub static CONVERTED: FunctionDef = def("JSON_BEHAVIOR", &[], Ty::Any, behaviour);
 
@@ -115,19 +124,23 @@ pub(super) fn variables(args: &[Datum]) -> Result<Vec<(&str, Item<'static>)>> {
     args.chunks_exact(2).map(|pair| Ok((pair[0].as_str().unwrap_or_default(), Item::of(&pair[1])?))).collect()
 }
 
-fn answer(ctx: &EvalContext, args: &[Datum]) -> Result<(Datum, Status)> {
+fn answer(ctx: &EvalContext, args: &[Datum], is_earlier: bool) -> Result<(Datum, Status)> {
     let (Datum::Jsonb(document), Some(path)) = (&args[1], args[2].as_str()) else {
         return Ok((Datum::Null, Status::Found));
     };
-    PathQuery::of(&args[0]).run(ctx, document, &*Path::cached(path)?, &variables(&args[3..])?)
+    let mut path = Path::cached(path)?;
+    if is_earlier {
+        path = path.before_version_6().into();
+    }
+    PathQuery::of(&args[0]).run(ctx, document, &path, &variables(&args[3..])?)
 }
 
 fn value(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    answer(ctx, args).map(|(value, _)| value)
+    answer(ctx, args, false).map(|(value, _)| value)
 }
 
 fn status(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
-    answer(ctx, args).map(|(_, status)| Datum::Int(status as i64))
+    answer(ctx, args, false).map(|(_, status)| Datum::Int(status as i64))
 }
 
 fn unfit(message: &Datum) -> SqlError {
@@ -158,8 +171,12 @@ fn is_about_value(error: &SqlError) -> bool {
 }
 
 impl PathQuery {
-    /// The functions that give a query's value and its status.
-    pub fn functions(is_stable: bool) -> [&'static FunctionDef; 2] {
+    /// The functions that give a query's value and its status. Until all nodes have version 6, those that an index may
+    /// store keep their earlier results.
+    pub fn functions(is_stable: bool, has_version_6: bool) -> [&'static FunctionDef; 2] {
+        if !is_stable && !has_version_6 {
+            return EARLIER.each_ref();
+        }
         [&VALUES[usize::from(is_stable)], &STATUSES[usize::from(is_stable)]]
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct Path {
     /// Arrays are opened and single values wrapped where a step needs it, and what is not there is no error.
     is_lax: bool,
     root: Expr,
+    /// It gives the results of cluster version 5, which indexes hold until an upgrade is finished.
+    is_earlier: bool,
 }
 
 impl Path {
@@ -66,6 +68,11 @@ impl Path {
             });
         }
         Ok(path)
+    }
+
+    /// The path as nodes of version 5 run it. They differ in `exists`, `starts with` and `.**{last}`.
+    pub(crate) fn before_version_6(&self) -> Path {
+        Path { is_earlier: true, ..self.clone() }
     }
 }
 

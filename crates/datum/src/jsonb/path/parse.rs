@@ -62,7 +62,7 @@ impl std::str::FromStr for Path {
         if *parser.peek() != Token::End {
             return Err(parser.unexpected());
         }
-        Ok(Path { is_lax: !is_strict, root })
+        Ok(Path { is_lax: !is_strict, root, is_earlier: false })
     }
 }
 

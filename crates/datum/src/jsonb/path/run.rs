@@ -381,8 +381,12 @@ impl<'a> Run<'a> {
         out: &mut Vec<Item<'p>>,
     ) -> Result<()> {
         let parts = elements(&item).unwrap_or_else(|| values(&item));
-        // `last` means those that have nothing below them.
-        let is_wanted = level >= from || (from == u32::MAX && parts.is_empty());
+        // `last` means the scalars below the first item.
+        let is_last = match self.path.is_earlier {
+            true => parts.is_empty(),
+            false => level > 0 && to == u32::MAX && item.node().kind().is_scalar(),
+        };
+        let is_wanted = level >= from || (from == u32::MAX && is_last);
         if is_wanted && level <= to {
             self.walk(rest, item, place, out)?;
         }
@@ -480,16 +484,26 @@ impl<'a> Run<'a> {
             },
             Expr::Not(e) => self.holds(e, place)?.map(|holds| !holds),
             Expr::IsUnknown(e) => Some(self.holds(e, place)?.is_none()),
-            Expr::Exists(e) => match self.eval(e, place) {
-                Ok(items) => Some(!items.is_empty()),
-                Err(error) => return unknown(error),
-            },
+            Expr::Exists(e) => {
+                let mut items = Vec::new();
+                let ended = self.gather(e, place, &mut items);
+                // A lax test ends with the first item, so a later error about the document does not count.
+                let has_answer = self.path.is_lax && !items.is_empty() && !self.path.is_earlier;
+                match ended {
+                    Err(error) if !has_answer || !is_about_document(&error) => return unknown(error),
+                    _ => Some(!items.is_empty()),
+                }
+            }
             Expr::Compare(comparison, a, b) => {
                 return self.any_pair(a, Some(b), place, &|a, b| {
                     compare(*comparison, a, b.expect("it has two sides"), self.session)
                 });
             }
             Expr::StartsWith(a, b) => {
+                // An array of beginnings is not opened, so it is no string.
+                if !self.path.is_earlier && self.is_array(b, place) {
+                    return self.any_pair(a, None, place, &|_, _| Ok(None));
+                }
                 return self.any_pair(a, Some(b), place, &|a, b| {
                     let both = a.string().zip(b.and_then(Item::string));
                     Ok(both.map(|(text, initial)| text.starts_with(initial)))
@@ -502,6 +516,14 @@ impl<'a> Run<'a> {
             }
             _ => panic!("only conditions hold"),
         })
+    }
+
+    /// `true` for a variable whose value is an array.
+    fn is_array(&self, e: &Expr, place: Place<'_>) -> bool {
+        matches!(e, Expr::Variable(_))
+            && self
+                .eval(e, place)
+                .is_ok_and(|items| items.iter().any(|item| item.node().kind() == Kind::Array))
     }
 
     /// Whether a relation holds between some item of one side and some of the other. A strict path looks at all of them, since

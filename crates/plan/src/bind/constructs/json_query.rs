@@ -139,7 +139,8 @@ impl Binder<'_> {
         for (name, value) in variables {
             args.extend([text(&name), self.shared(value)]);
         }
-        let [value, status] = PathQuery::functions(is_stable);
+        let [value, status] =
+            PathQuery::functions(is_stable, self.ctx.snapshot.has(meridian_types::Gate::Sql6));
         let status = self.call_internal(status, args.clone(), DataType::Int4)?;
         let value = self.call_internal(value, args, query.declared.of_values())?;
         let declared = query.declared.clone();
