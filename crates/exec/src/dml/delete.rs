@@ -100,6 +100,9 @@ pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Re
     if let Some(watch) = &target.watch {
         Box::pin(watch.before_removal(target.ctx.stmt, rows)).await?;
     }
+    if !target.plan.children.is_empty() {
+        Box::pin(refuse_children_of(target, rows)).await?;
+    }
     target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS.piece_of(rows.len())) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
@@ -242,7 +245,6 @@ fn rows_below(
 
 /// A row that moves to another key must not leave children behind.
 pub(super) async fn refuse_children(target: &Target<'_>, old: &[TableRow], new: &[TableRow]) -> Result<()> {
-    let stmt = target.ctx.stmt;
     if target.plan.children.is_empty() {
         return Ok(());
     }
@@ -252,6 +254,12 @@ pub(super) async fn refuse_children(target: &Target<'_>, old: &[TableRow], new: 
             moved.push(old.clone());
         }
     }
+    refuse_children_of(target, &moved).await
+}
+
+/// Fails if a row that leaves its key or its partition has interleaved rows.
+async fn refuse_children_of(target: &Target<'_>, moved: &[TableRow]) -> Result<()> {
+    let stmt = target.ctx.stmt;
     for rows in moved.chunks(WRITE_ROWS.piece_of(moved.len())) {
         let families = families(target, rows).await?;
         for child in descendants(stmt, &target.plan.children) {
