@@ -3,9 +3,12 @@
 //! A function that is labelled IMMUTABLE may call stable ones, so bodies count and labels do not. A stable call is taken
 //! to read all settings of the types that it touches, unless it is known to read fewer.
 
-use meridian_datum::{DataType, ResolvedFunction, ValueSetting, Volatility};
+use meridian_datum::plain::element_of;
+use meridian_datum::{DataType, ResolvedFunction, TypeCategory, ValueSetting, Volatility};
 
 use crate::expr::Expr;
+use crate::logical::Rel;
+use crate::physical::SetFunction;
 
 /// A set of settings, and perhaps an input that no index can record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -21,6 +24,8 @@ impl ContextReads {
     const DATES: Self = Self::only(ValueSetting::DateStyle);
     const INTERVALS: Self = Self::only(ValueSetting::IntervalStyle);
     const TIMES: Self = Self::ZONE.with(Self::DATES).with(Self::INTERVALS);
+    const FLOATS: Self = Self::only(ValueSetting::FloatDigits);
+    const BYTES: Self = Self::only(ValueSetting::ByteaOutput);
     /// The clock, or a threshold of `pg_trgm`.
     const UNRECORDED: Self = ContextReads(1 << 7);
 
@@ -74,25 +79,45 @@ impl ContextReads {
             Expr::Routine { routine, .. } => {
                 routine.program.as_ref().map_or(Self::NONE, |program| program.reads)
             }
+            Expr::Unplanned(query) => Self::of_query(&query.rel),
             _ => Self::NONE,
         }
     }
 
+    /// The inputs of a query's functions in FROM. `json_to_record` reads its columns from text without a cast.
+    fn of_query(rel: &Rel) -> Self {
+        let mut reads = match rel {
+            Rel::Function { function: SetFunction::JsonRecords { fields, .. }, .. } => {
+                fields.iter().map(|field| Self::of_input(&field.ty)).fold(Self::NONE, Self::with)
+            }
+            _ => Self::NONE,
+        };
+        rel.for_each_input(&mut |input| reads = reads.with(Self::of_query(input)));
+        reads
+    }
+
+    /// The settings by which values of a type are read from text.
+    fn of_input(ty: &DataType) -> Self {
+        Self::of_output(ty).within(Self::TIMES)
+    }
+
     /// The settings by which values of a type are printed.
     fn of_output(ty: &DataType) -> Self {
-        let ty = ty.element().as_ref().unwrap_or(ty).base().of_values().without_modifier();
-        match ty {
+        let ty = ty.base().of_values().without_modifier();
+        if let Some(element) = ty.element().or_else(|| element_of(&ty)) {
+            return Self::of_output(&element);
+        }
+        match &ty {
             DataType::TimestampTz => Self::ZONE.with(Self::DATES),
             DataType::Date | DataType::Timestamp => Self::DATES,
             DataType::Interval => Self::INTERVALS,
-            DataType::Float4 | DataType::Float8 => Self::only(ValueSetting::FloatDigits),
-            DataType::Bytea => Self::only(ValueSetting::ByteaOutput),
-            DataType::Record => Self::TIMES,
-            _ => match &*ty.to_string() {
-                "time with time zone" | "tstzrange" | "tstzmultirange" => Self::ZONE.with(Self::DATES),
-                "daterange" | "datemultirange" | "tsrange" | "tsmultirange" => Self::DATES,
-                _ => ty.fields().iter().map(|field| Self::of_output(&field.ty)).fold(Self::NONE, Self::with),
-            },
+            DataType::Float4 | DataType::Float8 => Self::FLOATS,
+            DataType::Bytea => Self::BYTES,
+            // An anonymous row may have fields of any type.
+            DataType::Record => Self::TIMES.with(Self::FLOATS).with(Self::BYTES),
+            DataType::Plain(_) if ty.category() == TypeCategory::Geometric => Self::FLOATS,
+            _ if ty.to_string() == "time with time zone" => Self::ZONE.with(Self::DATES),
+            _ => ty.fields().iter().map(|field| Self::of_output(&field.ty)).fold(Self::NONE, Self::with),
         }
     }
 
@@ -106,7 +131,7 @@ impl ContextReads {
         if is_text(to) {
             Self::of_output(from)
         } else if is_text(from) {
-            Self::of_output(to).within(Self::TIMES)
+            Self::of_input(to)
         } else if from.of_values().same_type(&to.of_values()) || *from == DataType::Record {
             Self::NONE
         } else {
@@ -115,13 +140,15 @@ impl ContextReads {
     }
 
     fn of_call<'e>(function: &ResolvedFunction, args: impl Iterator<Item = &'e Expr>) -> Self {
-        if function.def.volatility == Volatility::Immutable {
+        let (name, is_immutable) = (function.def.name, function.def.volatility == Volatility::Immutable);
+        // The XML text of a number is labelled immutable, and yet a float has the session's digits.
+        if is_immutable && name != "XMLVALUE" {
             return Self::NONE;
         }
-        let name = function.def.name;
         let types: Vec<DataType> = args.map(Expr::ty).chain([function.result_type.clone()]).collect();
         let printed = types.iter().map(Self::of_output).fold(Self::NONE, Self::with);
         match (name, types.len() - 1) {
+            _ if is_immutable => printed.within(Self::FLOATS),
             (_, 0) | ("age", 1) => Self::UNRECORDED,
             _ if function.def.extension == "pg_trgm" => Self::UNRECORDED,
             ("regrole", _) => Self::NONE,
