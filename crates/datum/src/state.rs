@@ -40,9 +40,10 @@ impl SqlState {
         SqlState(code.as_bytes().try_into().expect("a code has five letters"))
     }
 
-    /// Whether a condition has this name.
-    pub fn is_condition(name: &str) -> bool {
-        Self::ALL.iter().any(|(known, _)| *known == name)
+    /// The code that a condition's name raises. If a warning and an error share the name, that is the error's.
+    pub fn named(name: &str) -> Option<SqlState> {
+        let states = Self::ALL.iter().filter(|(known, _)| *known == name).map(|(_, state)| *state);
+        states.min_by_key(|state| state.class() == "01")
     }
 }
 

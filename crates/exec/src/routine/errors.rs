@@ -70,8 +70,8 @@ impl<'h, 'b> Run<'h, 'b> {
                 "errcode" => {
                     let is_code =
                         text.len() == 5 && text.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_uppercase());
-                    state = match SqlState::ALL.iter().find(|(known, _)| *known == text) {
-                        Some((_, state)) => *state,
+                    state = match SqlState::named(&text) {
+                        Some(state) => state,
                         None if is_code => SqlState::of_user(&text),
                         None => {
                             let message = format!("unrecognized exception condition \"{text}\"");

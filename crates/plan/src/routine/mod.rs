@@ -273,9 +273,6 @@ pub fn state_named(condition: &syntax::Condition) -> Result<SqlState> {
     Ok(match condition {
         Condition::Others => SqlState::RAISE_EXCEPTION,
         Condition::State(code) => SqlState::of_user(code),
-        Condition::Named(name) => {
-            let known = SqlState::ALL.iter().find(|(known, _)| known == name);
-            known.map_or(SqlState::RAISE_EXCEPTION, |(_, state)| *state)
-        }
+        Condition::Named(name) => SqlState::named(name).unwrap_or(SqlState::RAISE_EXCEPTION),
     })
 }

@@ -258,7 +258,7 @@ impl<'a> Parser<'a> {
         if name == "others" {
             return Ok(Condition::Others);
         }
-        if !SqlState::is_condition(&name) {
+        if SqlState::named(&name).is_none() {
             let message = format!("unrecognized exception condition \"{name}\"");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }
