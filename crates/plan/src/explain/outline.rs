@@ -18,8 +18,6 @@ const TEXT_BYTES_MAX: usize = 4096;
 const OPERATORS_MAX: usize = 200;
 /// Nodes of all expressions together.
 const TERMS_MAX: usize = 2000;
-/// Bytes of a computed column's name. Names contain the names below them, so they can double at each operator.
-pub(super) const NAME_BYTES_MAX: usize = 200;
 /// Stack for the recursion over so many operators and terms, without optimisation.
 const STACK: usize = 16 << 20;
 

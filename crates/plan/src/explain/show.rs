@@ -6,9 +6,15 @@ use meridian_catalog::{IndexId, TableDesc};
 use meridian_datum::{DataType, Datum, to_text};
 
 use super::Explainer;
-use super::outline::{CUT, NAME_BYTES_MAX, take};
+use super::outline::{CUT, take};
 use crate::expr::{Expr, Subquery, SubqueryKind};
 use crate::physical::Sought;
+
+/// Bytes of a computed column's name, beyond which its position is shown. Names contain the names below them, so they
+/// can double at each operator.
+const NAME_BYTES_MAX: usize = 8192;
+/// The same in an outline.
+const OUTLINE_NAME_BYTES_MAX: usize = 200;
 
 impl Explainer<'_> {
     /// The number of a subquery, by which the expression refers to the node of its plan.
@@ -47,17 +53,19 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
             _ if !take(&left.terms) => return CUT.to_owned(),
             // A literal is a parameter in one plan of a statement, and a constant in another.
             Expr::Param { .. } => return "_".to_owned(),
-            Expr::Column { index, .. }
-                if names.get(*index).is_some_and(|name| name.len() > NAME_BYTES_MAX) =>
-            {
-                return format!("#{index}");
-            }
             _ => {}
         }
     }
     match e {
         Expr::Const(d, ty) => x.constant(d, ty),
-        Expr::Column { index, .. } => names.get(*index).cloned().unwrap_or_else(|| format!("#{index}")),
+        Expr::Column { index, .. } => {
+            let most = if x.outline.is_some() { OUTLINE_NAME_BYTES_MAX } else { NAME_BYTES_MAX };
+            names
+                .get(*index)
+                .filter(|name| name.len() <= most)
+                .cloned()
+                .unwrap_or_else(|| format!("#{index}"))
+        }
         Expr::Outer { index, .. } => format!("@{index}"),
         Expr::Param { index, .. } => format!("${}", index + 1),
         Expr::Call { function, args } => {
