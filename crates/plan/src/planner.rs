@@ -438,7 +438,8 @@ fn finish(
     planned.writes_in_with |=
         matches!(planned.plan, StatementPlan::Ddl(_)) && planned.ctes.iter().any(has_write);
     if let Some(query) = copied(&planned.plan) {
-        planned.is_read_only = is_read(query) && planned.ctes.iter().all(is_read);
+        // Row locks in subqueries are not among the operators of the tree.
+        planned.is_read_only = !effects.locks_rows && is_read(query) && planned.ctes.iter().all(is_read);
         planned.writes_in_with |= planned.ctes.iter().any(has_write);
     }
     planned.wire_types.params.clone_from(&params.domains);
