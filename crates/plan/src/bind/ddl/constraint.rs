@@ -92,6 +92,13 @@ impl DdlBinder<'_> {
         }
     }
 
+    /// Adds the constraints of a typed table or a partition. Foreign keys come last, since they may refer to the others.
+    pub(super) fn table_constraints(&mut self, all: &[Constraint], d: &mut Definition) -> Result<()> {
+        let mut ordered: Vec<&Constraint> = all.iter().collect();
+        ordered.sort_by_key(|c| matches!(c.kind, ConstraintKind::ForeignKey(_)));
+        ordered.into_iter().try_for_each(|c| self.constraint(c, false, d))
+    }
+
     pub(super) fn primary_key(
         &mut self,
         name: Option<String>,

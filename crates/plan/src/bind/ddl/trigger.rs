@@ -267,7 +267,15 @@ impl DdlBinder<'_> {
         let mut changes = Vec::new();
         for partition in self.ctx.snapshot.partition_tree(table.id).into_iter().filter(|_| replaces_below) {
             let mut notes = partition.notes.clone();
-            let Some(at) = notes.triggers.iter().position(|t| t.name == new.name) else { continue };
+            // The new trigger is enabled in all partitions.
+            let old = table.notes.triggers.iter().find(|t| t.name == new.name);
+            let was_switched = old.is_some_and(|old| notes.switched.remove(&old.oid).is_some());
+            let Some(at) = notes.triggers.iter().position(|t| t.name == new.name) else {
+                if was_switched {
+                    changes.push(changed(partition, notes));
+                }
+                continue;
+            };
             if notes.triggers.remove(at).constraint.is_some() {
                 return Err(taken(&new.name, partition));
             }

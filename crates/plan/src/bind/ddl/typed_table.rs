@@ -64,7 +64,7 @@ impl DdlBinder<'_> {
                 self.column_option(option, ordinal, &mut false, d)?;
             }
         }
-        constraints.iter().try_for_each(|constraint| self.constraint(constraint, false, d))
+        self.table_constraints(constraints, d)
     }
 
     pub(super) fn set_table_type(

@@ -23,7 +23,7 @@ pub(super) fn wrong_kind(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, message.into())
 }
 
-fn duplicate_check(name: &str, table: &str) -> SqlError {
+pub(super) fn duplicate_check(name: &str, table: &str) -> SqlError {
     SqlError::new(
         SqlState::DUPLICATE_OBJECT,
         format!("constraint \"{name}\" for relation \"{table}\" already exists"),
@@ -31,7 +31,7 @@ fn duplicate_check(name: &str, table: &str) -> SqlError {
 }
 
 /// Two checks have the same name and condition, but one is of a `kind` that prevents their merging.
-fn conflicting_check(name: &str, kind: &str, table: &str) -> SqlError {
+pub(super) fn conflicting_check(name: &str, kind: &str, table: &str) -> SqlError {
     let message = format!("constraint \"{name}\" conflicts with {kind} constraint on relation \"{table}\"");
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
 }

@@ -7,8 +7,10 @@ use meridian_catalog::{CatalogSnapshot, ForeignKeyDesc, Hint, IndexId, TableRef,
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use super::constraints::{has_primary_key, name_checks_apart};
 use super::define::{check_exclusion, check_unique};
 use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::alter_rename::renamed;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl, NewIndex, NewPartitioning};
 use crate::parse::IdentityChange;
@@ -31,6 +33,7 @@ impl DdlBinder<'_> {
         is_only: bool,
     ) -> Result<Ddl> {
         operations.iter().try_for_each(|op| self.refuse_inherited(&table, op))?;
+        operations.iter().try_for_each(|op| self.refuse_using_index(&table, op))?;
         if table.partitioning.is_none() {
             let actions = self.alter_actions(&table, operations)?;
             return Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } });
@@ -44,21 +47,25 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         let below: Vec<TableRef> = snapshot.partition_tree(table.id).into_iter().cloned().collect();
         if is_only && !below.is_empty() {
-            operations.iter().try_for_each(refuse_only)?;
+            operations.iter().try_for_each(|op| refuse_only(&table, &below, op))?;
             operations.iter().try_for_each(|op| self.refuse_identity(op, "only the partitioned table"))?;
         }
-        let actions = self.alter_actions(&table, operations)?;
+        let mut actions = self.alter_actions(&table, operations)?;
+        name_checks_apart(&table, &below, operations, &mut actions);
         self.check_new_keys(&table, &actions)?;
-        let mut changes = Vec::new();
-        if !is_only {
-            for partition in &below {
-                operations.iter().try_for_each(|op| refuse_key(partition, op))?;
-                let reaching = self.reaching(&table, partition, operations, &actions)?;
-                let mut own = self.alter_own_part(&table, partition, &reaching)?;
-                copy_constraint_names(&actions, &mut own);
-                if !own.is_empty() {
-                    changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
-                }
+        // The partitions have the rows, so a foreign key is validated there even with ONLY.
+        let validates_key = |op: &TableAction| matches!(op, TableAction::ValidateConstraint { name } if table.foreign_keys.iter().any(|key| key.name == *name));
+        let passed: Vec<TableAction> =
+            operations.iter().filter(|op| !is_only || validates_key(op)).cloned().collect();
+        let (root, mut changes) = (table.id, Vec::new());
+        for partition in below.iter().filter(|_| !passed.is_empty()) {
+            passed.iter().try_for_each(|op| refuse_key(partition, op))?;
+            let reaching = self.reaching(&table, partition, &passed, &actions)?;
+            let own = self.alter_own_part(&table, partition, &reaching)?;
+            let own = self.merge_constraints((&table, &actions), partition, &own)?;
+            self.check_new_keys(partition, &own)?;
+            if !own.is_empty() {
+                changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
             }
         }
         if !actions.is_empty() {
@@ -68,12 +75,34 @@ impl DdlBinder<'_> {
                 .any(|a| matches!(a, AlterAction::AddColumn { column, .. } if column.sequence.is_some()));
             changes.insert(if has_sequence { 0 } else { changes.len() }, Ddl::AlterTable { table, actions });
         }
+        self.name_indexes_apart(root, &mut changes);
         let actions = changes.iter_mut().filter_map(|change| match change {
             Ddl::AlterTable { actions, .. } => Some(actions),
             _ => None,
         });
         crate::bind::ddl::users::drop_users_once(actions.flatten());
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
+    }
+
+    /// Refuses `USING INDEX` with an index that has parts, or is one. As a constraint's, it would no longer match them.
+    fn refuse_using_index(&self, table: &TableRef, op: &TableAction) -> Result<()> {
+        let TableAction::AddConstraint {
+            constraint: Constraint { kind: ConstraintKind::UsingIndex { index, .. }, .. },
+            ..
+        } = op
+        else {
+            return Ok(());
+        };
+        if table.partitioning.is_some() {
+            let message = "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let named =
+            table.indexes.iter().find(|own| own.name == name_of(index) && own.constraint_oid.is_none());
+        if named.is_some_and(|own| self.ctx.snapshot.index_of_parent(table, own.id).is_some()) {
+            return Err(SqlError::unsupported("USING INDEX with a part of a partitioned index"));
+        }
+        Ok(())
     }
 
     /// Since PostgreSQL 17, a partitioned table and its partitions have one identity. `tables` is for the error.
@@ -123,6 +152,9 @@ impl DdlBinder<'_> {
                 change: ColumnChange::Identity(IdentityChange::DropExpression { .. }),
             } => inherited("drop generation expression from", column),
             TableAction::RenameColumn { from, .. } => inherited("rename", from),
+            TableAction::RenameConstraint { from, .. } if parent.check_named(from).is_some() => {
+                Err(wrong_definition(format!("cannot rename inherited constraint \"{from}\"")))
+            }
             TableAction::AlterColumn { column, change: ColumnChange::SetType { .. } } => {
                 inherited("alter", column)
             }
@@ -181,7 +213,7 @@ impl DdlBinder<'_> {
         partition: &TableRef,
         operations: &[TableAction],
     ) -> Result<Vec<AlterAction>> {
-        let mut own = Vec::with_capacity(operations.len());
+        let (mut own, mut adopted) = (Vec::with_capacity(operations.len()), Vec::<Vec<_>>::new());
         for op in operations {
             let mut is_there = false;
             if let TableAction::AddConstraint { constraint, .. } = op
@@ -192,9 +224,11 @@ impl DdlBinder<'_> {
                 let known = d.indexes.len();
                 // A constraint that needs the statement's other actions is a new one.
                 is_there = self.constraint(constraint, false, &mut d).is_ok()
-                    && d.indexes
-                        .get(known)
-                        .is_some_and(|new| has_spare(self.ctx.snapshot, root, partition, new));
+                    && d.indexes.get(known).is_some_and(|new| {
+                        !adopted.contains(&new.columns) && has_spare(self.ctx.snapshot, root, partition, new)
+                    });
+                // A spare index serves one constraint.
+                adopted.extend(d.indexes.get(known).filter(|_| is_there).map(|new| new.columns.clone()));
             }
             own.extend((!is_there).then(|| op.clone()));
         }
@@ -207,18 +241,13 @@ impl DdlBinder<'_> {
             match action {
                 AlterAction::AddPrimaryKey { index } => self.check_key(table, "PRIMARY KEY", index)?,
                 AlterAction::AddUnique { index } => self.check_key(table, "UNIQUE", index)?,
-                AlterAction::AdoptIndex { .. } => {
-                    let message =
-                        "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-                }
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn check_key(&self, table: &TableRef, kind: &str, index: &NewIndex) -> Result<()> {
+    pub(super) fn check_key(&self, table: &TableRef, kind: &str, index: &NewIndex) -> Result<()> {
         let Some(partitioning) = &table.partitioning else { return Ok(()) };
         let names = NewPartitioning::names_of(partitioning, table);
         let columns = index.columns.iter().filter_map(|(o, _)| Some(table.columns.get(*o)?.name.as_str()));
@@ -255,12 +284,23 @@ impl DdlBinder<'_> {
                     }
                     ConstraintKind::PrimaryKey(key) => {
                         let is_plain = !key.is_temporal && constraint.timing == Timing::Immediate;
+                        // If the root has a key, the statement drops it, and the partition's too.
+                        let is_there = is_plain
+                            && root.primary.constraint_oid.is_none()
+                            && has_primary_key(partition, key);
                         constraint.name = None;
-                        !is_plain || partition.primary.constraint_oid.is_none()
+                        !is_there
                     }
+                    // `merge_constraints` gives these their names.
                     ConstraintKind::Check { .. } => {
-                        let name = constraint.name.as_deref();
-                        name.is_none_or(|name| partition.checks.iter().all(|own| own.name != name))
+                        constraint.name = None;
+                        true
+                    }
+                    ConstraintKind::ForeignKey(_)
+                        if !operations.iter().any(|op| matches!(op, TableAction::SetKeyIndex { .. })) =>
+                    {
+                        constraint.name = None;
+                        true
                     }
                     _ => true,
                 },
@@ -351,6 +391,11 @@ impl DdlBinder<'_> {
                 self.ctx.snapshot.partition_tree(table.id).into_iter().cloned().collect();
             for partition in below {
                 let change = self.index_on(&unnamed, &partition)?;
+                if let Ddl::CreateIndex { index, .. } = &change
+                    && index.unique
+                {
+                    self.check_key(&partition, "UNIQUE", index)?;
+                }
                 let is_there = match &change {
                     Ddl::CreateIndex { index, .. } => has_spare(self.ctx.snapshot, &table, &partition, index),
                     _ => true,
@@ -361,6 +406,7 @@ impl DdlBinder<'_> {
             }
         }
         changes.push(root);
+        self.name_indexes_apart(table.id, &mut changes);
         Ok(Ddl::Several(changes))
     }
 
@@ -480,13 +526,29 @@ fn refuse_key(table: &TableRef, op: &TableAction) -> Result<()> {
 }
 
 fn mentions(text: &str, name: &str) -> bool {
-    let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$');
-    text.split(|c| !is_part(c)).any(|word| word == name)
+    renamed(text, name, name).is_ok_and(|new| new.is_some())
 }
 
 /// Refuses ONLY for an action that must also apply to the partitions.
-fn refuse_only(op: &TableAction) -> Result<()> {
+fn refuse_only(table: &TableRef, below: &[TableRef], op: &TableAction) -> Result<()> {
+    let has_nulls = |column: &ast::Ident| {
+        below.iter().any(|partition| partition.visible_column(&name_of(column)).is_some_and(|c| c.nullable))
+    };
     let message = match op {
+        TableAction::RenameConstraint { from, .. } if table.check_named(from).is_some() => {
+            "inherited constraint must be renamed in child tables too"
+        }
+        TableAction::ValidateConstraint { name }
+            if table.check_named(name).is_some_and(|check| check.enforced && !check.validated) =>
+        {
+            "constraint must be validated on child tables too"
+        }
+        TableAction::AddConstraint {
+            constraint: Constraint { kind: ConstraintKind::PrimaryKey(key), .. },
+            ..
+        } if key.columns.iter().any(|(column, _)| has_nulls(column)) => {
+            "constraint must be added to child tables too"
+        }
         TableAction::AddColumn { .. } => "column must be added to child tables too",
         // The partitions have the rows, so the key would hold for none.
         TableAction::AddConstraint {
@@ -522,30 +584,4 @@ fn refuse_only(op: &TableAction) -> Result<()> {
         _ => return Ok(()),
     };
     Err(wrong_definition(message.to_owned()))
-}
-
-/// Gives a partition's new checks and foreign keys the same names as the parent's.
-fn copy_constraint_names(parent: &[AlterAction], own: &mut [AlterAction]) {
-    fn name(action: &AlterAction) -> Option<(bool, &String)> {
-        match action {
-            AlterAction::AddCheck(check) => Some((true, &check.name)),
-            AlterAction::AddForeignKey(key) => Some((false, &key.name)),
-            _ => None,
-        }
-    }
-    let mut names: Vec<(bool, &String)> = parent.iter().filter_map(name).collect();
-    for action in own {
-        let is_check = match action {
-            AlterAction::AddCheck(_) => true,
-            AlterAction::AddForeignKey(_) => false,
-            _ => continue,
-        };
-        let Some(at) = names.iter().position(|(kind, _)| *kind == is_check) else { continue };
-        let (_, chosen) = names.remove(at);
-        match action {
-            AlterAction::AddCheck(check) => check.name.clone_from(chosen),
-            AlterAction::AddForeignKey(key) => key.name.clone_from(chosen),
-            _ => {}
-        }
-    }
 }

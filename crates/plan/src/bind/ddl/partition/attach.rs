@@ -1,10 +1,13 @@
 //! `ATTACH PARTITION` and `DETACH PARTITION`.
 
-use meridian_catalog::{ColumnId, IndexId, Reader, Relation, TableDesc, TableRef, TriggerDesc, ValueBound};
+use meridian_catalog::{
+    ColumnId, IndexId, NamedPart, Reader, Relation, TableDesc, TableRef, TriggerDesc, ValueBound,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::{invalid, not_partitioned};
 use crate::bind::ddl::DdlBinder;
+use crate::bind::ddl::inherit::conflicting_check;
 use crate::bind::ddl::trigger::taken;
 use crate::bind::ddl::{generated, not_null};
 use crate::bind::definition::{definition_of, new_columns};
@@ -169,6 +172,7 @@ impl DdlBinder<'_> {
         actions.push(AlterAction::Attach { parent: parent.clone(), bound: kept });
         changes.extend(self.rest_of_default(parent, &bound)?);
         changes.push(Ddl::AlterTable { table: table.clone(), actions });
+        self.name_indexes_apart(table.id, &mut changes);
         Ok(Ddl::Several(changes))
     }
 
@@ -208,6 +212,12 @@ impl DdlBinder<'_> {
                         own.name, table.name
                     )));
                 }
+                Some(own) if !table.passes_on(&NamedPart::Check(own.name.clone())) => {
+                    return Err(conflicting_check(&own.name, "non-inherited", &table.name));
+                }
+                Some(own) if check.validated && !own.validated => {
+                    return Err(conflicting_check(&own.name, "NOT VALID", &table.name));
+                }
                 Some(_) => {}
             }
         }
@@ -227,7 +237,11 @@ impl DdlBinder<'_> {
             }
             self.like_index((parent, index), &places, &mut d)?;
         }
+        d.primary.iter().try_for_each(|index| self.check_key(table, "PRIMARY KEY", index))?;
         for index in d.indexes.drain(..) {
+            if index.unique || index.excluded.is_some() {
+                self.check_key(table, "UNIQUE", &index)?;
+            }
             if index.is_constraint {
                 actions.push(AlterAction::AddUnique { index });
                 continue;

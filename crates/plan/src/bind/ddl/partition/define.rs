@@ -1,7 +1,8 @@
 //! `PARTITION BY` and `PARTITION OF`.
 
 use meridian_catalog::{
-    AccessMethod, Bound, Edge, Excluded, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range,
+    AccessMethod, Bound, Edge, Excluded, Hint, NamedPart, PartitionMap, Reader, Strategy, TableRef,
+    ValueBound, is_empty_range,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
 use meridian_types::Gate;
@@ -12,10 +13,11 @@ use crate::bind::ddl::DdlBinder;
 use crate::bind::ddl::collated_key;
 use crate::bind::ddl::constraint::key_type;
 use crate::bind::ddl::generated::check_redeclared;
+use crate::bind::ddl::inherit::{conflicting_check, duplicate_check};
 use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, position, strip_nested};
 use crate::bind::scope::Scope;
-use crate::bind::stored::bind_text;
+use crate::bind::stored::{bind_text, is_same_check};
 use crate::bind::{At, name_of, pos};
 use crate::ddl::{AlterAction, Ddl, NewColumn, NewForeignKey, NewIndex, NewPartitionKey, NewPartitioning};
 use crate::expr::Expr;
@@ -243,7 +245,7 @@ impl DdlBinder<'_> {
         let mut places = Vec::new();
         for column in parent.columns.iter().filter(|c| !c.hidden) {
             places.push((column.id, d.columns.len()));
-            for hint in [meridian_catalog::Hint::Storage, meridian_catalog::Hint::Compression] {
+            for hint in [Hint::Storage, Hint::Compression] {
                 crate::bind::ddl::inherit::copy_hint(parent, &column.name, hint, d)?;
             }
             d.columns.push(NewColumn {
@@ -298,11 +300,15 @@ impl DdlBinder<'_> {
         for (ordinal, option) in later {
             self.column_option(option, ordinal, &mut said_null, d)?;
         }
-        for constraint in &c.constraints {
-            self.constraint(constraint, false, d)?;
-        }
+        self.table_constraints(&c.constraints, d)?;
         for check in &parent.checks {
             if let Some(own) = d.checks.iter().find(|own| own.name == check.name) {
+                if !is_same_check(self.ctx.snapshot, parent, [&own.expr, &check.expr]) {
+                    return Err(duplicate_check(&own.name, &d.table));
+                }
+                if d.hint(&NamedPart::Check(own.name.clone()), Hint::NoInherit).is_some() {
+                    return Err(conflicting_check(&own.name, "inherited", &d.table));
+                }
                 if check.enforced && !own.enforced {
                     return Err(invalid(format!(
                         "constraint \"{}\" conflicts with NOT ENFORCED constraint on relation \"{}\"",

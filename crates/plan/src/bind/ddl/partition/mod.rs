@@ -5,10 +5,12 @@
 //! | [`define`] | `PARTITION BY`, `PARTITION OF`, bounds |
 //! | [`attach`] | `ATTACH PARTITION`, `DETACH PARTITION`, what a partition needs to be one |
 //! | [`alter`] | `ALTER TABLE`, indexes: changes of the parent that reach its partitions |
+//! | [`constraints`] | new constraints and indexes beside those that a partition has already |
 //! | [`referred`] | foreign keys that refer to a partition that is detached |
 
 mod alter;
 mod attach;
+mod constraints;
 mod define;
 mod referred;
 
