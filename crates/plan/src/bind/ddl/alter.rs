@@ -466,9 +466,17 @@ impl DdlBinder<'_> {
         // Dropping a column of the primary key drops the key.
         let mut of_key = table.primary.columns.iter().map(|c| &c.column).chain(&table.primary.storing);
         if of_key.any(|id| *id == column.id) && !drops_primary_key(out) {
-            out.extend(self.drop_constraint(table, &table.primary.name, false, d)?);
+            let dropped = self.drop_constraint(table, &table.primary.name, false, d)?;
+            // What needs the key does not name a column that it only includes.
+            if table.primary.storing.contains(&column.id) {
+                self.drop_keys_on(table, dropped.as_ref(), cascade, out)?;
+            }
+            out.extend(dropped);
         }
         let (indexes, checks) = self.users_of_column(table, ordinal)?;
+        for index in &indexes {
+            self.drop_keys_on(table, Some(&AlterAction::DropUnique { index: *index }), cascade, out)?;
+        }
         indexes.iter().filter_map(|id| table.index(*id)).for_each(|i| d.free_relation(&i.name));
         let checks: Vec<String> = checks.into_iter().map(|k| k.name.clone()).collect();
         d.constraints.retain(|c| !checks.contains(c));

@@ -43,7 +43,8 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let own = ast::Expr::Identifier(plain_ident(&desc.name));
-        let value = using.unwrap_or(&own);
+        let uncut = self.uncut_key(table, desc, &ty)?;
+        let value = using.or(uncut.as_ref()).unwrap_or(&own);
         let mut bound = self.with_binder(|b| b.transformed(table, value, &ty));
         let refuses_future = ty.is_commit_timestamp() && (using.is_some() || desc.ty != ty);
         if refuses_future {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use meridian_catalog::{
     ColumnDesc, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, Part, Relation, TableRef, Timing,
+    quote_ident,
 };
 use meridian_datum::commit_timestamp::misplaced;
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
@@ -16,9 +17,9 @@ use super::temporal::referenced_period;
 use crate::bind::definition::{Definition, exclusion_keys, unique_keys};
 use crate::bind::stored::not_on_virtual;
 use crate::bind::{At, name_of, undefined_table};
-use crate::ddl::{AlterAction, Dropped, NewColumn, NewForeignKey};
-use crate::parse::TableName;
+use crate::ddl::{AlterAction, Dropped, NewColumn, NewForeignKey, keeps_values};
 use crate::parse::ddl::{Constraint, ForeignKey};
+use crate::parse::{TableName, parse_expression};
 
 /// The table that a foreign key refers to.
 enum Parent {
@@ -89,6 +90,14 @@ impl DdlBinder<'_> {
             }
             let message = "there is no unique constraint matching given keys for referenced table";
             return Err(invalid(format!("{message} \"{parent_name}\"")));
+        }
+        if let Parent::Other(table) = &parent {
+            let ids: Vec<_> = referenced.iter().map(|o| table.columns[*o].id).collect();
+            // An index that was made with ONLY may be missing in some partitions.
+            if table.unique_on(&ids).is_some_and(|index| !self.ctx.snapshot.is_index_whole(table, index.id)) {
+                let message = "there is no unique constraint matching given keys for referenced table";
+                return Err(invalid(format!("{message} \"{parent_name}\"")));
+            }
         }
         if columns.len() != referenced.len() {
             return Err(invalid("number of referencing and referenced columns for foreign key disagree"));
@@ -240,10 +249,30 @@ impl DdlBinder<'_> {
         })
     }
 
+    /// `true` if a name means the table that is being created, which may hide another one on the search path.
+    fn names_new_table(&self, parts: &[String], d: &Definition) -> bool {
+        let (ctx, path) = (self.ctx, self.ctx.search_path);
+        let is_home = |schema: &str| schema == d.schema || d.is_temporary && schema == "pg_temp";
+        let has_other = |schema: &str| {
+            ctx.snapshot.resolve(ctx.database, path, ctx.user, Some(schema), &d.table).is_some()
+        };
+        match parts {
+            _ if d.oid != 0 || parts.last() != Some(&d.table) => false,
+            [.., schema, _] => is_home(schema),
+            _ if d.is_temporary && path.iter().all(|schema| schema != "pg_temp") => true,
+            _ => path
+                .iter()
+                .map(|schema| if schema == "$user" { ctx.user } else { schema.as_str() })
+                .find(|schema| is_home(schema) || has_other(schema))
+                .is_none_or(is_home),
+        }
+    }
+
     fn parent(&mut self, name: &TableName, d: &Definition) -> Result<Parent> {
         let (parts, at) = (&name.parts, name.position);
-        let is_own = parts.last() == Some(&d.table)
-            && parts.len().checked_sub(2).and_then(|schema| parts.get(schema)).is_none_or(|s| *s == d.schema);
+        if self.names_new_table(parts, d) {
+            return Ok(Parent::Itself);
+        }
         match self.resolver.find_relation(parts)? {
             Some(Relation::Table(t))
                 if t.name == d.table && self.ctx.snapshot.schema_name(&t) == d.schema =>
@@ -255,7 +284,7 @@ impl DdlBinder<'_> {
                 let message = format!("constraints on {kind} tables may reference only {kind} tables");
                 Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at))
             }
-            Some(Relation::Table(t)) => Ok(Parent::Other(t)),
+            Some(Relation::Table(t)) if t.materialized.is_none() => Ok(Parent::Other(t)),
             Some(Relation::Virtual(_)) => self.resolver.stored_table(parts, at).map(Parent::Other),
             Some(_) => {
                 let message = format!(
@@ -264,7 +293,6 @@ impl DdlBinder<'_> {
                 );
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at))
             }
-            None if is_own => Ok(Parent::Itself),
             None => Err(undefined_table(parts).at(at)),
         }
     }
@@ -360,11 +388,43 @@ impl DdlBinder<'_> {
         let are_kept = column.ty.same_type(ty)
             || column.ty.is_integer() && ty.is_integer()
             || column.ty.is_string() && ty.is_string();
-        if is_used && (is_converted || !are_kept) {
+        if is_used && (is_converted || !are_kept || may_round(&column.ty, ty)) {
             return Err(SqlError::unsupported("another type for a column of a foreign key")
                 .with_hint("Drop the foreign key first, and add it again afterwards."));
         }
         Ok(())
+    }
+
+    /// The USING for a key's column that becomes a shorter `varchar`. The cast would cut off trailing spaces in silence,
+    /// so a value that is too long gets a last character at which it fails.
+    pub(super) fn uncut_key(
+        &self,
+        table: &TableRef,
+        column: &ColumnDesc,
+        ty: &DataType,
+    ) -> Result<Option<ast::Expr>> {
+        let (DataType::Text | DataType::Varchar(_), DataType::Varchar(Some(length))) =
+            (column.ty.base(), ty.base())
+        else {
+            return Ok(None);
+        };
+        let snapshot = self.ctx.snapshot;
+        let is_referenced = |whole: &TableRef| {
+            let own = whole.visible_column(&column.name);
+            own.is_some_and(|own| {
+                snapshot.keys_to(whole.id).iter().any(|(_, k)| k.referenced.contains(&own.id))
+            })
+        };
+        let is_used = table.foreign_keys.iter().any(|key| key.columns.contains(&column.id))
+            || std::iter::once(table).chain(snapshot.partition_ancestors(table)).any(is_referenced);
+        if !is_used || keeps_values(&column.ty, ty, false) {
+            return Ok(None);
+        }
+        let name = quote_ident(&column.name);
+        parse_expression(&format!(
+            "CASE WHEN pg_catalog.length({name}) > {length} THEN {name} || '.' ELSE {name} END"
+        ))
+        .map(Some)
     }
 
     fn drop_keys(
@@ -420,6 +480,18 @@ fn ordinals(names: &[ast::Ident], columns: &[NewColumn]) -> Result<Vec<usize>> {
         })
     };
     names.iter().map(ordinal).collect()
+}
+
+/// `true` if a cast within a family of types can turn a value into one that is not equal to it.
+fn may_round(from: &DataType, to: &DataType) -> bool {
+    use DataType::{Char, Numeric, Text, Varchar};
+    match (from.base(), to.base()) {
+        (from, to) if from == to || keeps_values(&from, &to, false) => false,
+        (Numeric(Some(from)), Numeric(Some(to))) => to.scale < from.scale,
+        // `uncut_key` keeps the trailing spaces.
+        (_, Text | Varchar(_)) | (Char(_), Char(_)) => false,
+        (_, to) => to.is_string() || to.type_modifier() >= 0,
+    }
 }
 
 /// `true` if a column of type `from` can refer to one of type `to`: they compare directly or by an implicit cast.
