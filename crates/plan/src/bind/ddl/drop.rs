@@ -190,6 +190,9 @@ impl DdlBinder<'_> {
                 self.effects.notices.push(format!("{}, skipping", missing.message));
                 continue;
             };
+            if schemas.contains(&schema.id) {
+                continue;
+            }
             self.may_drop(&[schema.id.into()])?;
             let tables = snapshot.tables_in(schema.id).map(|t| t.id.into());
             let objects = snapshot.objects_in(schema.id).map(Object::id);
@@ -247,7 +250,9 @@ impl DdlBinder<'_> {
     /// 2BP01 if other objects depend on them and `cascade` is false.
     pub(super) fn with_users(&mut self, roots: &[ObjectId], cascade: bool) -> Result<Dropped> {
         let snapshot = self.ctx.snapshot;
-        let mut gone: Vec<ObjectId> = roots.to_vec();
+        // A statement may name an object twice.
+        let mut named = BTreeSet::new();
+        let mut gone: Vec<ObjectId> = roots.iter().copied().filter(|id| named.insert(*id)).collect();
         let mut parts: BTreeSet<(ObjectId, Part)> = BTreeSet::new();
         let mut needed: Vec<(ObjectId, String)> = Vec::new();
         let mut next = 0;
@@ -350,7 +355,7 @@ impl DdlBinder<'_> {
         }
         let mut tables: Vec<TableRef> =
             gone.iter().filter_map(|id| snapshot.table(TableId(id.0))).cloned().collect();
-        tables.dedup_by_key(|t| t.id);
+
         tables.sort_by_key(|t| std::cmp::Reverse(self.depth(t)));
         Ok(Dropped {
             roots: roots.to_vec(),
