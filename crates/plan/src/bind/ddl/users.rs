@@ -185,7 +185,25 @@ impl DdlBinder<'_> {
             let message = format!("cannot alter type of a column used in a {kind} definition");
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
         }
-        let users = self.users_of(table, column);
+        let (users, read) =
+            (self.users_of(table, column), (ObjectId::from(table.id), Part::Column(column.id)));
+        for user in &users {
+            let by = match (self.ctx.snapshot.object(user.from.0), user.from.1) {
+                (_, Part::Policy(_)) => "in a policy definition",
+                (Some(Object::Publication(p)), _)
+                    if p.tables
+                        .iter()
+                        .filter_map(|m| m.filter.as_ref())
+                        .any(|sql| sql.refs.contains(&read)) =>
+                {
+                    "by a publication WHERE clause"
+                }
+                _ => continue,
+            };
+            let detail = format!("{} depends on column \"{}\"", self.describe(user.from), column.name);
+            let message = format!("cannot alter type of a column used {by}");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
         let Some(view) = users.iter().find(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole) else {
             return Ok(());
         };
