@@ -154,6 +154,7 @@ impl<'a> DdlBinder<'a> {
             self.effects.note_use(meridian_catalog::SchemaId::TEMPORARY.into());
         }
         self.permit(ddl)?;
+        self.refuse_temporary_move(ddl)?;
         if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
             self.keep_members(dropped)?;
             self.keep_ttl_columns(dropped)?;

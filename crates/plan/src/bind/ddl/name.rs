@@ -7,7 +7,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use super::DdlBinder;
 use crate::bind::At;
 use crate::bind::resolver::undefined_schema;
-use crate::ddl::Ddl;
+use crate::ddl::{AlterAction, Ddl};
 
 impl DdlBinder<'_> {
     /// The schema and the unqualified name of a new object.
@@ -57,6 +57,28 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
         }
         Ok((SchemaId::TEMPORARY, relation))
+    }
+
+    /// Refuses SET SCHEMA into or out of the temporary schema. An object's id decides whether it outlives its session.
+    pub(super) fn refuse_temporary_move(&self, ddl: &Ddl) -> Result<()> {
+        let crosses =
+            |from: SchemaId, to: SchemaId| (from == SchemaId::TEMPORARY) != (to == SchemaId::TEMPORARY);
+        let is_moved = match ddl {
+            Ddl::AlterTable { table, actions } => actions
+                .iter()
+                .any(|a| matches!(a, AlterAction::SetSchema { schema } if crosses(table.schema, *schema))),
+            Ddl::ReplaceObject(new) => self
+                .ctx
+                .snapshot
+                .object(new.id())
+                .is_some_and(|old| crosses(old.head().schema, new.head().schema)),
+            _ => false,
+        };
+        if is_moved {
+            let message = "cannot move objects into or out of temporary schemas";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
     }
 
     pub(super) fn already_exists(&mut self, name: &str, if_not_exists: bool) -> Result<Ddl> {
