@@ -503,6 +503,11 @@ impl CatalogSnapshot {
         self.users(table.into()).iter().filter(own).filter_map(|r| self.sequence(r.from.0))
     }
 
+    /// The sequence of an identity column. Others may be OWNED BY the same column.
+    pub fn identity_sequence(&self, table: TableId, column: ColumnId) -> Option<&Arc<SequenceDesc>> {
+        self.sequences_of(table, column).find(|s| matches!(s.owned_by, Some((.., Bond::Internal))))
+    }
+
     /// What needs an object, or a part of it.
     pub fn users(&self, of: ObjectId) -> &[Reference] {
         self.note(Topic::Users(of.0));

@@ -50,7 +50,7 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 desc: Some(c),
                 collation: t.notes.collation(meridian_catalog::Part::Column(c.id)),
                 of_view: None,
-                sequence: ctx.scope.snapshot.sequences_of(t.id, c.id).find(|_| c.identity.is_some()),
+                sequence: ctx.scope.snapshot.identity_sequence(t.id, c.id),
             };
             push_column(&mut rows, ctx, &column);
         }

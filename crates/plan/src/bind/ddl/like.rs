@@ -138,7 +138,7 @@ impl DdlBinder<'_> {
         // The sequence of a partition's identity belongs to a table above.
         let mut owners = std::iter::once(table).chain(snapshot.partition_ancestors(table));
         let own = owners
-            .find_map(|owner| snapshot.sequences_of(owner.id, owner.visible_column(&column.name)?.id).next());
+            .find_map(|owner| snapshot.identity_sequence(owner.id, owner.visible_column(&column.name)?.id));
         if let Some(own) = own.filter(|_| new.identity.is_some()) {
             let own = Arc::clone(own);
             let mut sequence = self.column_sequence(&new.name, &new.ty, Bond::Internal, &Vec::new(), d)?;

@@ -381,7 +381,7 @@ impl DdlBinder<'_> {
                     return Ok(());
                 }
                 let id = table.columns.get(column).map(|c| c.id);
-                let own = id.and_then(|id| self.ctx.snapshot.sequences_of(table.id, id).next());
+                let own = id.and_then(|id| self.ctx.snapshot.identity_sequence(table.id, id));
                 let Some(own) = own else {
                     return Err(SqlError::unsupported("a sequence option of an identity without a sequence"));
                 };
@@ -434,9 +434,7 @@ impl DdlBinder<'_> {
         ty: &DataType,
     ) -> Result<Option<AlterAction>> {
         let column = &table.columns[column];
-        let Some(own) =
-            self.ctx.snapshot.sequences_of(table.id, column.id).find(|_| column.identity.is_some())
-        else {
+        let Some(own) = self.ctx.snapshot.identity_sequence(table.id, column.id) else {
             return Ok(None);
         };
         if !ty.is_integer() {
