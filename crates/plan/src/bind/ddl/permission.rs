@@ -9,6 +9,7 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use super::DdlBinder;
 use crate::bind::definition::Definition;
 use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+use crate::partition::DEFAULT_PARTITION_CHECK;
 
 /// The types of an object's columns, parameters and result. Its statement need not name them.
 fn signature_types(object: &Object) -> Vec<&DataType> {
@@ -89,13 +90,17 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// Refuses a foreign key to a table that the role may not refer to.
-    fn may_refer(&self, key: &NewForeignKey) -> Result<()> {
+    /// Refuses a foreign key to a table that the role may not refer to. A partition needs no privilege for the
+    /// keys that it gets from the table `above`.
+    fn may_refer(&self, key: &NewForeignKey, above: Option<&TableRef>) -> Result<()> {
         let Some(parent) = &key.parent else { return Ok(()) };
         let columns: Vec<ColumnId> = key.referenced.iter().map(|o| parent.columns[*o].id).collect();
         let (who, snapshot, id) = (self.resolver.authority(), self.ctx.snapshot, parent.id.into());
         let may = who.may(snapshot, id, Part::Whole).has(Privileges::REFERENCES);
-        if may || who.may_with_columns(snapshot, id, &columns, Privileges::REFERENCES) {
+        let is_inherited = above.is_some_and(|above| {
+            above.foreign_keys.iter().any(|own| own.parent == parent.id && own.referenced == columns)
+        });
+        if may || is_inherited || who.may_with_columns(snapshot, id, &columns, Privileges::REFERENCES) {
             return Ok(());
         }
         Err(permission_denied("table", &parent.name))
@@ -189,7 +194,8 @@ impl DdlBinder<'_> {
             }
             Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => {
                 self.may_create(table.schema.into())?;
-                table.foreign_keys.iter().try_for_each(|key| self.may_refer(key))?;
+                let above = table.partition.as_ref().and_then(|(parent, _)| self.ctx.snapshot.table(*parent));
+                table.foreign_keys.iter().try_for_each(|key| self.may_refer(key, above))?;
                 table.partition.as_ref().map_or(Ok(()), |(parent, _)| self.may_add_partition(*parent))?;
                 table.interleave.as_ref().map_or(Ok(()), |i| self.owner_of(i.parent.into()))
             }
@@ -217,7 +223,19 @@ impl DdlBinder<'_> {
                 self.may_create(table.schema.into())
             }
             Ddl::AlterTable { table, actions } => {
-                self.owner_of(table.id.into())?;
+                // The owner of a partitioned table decides which partitions it has, whoever owns them.
+                let is_for_parent = match actions.as_slice() {
+                    [AlterAction::Detach { .. }] => true,
+                    [AlterAction::LookAtRows { name, .. }] => name == DEFAULT_PARTITION_CHECK,
+                    _ => false,
+                };
+                if !is_for_parent {
+                    self.owner_of(table.id.into())?;
+                }
+                let above = actions.iter().find_map(|action| match action {
+                    AlterAction::Attach { parent, .. } => Some(parent),
+                    _ => None,
+                });
                 actions.iter().try_for_each(|action| match action {
                     AlterAction::SetSchema { schema } => self.may_create((*schema).into()),
                     AlterAction::RenameTable { .. } | AlterAction::SetIdentity { sequence: Some(_), .. } => {
@@ -226,7 +244,7 @@ impl DdlBinder<'_> {
                     AlterAction::AddColumn { column, .. } if column.sequence.is_some() => {
                         self.may_create(table.schema.into())
                     }
-                    AlterAction::AddForeignKey(key) => self.may_refer(key),
+                    AlterAction::AddForeignKey(key) => self.may_refer(key, above),
                     AlterAction::Attach { parent, .. } => self.may_add_partition(parent.id),
                     AlterAction::Detach { parent } => self.owner_of(parent.id.into()),
                     _ => Ok(()),

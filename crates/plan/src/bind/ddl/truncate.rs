@@ -75,6 +75,10 @@ impl DdlBinder<'_> {
                             child.name
                         )));
                 }
+                // The privilege on a parent covers only the children that are reached through it.
+                if child.partition.is_none() {
+                    self.may_use(child.id.into(), meridian_catalog::Privileges::TRUNCATE)?;
+                }
                 self.effects.notices.push(format!("truncate cascades to table \"{}\"", child.name));
                 all.push(child.clone());
             }
