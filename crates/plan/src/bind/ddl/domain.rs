@@ -90,11 +90,20 @@ impl DdlBinder<'_> {
                 }
             }
         }
+        domain.default = domain.default.take().or_else(|| self.default_beneath(&domain.base));
         let mut ddl = new_type(schema, own, TypeKind::Domain(domain));
         if let Ddl::CreateObject(object) = &mut ddl {
             object.head_mut().notes.set_collation(meridian_catalog::Part::Whole, collation);
         }
         Ok(ddl)
+    }
+
+    /// The default of the nearest domain in a base type that has one. It would apply to a domain without its own.
+    fn default_beneath(&self, base: &DataType) -> Option<String> {
+        let DataType::User(own) = base else { return None };
+        let Some(Object::Type(desc)) = self.ctx.snapshot.object(ObjectId(own.oid)) else { return None };
+        let domain = desc.domain()?;
+        domain.default.clone().or_else(|| self.default_beneath(&domain.base))
     }
 
     /// A default as it was written, once it has been found to be one of the base type.
@@ -153,7 +162,7 @@ impl DdlBinder<'_> {
             DomainChange::SetDefault(e) => {
                 domain.default = match e {
                     Some(e) => self.domain_default_text(e, own, &domain.base)?,
-                    None => None,
+                    None => self.default_beneath(&domain.base).map(|_| "NULL".to_owned()),
                 };
             }
             DomainChange::SetNotNull(true) | DomainChange::Add(DomainRule::NotNull { .. }) => {
@@ -266,13 +275,16 @@ impl DdlBinder<'_> {
         Ok(Some(AlterAction::LookAtRows { name, condition, text }))
     }
 
-    /// Stored fields of composite values are not checked against a new rule, so the rule is refused, as in PostgreSQL.
+    /// Stored fields of composite values, and elements of a domain over an array, are not checked against a new rule. So
+    /// the rule is refused, as in PostgreSQL.
     fn refuse_use_in_fields(&self, domain: &Object) -> Result<()> {
         fn is_within(ty: &DataType, oid: u32, is_field: bool) -> bool {
             let ty = ty.element().unwrap_or_else(|| ty.clone());
             let Some(own) = ty.user_type() else { return false };
             is_field && own.oid == oid
-                || own.base().is_some_and(|base| is_within(base, oid, is_field))
+                || own
+                    .base()
+                    .is_some_and(|base| is_within(base, oid, is_field || matches!(base, DataType::Array(_))))
                 || ty.fields().iter().any(|field| is_within(&field.ty, oid, true))
         }
         for table in self.ctx.snapshot.tables_holding(domain.id()) {
