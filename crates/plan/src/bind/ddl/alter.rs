@@ -6,7 +6,7 @@ use sqlparser::ast;
 
 use super::DdlBinder;
 use super::alter_order::{fold_validations, in_binding_order};
-use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
+use super::alter_rename::{free_row_id, generated_over, rename_column};
 use super::column::refuse_system_name;
 use super::parameters::check_parameter;
 use super::stored::{plain_ident, reads_column};
@@ -210,20 +210,12 @@ impl DdlBinder<'_> {
                 crate::bind::refuse_key_word(to, &[Category::Reserved, Category::TypeOrFunction])?;
                 let name = name_of(to);
                 refuse_system_name(&name)?;
+                free_row_id(table, &name, d, out)?;
                 if d.columns.iter().any(|c| c.name == name) {
                     let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
                 }
-                let Some(from) = table.columns.get(column).map(|c| &c.name) else {
-                    return Err(SqlError::unsupported("renaming a column that the same statement adds"));
-                };
-                let (checks, indexes) =
-                    (renamed_checks(table, from, &name)?, renamed_texts(table, from, &name)?);
-                let generated = renamed_generated(table, from, &name)?;
-                let triggers = super::alter_rename::renamed_conditions(table, from, &name)?;
-                d.columns[column].name.clone_from(&name);
-                out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
-                Ok(())
+                rename_column(table, column, name, d, out)
             }
             TableAction::RenameConstraint { from, to } => {
                 let (from, to) = (from.clone(), to.clone());
@@ -232,7 +224,8 @@ impl DdlBinder<'_> {
                         format!("constraint \"{from}\" for table \"{}\" does not exist", table.name);
                     return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
                 }
-                if d.constraints.contains(&to) || d.taken.contains(&to) {
+                let has_index = table.all_indexes().any(|i| i.name == from && i.constraint_oid.is_some());
+                if d.constraints.contains(&to) || has_index && d.taken.contains(&to) {
                     let message =
                         format!("constraint \"{to}\" for relation \"{}\" already exists", table.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -365,6 +358,7 @@ impl DdlBinder<'_> {
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
         let name = name_of(&c.name);
+        free_row_id(table, &name, d, out)?;
         if d.columns.iter().any(|k| k.name == name) {
             let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
             if if_not_exists {

@@ -152,6 +152,13 @@ impl DdlBinder<'_> {
             let message = format!("relation \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }
+        let is_constraint = table.index(index).is_some_and(|index| index.constraint_oid.is_some());
+        if is_constraint
+            && (table.check_named(&name).is_some() || table.foreign_keys.iter().any(|key| key.name == name))
+        {
+            let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
         Ok(Ddl::RenameIndex { table, index, name })
     }
 }

@@ -1,17 +1,54 @@
 //! What a table keeps as text about its columns, when one of them gets another name.
 
 use meridian_catalog::{CatalogSnapshot, CheckDesc, ColumnDesc, TableRef, quote_ident};
-use meridian_datum::Result;
+use meridian_datum::{Result, SqlError};
 use sqlparser::ast;
 
+use crate::bind::definition::{Definition, ROW_ID};
 use crate::bind::name_of;
-use crate::ddl::RenamedText;
+use crate::ddl::{AlterAction, RenamedText};
 use crate::expr::Expr;
 use crate::parse::{parse_expression, slice};
 use crate::walk::any_expr;
 
+/// Renames a column of the stored table, with the texts that mention it.
+pub(super) fn rename_column(
+    table: &TableRef,
+    column: usize,
+    name: String,
+    d: &mut Definition,
+    out: &mut Vec<AlterAction>,
+) -> Result<()> {
+    let Some(from) = table.columns.get(column).map(|c| &c.name) else {
+        return Err(SqlError::unsupported("renaming a column that the same statement adds"));
+    };
+    let (checks, indexes) = (renamed_checks(table, from, &name)?, renamed_texts(table, from, &name)?);
+    let (generated, triggers) =
+        (renamed_generated(table, from, &name)?, renamed_conditions(table, from, &name)?);
+    d.columns[column].name.clone_from(&name);
+    out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
+    Ok(())
+}
+
+/// Renames the hidden row id if it has the name that a user's column is to get.
+pub(super) fn free_row_id(
+    table: &TableRef,
+    name: &str,
+    d: &mut Definition,
+    out: &mut Vec<AlterAction>,
+) -> Result<()> {
+    let found =
+        d.columns.iter().position(|c| c.name == name && c.hidden && c.default.as_deref() == Some(ROW_ID));
+    let Some(column) = found else { return Ok(()) };
+    let mut free = name.to_owned();
+    while d.columns.iter().any(|c| c.name == free) {
+        free.push('_');
+    }
+    rename_column(table, column, free, d, out)
+}
+
 /// The checks that mention a column, with its name replaced.
-pub(super) fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
+fn renamed_checks(table: &TableRef, from: &str, to: &str) -> Result<Vec<(String, String)>> {
     let renamed = |k: &CheckDesc| Ok(renamed(&k.expr, from, to)?.map(|text| (k.name.clone(), text)));
     table.checks.iter().filter_map(|k| renamed(k).transpose()).collect()
 }
@@ -24,7 +61,7 @@ pub(super) fn renamed_conditions(table: &TableRef, from: &str, to: &str) -> Resu
 }
 
 /// The generated columns that mention a column, with its name replaced.
-pub(super) fn renamed_generated(table: &TableRef, from: &str, to: &str) -> Result<Vec<(usize, String)>> {
+fn renamed_generated(table: &TableRef, from: &str, to: &str) -> Result<Vec<(usize, String)>> {
     let generated = table.columns.iter().enumerate().filter(|(_, c)| c.generated);
     let renamed = |(at, c): (usize, &ColumnDesc)| {
         Ok(renamed(c.default.as_deref().unwrap_or_default(), from, to)?.map(|text| (at, text)))
@@ -46,7 +83,7 @@ pub(super) fn generated_over(
 }
 
 /// The same of the predicates and the expressions of indexes.
-pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Vec<RenamedText>> {
+fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Vec<RenamedText>> {
     let mut out = Vec::new();
     for i in &table.indexes {
         if let Some(text) = i.predicate.as_deref().and_then(|t| renamed(t, from, to).transpose()) {
