@@ -54,7 +54,12 @@ impl DdlBinder<'_> {
         name_checks_apart(&table, &below, operations, &mut actions);
         self.check_new_keys(&table, &actions)?;
         // The partitions have the rows, so a foreign key is validated there even with ONLY.
-        let validates_key = |op: &TableAction| matches!(op, TableAction::ValidateConstraint { name } if table.foreign_keys.iter().any(|key| key.name == *name));
+        let validates_key = |op: &TableAction| match op {
+            TableAction::ValidateConstraint { name } => {
+                table.foreign_keys.iter().any(|key| key.name == *name)
+            }
+            _ => false,
+        };
         let passed: Vec<TableAction> =
             operations.iter().filter(|op| !is_only || validates_key(op)).cloned().collect();
         let (root, mut changes) = (table.id, Vec::new());
