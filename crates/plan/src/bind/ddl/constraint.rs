@@ -92,7 +92,7 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// Adds the constraints of a typed table or a partition. Foreign keys come last, since they may refer to the others.
+    /// Adds the constraints of a typed table or a partition. Foreign keys come last, as they may refer to the others.
     pub(super) fn table_constraints(&mut self, all: &[Constraint], d: &mut Definition) -> Result<()> {
         let mut ordered: Vec<&Constraint> = all.iter().collect();
         ordered.sort_by_key(|c| matches!(c.kind, ConstraintKind::ForeignKey(_)));

@@ -275,7 +275,7 @@ impl DdlBinder<'_> {
         Ok(Some(AlterAction::LookAtRows { name, condition, text }))
     }
 
-    /// Stored fields of composite values, and elements of a domain over an array, are not checked against a new rule. So
+    /// Stored fields of composite values, and elements of a domain of arrays, are not checked against a new rule. So
     /// the rule is refused, as in PostgreSQL.
     fn refuse_use_in_fields(&self, domain: &Object) -> Result<()> {
         fn is_within(ty: &DataType, oid: u32, is_field: bool) -> bool {

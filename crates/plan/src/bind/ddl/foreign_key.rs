@@ -395,7 +395,7 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// The USING for a key's column that becomes a shorter `varchar`. The cast would cut off trailing spaces in silence,
+    /// The USING for a key's column that becomes a shorter `varchar`. The cast would cut trailing spaces in silence,
     /// so a value that is too long gets a last character at which it fails.
     pub(super) fn uncut_key(
         &self,
