@@ -21,10 +21,11 @@ use sqlparser::ast::{BinaryOperator, Expr, Ident, TypedString, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
 
 use super::cursor::is_word;
 use super::keywords::{Category, KeyWord, key_word};
+use super::operator_call::OperatorCall;
 use super::rewrite::markers::{CUBE, ROLLUP};
 use super::rewrite::opens_query;
 
@@ -196,6 +197,11 @@ impl Dialect for Postgres {
         if let Some(construct) = super::constructs::prefix(self, parser) {
             return Some(construct);
         }
+        if let Some(call) = OperatorCall::ahead(parser).filter(|call| !call.has_own_schema()) {
+            let span = parser.peek_token_ref().span;
+            skip(parser, call.length - 1);
+            return Some(prefix_operator(parser, &call.symbol, span));
+        }
         let [first, second] = parser.peek_tokens_ref();
         match &first.token {
             // Behind a dot every word is a name: `queue.create(...)`.
@@ -259,38 +265,29 @@ impl Dialect for Postgres {
                     && second.token == Token::LParen
                     && matches!(parser.peek_nth_token_ref(4).token, Token::SingleQuotedString(_)) =>
             {
-                Some(parser.parse_data_type().and_then(|data_type| {
-                    let value = parser.parse_value()?;
-                    Ok(Expr::TypedString(TypedString { data_type, value, uses_odbc_syntax: false }))
-                }))
+                Some(typed_string(parser))
+            }
+            // `pg_catalog.date '2020-01-01'`
+            Token::Word(_)
+                if second.token == Token::Period
+                    && matches!(parser.peek_nth_token_ref(2).token, Token::Word(_))
+                    && matches!(parser.peek_nth_token_ref(3).token, Token::SingleQuotedString(_)) =>
+            {
+                Some(typed_string(parser))
             }
             Token::Word(w) => self.word(w, first, second).map(|found| match found {
-                Begins::TypedString => {
-                    let data_type = parser.parse_data_type()?;
-                    let typed = |value| TypedString { data_type, value, uses_odbc_syntax: false };
-                    parser.parse_value().map(|value| Expr::TypedString(typed(value)))
-                }
+                Begins::TypedString => typed_string(parser),
                 Begins::Name => parser.parse_identifier().map(Expr::Identifier),
                 Begins::Nothing => {
                     let found = parser.peek_token();
                     parser.expected("an expression", found)
                 }
             }),
-            token => {
-                let op = match token {
-                    Token::Tilde => Some(UnaryOperator::BitwiseNot),
-                    Token::AtSign => Some(UnaryOperator::PGAbs),
-                    Token::PGSquareRoot => Some(UnaryOperator::PGSquareRoot),
-                    Token::PGCubeRoot => Some(UnaryOperator::PGCubeRoot),
-                    other if is_other_operator(other) => None,
-                    _ => return None,
-                };
-                let prefix = Ident::with_span(first.span, token.to_string());
-                Some(prefixed(parser, OTHER, |expr| match op {
-                    Some(op) => Expr::UnaryOp { op, expr },
-                    None => Expr::Prefixed { prefix, value: expr },
-                }))
+            token if is_other_operator(token) => {
+                let (symbol, span) = (token.clone(), first.span);
+                Some(prefix_operator(parser, &symbol, span))
             }
+            _ => None,
         }
     }
 
@@ -337,14 +334,16 @@ impl Dialect for Postgres {
             return Some(Ok(Expr::IsNull(Box::new(left.clone()))));
         }
         // sqlparser takes no `OPERATOR(schema.=)` before ANY and ALL, as dumps have it for the types of extensions.
-        if is_keyword(a, Keyword::OPERATOR)
-            && let [_, _, schema, _, symbol, _, quantifier] = parser.peek_tokens_ref()
-            && d.token == Token::Period
-            && (is_keyword(quantifier, Keyword::ANY) || is_keyword(quantifier, Keyword::ALL))
+        if let Some(call) = OperatorCall::ahead(parser)
+            && let Token::Word(word) = &parser.peek_nth_token_ref(call.length).token
+            && matches!(word.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL)
         {
-            let op = BinaryOperator::PGCustomBinaryOperator(vec![schema.to_string(), symbol.to_string()]);
-            let quantifier = if is_keyword(quantifier, Keyword::ALL) { Keyword::ALL } else { Keyword::ANY };
-            skip(parser, 7);
+            let (quantifier, symbol) = (word.keyword, call.symbol.to_string());
+            let op = match call.schema.as_ref().filter(|_| call.has_own_schema()) {
+                Some(schema) => BinaryOperator::PGCustomBinaryOperator(vec![schema.to_string(), symbol]),
+                None => comparison(&call.symbol).unwrap_or(BinaryOperator::Custom(symbol)),
+            };
+            skip(parser, call.length + 1);
             return Some(quantified(parser, left, op, quantifier));
         }
         let (negated, operator, next, behind) =
@@ -377,7 +376,10 @@ impl Dialect for Postgres {
             (token, false) => match comparison(token) {
                 Some(comparison) => comparison,
                 None if is_other_operator(token)
-                    || matches!(token, Token::Plus | Token::Minus | Token::Mul | Token::Div) =>
+                    || matches!(
+                        token,
+                        Token::Plus | Token::Minus | Token::Mul | Token::Div | Token::Mod | Token::Caret
+                    ) =>
                 {
                     BinaryOperator::Custom(token.to_string())
                 }
@@ -388,6 +390,13 @@ impl Dialect for Postgres {
         skip(parser, if negated { 3 } else { 2 });
         Some(quantified(parser, left, compare_op, quantifier))
     }
+}
+
+/// Reads `type 'text'`.
+fn typed_string(parser: &mut Parser) -> Result<Expr, ParserError> {
+    let data_type = parser.parse_data_type()?;
+    let value = parser.parse_value()?;
+    Ok(Expr::TypedString(TypedString { data_type, value, uses_odbc_syntax: false }))
 }
 
 /// Reads ROLLUP or CUBE with its list.
@@ -584,6 +593,24 @@ fn is_other_operator(token: &Token) -> bool {
             | T::PGCubeRoot
             | T::CaretAt
     )
+}
+
+/// Reads the last token of a prefix operator that has the precedence of ordinary operators, and its operand.
+fn prefix_operator(parser: &mut Parser, symbol: &Token, span: Span) -> Result<Expr, ParserError> {
+    let op = match symbol {
+        Token::Plus => Some(UnaryOperator::Plus),
+        Token::Minus => Some(UnaryOperator::Minus),
+        Token::Tilde => Some(UnaryOperator::BitwiseNot),
+        Token::AtSign => Some(UnaryOperator::PGAbs),
+        Token::PGSquareRoot => Some(UnaryOperator::PGSquareRoot),
+        Token::PGCubeRoot => Some(UnaryOperator::PGCubeRoot),
+        _ => None,
+    };
+    let prefix = Ident::with_span(span, symbol.to_string());
+    prefixed(parser, OTHER, |expr| match op {
+        Some(op) => Expr::UnaryOp { op, expr },
+        None => Expr::Prefixed { prefix, value: expr },
+    })
 }
 
 /// Reads a prefix operator and its operand.

@@ -118,7 +118,7 @@ fn continues_name(b: u8) -> bool {
     begins_name(b) || b.is_ascii_digit() || b == b'$'
 }
 
-fn is_operator(b: u8) -> bool {
+pub(super) fn is_operator(b: u8) -> bool {
     b"+-*/<>=~!@#%^&|`?".contains(&b)
 }
 

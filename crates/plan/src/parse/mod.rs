@@ -45,6 +45,7 @@ mod maintenance;
 mod masked;
 mod objects;
 mod opaque;
+mod operator_call;
 mod owner;
 mod partitions;
 mod placement;

@@ -148,11 +148,12 @@ pub(super) fn name_after_schema(tokens: &mut [TokenWithSpan], at: usize) {
     }
 }
 
-/// `OPERATOR(pg_catalog.~)` becomes `~` unless it stands between two operands. There the binder needs the schema, to
-/// pass over users' operators.
+/// `USING OPERATOR(pg_catalog.<)` of ORDER BY becomes `USING <`. In an expression the dialect reads `OPERATOR(...)`,
+/// because it binds differently from its bare symbol.
 pub(super) fn flatten_operator(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     let kind = |k: usize| tokens.get(at + k).map(|t| &t.token);
-    if kind(1) != Some(&Token::LParen) {
+    let is_of_order = at > 0 && words(tokens, at - 1, &["USING"]);
+    if !is_of_order || kind(1) != Some(&Token::LParen) {
         return;
     }
     let operator = match (kind(2), kind(3)) {
@@ -160,29 +161,9 @@ pub(super) fn flatten_operator(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         (Some(Token::Word(_)), _) => return,
         _ => at + 2,
     };
-    let is_quantifier = |t: &TokenWithSpan| ["ANY", "SOME", "ALL"].iter().any(|w| is_word(&t.token, w));
-    let is_infix = tokens[..at].last().is_some_and(|before| ends_operand(&before.token))
-        && !tokens.get(operator + 2).is_some_and(is_quantifier);
-    if tokens.get(operator + 1).is_some_and(|t| t.token == Token::RParen) && !(is_infix && operator == at + 4)
-    {
+    if has_at(tokens, operator + 1, &Token::RParen) {
         let op = tokens[operator].clone();
         tokens.splice(at..operator + 2, [op]);
-    }
-}
-
-fn ends_operand(token: &Token) -> bool {
-    use crate::parse::{Category, key_word};
-    match token {
-        Token::Word(word) if word.quote_style.is_none() => match key_word(&word.value) {
-            Some(known) if matches!(known.category, Category::Reserved | Category::TypeOrFunction) => {
-                matches!(known.word, "end" | "null" | "true" | "false" | "user" | "session_user")
-                    || known.word.starts_with("current_")
-            }
-            known => known.is_none_or(|known| !matches!(known.word, "by" | "between" | "return" | "escape")),
-        },
-        Token::Word(_) | Token::RParen | Token::RBracket | Token::Number(..) | Token::Placeholder(_) => true,
-        Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_) => true,
-        _ => false,
     }
 }
 

@@ -31,7 +31,7 @@
 //! | | `trim(LEADING FROM a)` | `trim(LEADING a)` |
 //! | | `normalize(a, NFC)` | `normalize(a, 'NFC')` |
 //! | | `pg_catalog.substring(a, 1)` | the same, without a key word |
-//! | | `OPERATOR(pg_catalog.-) a`, `a OPERATOR(+) b` | `- a`, `a + b` |
+//! | | `ORDER BY a USING OPERATOR(pg_catalog.<)` | `ORDER BY a USING <` |
 //! | | `'1 day'::interval PRECEDING` | `('1 day')::interval PRECEDING` |
 //! | [`exclusion`] | `OVER (ROWS 1 PRECEDING EXCLUDE TIES)` | `OVER (# ROWS 1 PRECEDING)` |
 //! | [`whole_rows`] | `t.* IS NULL` | `t.# IS NULL` |
