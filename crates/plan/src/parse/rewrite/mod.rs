@@ -35,7 +35,7 @@
 //! | | `'1 day'::interval PRECEDING` | `('1 day')::interval PRECEDING` |
 //! | [`exclusion`] | `OVER (ROWS 1 PRECEDING EXCLUDE TIES)` | `OVER (# ROWS 1 PRECEDING)` |
 //! | [`whole_rows`] | `t.* IS NULL` | `t.# IS NULL` |
-//! | | `SELECT (t.*)` | `SELECT t.*` |
+//! | | `SELECT (t.*)`, `ROW((t.*), 1)` | `SELECT t.*`, `ROW(t.*, 1)` |
 //! | [`names`] | `GROUP BY cube`, `OVER (day)`, `text.label` | the same, without a key word |
 //! | [`insert`] | `INSERT INTO t OVERRIDING USER VALUE ...` | `INSERT INTO t ...` + |
 //! | | `INSERT INTO t (VALUES (1))` | `INSERT INTO t VALUES (1)` |

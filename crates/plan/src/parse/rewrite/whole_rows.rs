@@ -4,6 +4,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 use super::markers::WHOLE_ROW;
+use super::{enclosing, has_at, is_at, words};
 use crate::parse::cursor::is_word;
 
 /// Replaces the star by a marker where `t.*` is an operand.
@@ -30,43 +31,72 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Removes the parentheses of an item `(t.*)` in a select list, which stands for columns like `t.*`.
+/// Removes the parentheses around `t.*` or `(value).*` where that is a whole item of a list. As in PostgreSQL they
+/// change nothing: a select list, a row and VALUES still take the star for columns.
 pub(super) fn unwrap_items(tokens: &mut Vec<TokenWithSpan>) {
-    use super::{has_at, is_at};
+    // A removal moves the star to the next index that the loop visits, so all pairs around it go.
     for star in (2..tokens.len()).rev() {
-        if !(has_at(tokens, star, &Token::Mul)
+        if has_at(tokens, star, &Token::Mul)
             && has_at(tokens, star - 1, &Token::Period)
-            && has_at(tokens, star + 1, &Token::RParen))
-        {
-            continue;
-        }
-        let Some(before) = name_start(tokens, star).checked_sub(2) else { continue };
-        let begins = has_at(tokens, before, &Token::Comma)
-            || ["SELECT", "DISTINCT", "RETURNING"].iter().any(|word| is_at(tokens, before, word));
-        let ends = star + 2 == tokens.len()
-            || has_at(tokens, star + 2, &Token::Comma)
-            || is_at(tokens, star + 2, "FROM");
-        if begins
-            && ends
-            && has_at(tokens, before + 1, &Token::LParen)
-            && is_in_select_list(&tokens[..=before])
+            && has_at(tokens, star + 1, &Token::RParen)
+            && let Some(open) = value_start(tokens, star).and_then(|start| start.checked_sub(1))
+            && has_at(tokens, open, &Token::LParen)
+            && begins_item(tokens, open)
+            && ends_item(tokens, star + 2)
         {
             tokens.remove(star + 1);
-            tokens.remove(before + 1);
+            tokens.remove(open);
         }
     }
 }
 
-/// `true` if the tokens end within a select list or RETURNING, and not in parentheses there.
-fn is_in_select_list(tokens: &[TokenWithSpan]) -> bool {
+/// The index at which the `a.b.*` or `(value).*` with a star at `at` begins.
+fn value_start(tokens: &[TokenWithSpan], mut at: usize) -> Option<usize> {
+    while at >= 2 && has_at(tokens, at - 1, &Token::Period) {
+        at -= 2;
+        if has_at(tokens, at, &Token::RParen) {
+            at = enclosing(tokens, at)?;
+        }
+    }
+    Some(at)
+}
+
+/// `true` if an item of a list begins with the parenthesis at `open`. A row of VALUES is none.
+fn begins_item(tokens: &[TokenWithSpan], open: usize) -> bool {
+    let Some(before) = open.checked_sub(1) else { return false };
+    let follows = |at: usize, expected: &[&str]| {
+        at.checked_sub(expected.len()).is_some_and(|from| words(tokens, from, expected))
+    };
+    match tokens[before].token {
+        Token::LParen => true,
+        Token::Comma => !is_in_values(&tokens[..before]),
+        Token::RParen => enclosing(tokens, before).is_some_and(|list| follows(list, &["DISTINCT", "ON"])),
+        _ => {
+            ["SELECT", "DISTINCT", "RETURNING"].iter().any(|word| is_at(tokens, before, word))
+                || follows(open, &["SELECT", "ALL"])
+        }
+    }
+}
+
+/// `true` unless the token at `at` continues an expression.
+fn ends_item(tokens: &[TokenWithSpan], at: usize) -> bool {
+    const OPERATORS: [&str; 7] = ["BETWEEN", "IN", "IS", "ISNULL", "NOT", "NOTNULL", "OPERATOR"];
+    match tokens.get(at).map(|t| &t.token) {
+        None | Some(Token::Comma | Token::RParen) => true,
+        Some(Token::Word(_)) => !OPERATORS.iter().any(|word| is_at(tokens, at, word)),
+        Some(_) => false,
+    }
+}
+
+/// `true` if the tokens end between the rows of VALUES.
+fn is_in_values(tokens: &[TokenWithSpan]) -> bool {
     let mut depth = 0;
     let last = tokens.iter().map(|t| &t.token).rfind(|token| {
         depth += i32::from(matches!(token, Token::RParen | Token::RBracket))
             - i32::from(matches!(token, Token::LParen | Token::LBracket));
-        depth < 0
-            || depth == 0 && ["SELECT", "RETURNING", "FROM", "VALUES"].iter().any(|word| is_word(token, word))
+        depth < 0 || depth == 0 && ["SELECT", "RETURNING", "VALUES"].iter().any(|word| is_word(token, word))
     });
-    last.is_some_and(|token| is_word(token, "SELECT") || is_word(token, "RETURNING"))
+    last.is_some_and(|token| is_word(token, "VALUES"))
 }
 
 fn is_operator(token: &Token) -> bool {
