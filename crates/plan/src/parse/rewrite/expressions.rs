@@ -111,6 +111,10 @@ pub(super) fn shorten_trim(tokens: &mut Vec<TokenWithSpan>, at: usize) {
 
 /// `normalize(x, NFC)` becomes `normalize(x, 'NFC')`.
 pub(super) fn quote_form(tokens: &mut [TokenWithSpan], at: usize) {
+    // The arguments of a user's function are ordinary expressions.
+    if at >= 2 && has_at(tokens, at - 1, &Token::Period) && !words(tokens, at - 2, &["pg_catalog"]) {
+        return;
+    }
     let mut depth = 0;
     for end in at + 1..tokens.len() {
         match tokens[end].token {

@@ -4,6 +4,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::markers::{CUBE, DISTINCT_SETS, ROLLUP};
 use super::{closing, has_at, is_at, words};
+use crate::parse::cursor::Cursor;
 
 /// Removes the ALL of `GROUP BY ALL`, which is the default, and makes a first key of DISTINCT.
 pub(super) fn quantifier(tokens: &mut Vec<TokenWithSpan>, at: usize) {
@@ -23,6 +24,7 @@ pub(super) fn nested_sets(tokens: &mut Vec<TokenWithSpan>, mut at: usize) {
     if !opens(tokens, at) {
         return;
     }
+    let open = at + 2;
     at += 3;
     while at < tokens.len() && !has_at(tokens, at, &Token::RParen) {
         meridian_datum::tick(64);
@@ -44,5 +46,29 @@ pub(super) fn nested_sets(tokens: &mut Vec<TokenWithSpan>, mut at: usize) {
         } else {
             at += 1;
         }
+    }
+    enclose_items(tokens, open);
+}
+
+/// Puts each expression that only begins with a parenthesis, like `(a + 1) * 2`, in parentheses of its own. In the list
+/// of ROLLUP, CUBE or GROUPING SETS that opens at `open`, sqlparser would take its start for a set of keys.
+pub(super) fn enclose_items(tokens: &mut Vec<TokenWithSpan>, open: usize) {
+    if !has_at(tokens, open, &Token::LParen) {
+        return;
+    }
+    let mut start = open + 1;
+    while start < tokens.len() {
+        let mut end = Cursor { tokens: &tokens[..], at: start, source: "" }.end_of_item();
+        let is_query = ["SELECT", "WITH"].iter().any(|word| is_at(tokens, start + 1, word));
+        if has_at(tokens, start, &Token::LParen) && (is_query || closing(tokens, start) != Some(end - 1)) {
+            let span = tokens[start].span;
+            tokens.insert(end, TokenWithSpan { token: Token::RParen, span });
+            tokens.insert(start, TokenWithSpan { token: Token::LParen, span });
+            end += 2;
+        }
+        if !has_at(tokens, end, &Token::Comma) {
+            return;
+        }
+        start = end + 1;
     }
 }

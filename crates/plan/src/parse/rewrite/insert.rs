@@ -35,8 +35,19 @@ pub(super) fn take(tokens: &mut Vec<TokenWithSpan>, insert: usize) -> Option<(u3
     }
     if wraps_values(tokens, at) {
         let close = closing(tokens, at)?;
-        tokens.remove(close);
-        tokens.remove(at);
+        if ["UNION", "INTERSECT", "EXCEPT"].iter().any(|word| is_at(tokens, close + 1, word)) {
+            // The parentheses group an operand, so they stay around a query that sqlparser recognises.
+            let span = tokens[at].span;
+            let spanned = |token| TokenWithSpan { token, span };
+            let alias = Token::make_word("*VALUES*", Some('"'));
+            let select =
+                [Token::LParen, Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
+            tokens.splice(close + 1..close + 1, [alias, Token::RParen].map(spanned));
+            tokens.splice(at..at, select.map(spanned));
+        } else {
+            tokens.remove(close);
+            tokens.remove(at);
+        }
     }
     overriding.map(|(_, kind)| (tokens[name].span.start.column as u32, kind))
 }

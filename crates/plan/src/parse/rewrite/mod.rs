@@ -25,6 +25,7 @@
 //! | | `f() AS t (a text COLLATE "C")` | `f() AS t (a#C text)` |
 //! | [`grouping`] | `GROUP BY DISTINCT a`, `GROUP BY ALL a` | `GROUP BY #, a`, `GROUP BY a` |
 //! | | `GROUPING SETS (GROUPING SETS (a), CUBE (b))` | `GROUPING SETS (a, #(b))` |
+//! | | `ROLLUP ((a + 1) * 2)` | `ROLLUP (((a + 1) * 2))` |
 //! | [`expressions`] | `int ARRAY` | `int[]` |
 //! | | `substring(a SIMILAR b ESCAPE c)` | `substring(a FROM b FOR c)` |
 //! | | `substring(a FOR 2 FROM 1)` | `substring(a FROM 1 FOR 2)` |
@@ -39,6 +40,7 @@
 //! | [`names`] | `GROUP BY cube`, `OVER (day)`, `text.label` | the same, without a key word |
 //! | [`insert`] | `INSERT INTO t OVERRIDING USER VALUE ...` | `INSERT INTO t ...` + |
 //! | | `INSERT INTO t (VALUES (1))` | `INSERT INTO t VALUES (1)` |
+//! | | `INSERT INTO t (VALUES (1)) UNION ...` | `INSERT INTO t (SELECT * FROM (VALUES (1)) v) UNION ...` |
 //! | [`conflict`] | `ON CONFLICT (lower(a)) WHERE b` | `ON CONFLICT (#)` + |
 //! | [`parts`] | `SET a[1] = 5` | `SET # = 5` + |
 //! | [`current_of`] | `WHERE CURRENT OF c` | `WHERE # = c` |
@@ -129,6 +131,7 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
         Keyword::ARRAY => expressions::bracket_array(tokens, at),
         Keyword::AS => from::name_definitions(tokens, at),
         Keyword::COLLATE => from::take_collation(tokens, at),
+        Keyword::CUBE | Keyword::ROLLUP => grouping::enclose_items(tokens, at + 1),
         Keyword::EXCLUDE => exclusion::take(tokens, at),
         Keyword::FETCH => select::fetch(tokens, at),
         Keyword::FOR => select::shorten_lock(tokens, at),

@@ -44,6 +44,10 @@ impl Parts<'_> {
         self.tokens.get(at).map(|t| &t.token)
     }
 
+    fn ends_assignments(&self, at: usize) -> bool {
+        (self.is(at, "WHERE") || self.is(at, "RETURNING")) && !super::is_label(&self.tokens[..], at)
+    }
+
     /// `a[1] = 5, (b[2], c) = (6, 7)`
     fn assignments(&mut self, mut at: usize) -> Result<()> {
         loop {
@@ -60,7 +64,7 @@ impl Parts<'_> {
                     Some(Token::RParen | Token::RBracket) if depth == 0 => return Ok(()),
                     Some(Token::RParen | Token::RBracket) => depth -= 1,
                     Some(Token::Comma) if depth == 0 => break,
-                    Some(_) if depth == 0 && self.is(at, "WHERE") => return Ok(()),
+                    Some(_) if depth == 0 && self.ends_assignments(at) => return Ok(()),
                     Some(_) => {}
                 }
             }

@@ -78,13 +78,15 @@ fn opening(tokens: &[TokenWithSpan], close: usize) -> Option<usize> {
 /// The index of the first of these words outside parentheses.
 fn outer_word(tokens: &[TokenWithSpan], words: &[&str]) -> Option<usize> {
     let mut depth = 0;
-    tokens.iter().position(|t| {
+    tokens.iter().enumerate().position(|(at, t)| {
         match t.token {
             Token::LParen => depth += 1,
             Token::RParen => depth -= 1,
             _ => {}
         }
-        depth == 0 && words.iter().any(|word| is_word(&t.token, word))
+        // The FROM of `IS [NOT] DISTINCT FROM` begins no clause.
+        let compares = |first: &str| at >= 2 && super::words(tokens, at - 2, &[first, "DISTINCT"]);
+        depth == 0 && words.iter().any(|word| is_word(&t.token, word)) && !compares("IS") && !compares("NOT")
     })
 }
 

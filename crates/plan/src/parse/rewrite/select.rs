@@ -100,7 +100,8 @@ pub(super) fn name_empty_list(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         ),
         Some(_) => false,
     };
-    if is_empty && !is_label(tokens, at) {
+    let is_of_policy = at > 0 && is_at(tokens, at - 1, "FOR");
+    if is_empty && !is_label(tokens, at) && !is_of_policy {
         let span = tokens[at].span;
         tokens.insert(at + 1, TokenWithSpan { token: Token::make_word(EMPTY_LIST, Some('"')), span });
     }
