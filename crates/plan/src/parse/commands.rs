@@ -7,7 +7,7 @@ use meridian_catalog::quote_ident;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, option_text};
 use super::lock::lock;
 use super::sequences::{SequenceChange, SequenceOptions};
 use super::{
@@ -491,14 +491,7 @@ fn setting_value(c: &mut Cursor<'_>) -> Result<Option<String>> {
     }
     let minus = c.token(&Token::Minus);
     let _ = !minus && c.token(&Token::Plus);
-    let value = match c.peek() {
-        Some(Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s)) => s.clone(),
-        Some(Token::Number(n, _)) => n.clone(),
-        Some(Token::Word(w)) if w.quote_style.is_some() => w.value.clone(),
-        Some(Token::Word(w)) => w.value.to_lowercase(),
-        _ => return Err(c.error()),
-    };
-    c.at += 1;
+    let value = setting_parameter(c)?;
     Ok(Some(if minus { format!("-{value}") } else { value }))
 }
 
@@ -569,11 +562,7 @@ fn execute(c: &mut Cursor<'_>) -> Result<Command> {
 }
 
 pub(super) fn setting_parameter(c: &mut Cursor<'_>) -> Result<String> {
-    let text = match c.peek() {
-        Some(Token::SingleQuotedString(s) | Token::Number(s, _)) => s.clone(),
-        Some(Token::Word(w)) => w.value.to_lowercase(),
-        _ => return Err(c.error()),
-    };
+    let text = c.peek().and_then(option_text).ok_or_else(|| c.error())?;
     c.at += 1;
     Ok(text)
 }

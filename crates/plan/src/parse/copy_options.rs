@@ -144,13 +144,14 @@ fn legacy(c: &mut Cursor<'_>, o: &mut CopyOptions) -> Result<()> {
 }
 
 fn text(c: &mut Cursor<'_>) -> Result<String> {
-    let s = match c.peek() {
-        Some(Token::SingleQuotedString(s)) => s.clone(),
-        Some(Token::Word(w)) => w.value.clone(),
-        _ => return Err(c.error()),
-    };
-    c.at += 1;
-    Ok(s)
+    match c.peek() {
+        // PostgreSQL refuses a bare NULL. Scripts for earlier releases mean the word as it is written.
+        Some(Token::Word(word)) if c.is_word("NULL") => {
+            c.at += 1;
+            Ok(word.value.clone())
+        }
+        _ => super::commands::setting_parameter(c),
+    }
 }
 
 /// The value of an option that takes one of several words.

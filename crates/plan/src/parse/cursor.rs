@@ -18,6 +18,18 @@ pub(super) fn folded(word: &Word) -> String {
     if word.quote_style.is_some() { word.value.clone() } else { word.value.to_ascii_lowercase() }
 }
 
+/// The text of an option's value. As in PostgreSQL, a word is folded like a name, and an integer loses leading zeros.
+pub(super) fn option_text(token: &Token) -> Option<String> {
+    match token {
+        Token::SingleQuotedString(text) => Some(text.clone()),
+        Token::Number(digits, _) => {
+            Some(digits.parse::<i32>().map_or_else(|_| digits.clone(), |n| n.to_string()))
+        }
+        Token::Word(word) => Some(folded(word)),
+        _ => None,
+    }
+}
+
 /// The tokens of one statement, and the index `at` of the next one to read.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a> {

@@ -6,7 +6,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::commands::{Command, TableName, table_name};
-use super::cursor::Cursor;
+use super::cursor::{Cursor, option_text};
 use super::domains::with_parser;
 use super::routines::{ParameterSyntax, RoutineName, comma_separated, parameters, routine_name};
 use super::subject::{self, Subject};
@@ -162,11 +162,7 @@ impl Setting {
 
     /// The value as text; empty where there is none.
     pub(crate) fn text(&self) -> String {
-        let text = |t: &TokenWithSpan| match &t.token {
-            Token::SingleQuotedString(text) => text.clone(),
-            Token::Word(word) if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
-            other => other.to_string(),
-        };
+        let text = |t: &TokenWithSpan| option_text(&t.token).unwrap_or_else(|| t.token.to_string());
         self.tokens.iter().map(text).collect()
     }
 }

@@ -221,8 +221,7 @@ fn value(c: &mut Cursor<'_>) -> Result<Option<String>> {
         Some(Token::Number(n, _)) if minus => format!("-{n}"),
         Some(Token::Number(n, _)) => n.clone(),
         Some(Token::SingleQuotedString(s)) if !minus => s.clone(),
-        Some(Token::Word(w)) if !minus && w.quote_style.is_some() => w.value.clone(),
-        Some(Token::Word(w)) if !minus => w.value.to_lowercase(),
+        Some(Token::Word(w)) if !minus => super::cursor::folded(w),
         _ => return Err(c.error()),
     };
     c.at += 1;

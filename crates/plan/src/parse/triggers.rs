@@ -5,7 +5,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::tokenizer::Token;
 
-use super::commands::{Command, TableName, table_name};
+use super::commands::{Command, TableName, setting_parameter, table_name};
 use super::cursor::Cursor;
 use super::references::timing;
 use super::{error, parser};
@@ -215,12 +215,7 @@ fn create(c: &mut Cursor<'_>, name: String, or_replace: bool, is_constraint: boo
     c.expect(&Token::LParen)?;
     let mut arguments = Vec::new();
     while !c.token(&Token::RParen) {
-        match c.peek() {
-            Some(Token::SingleQuotedString(text) | Token::Number(text, _)) => arguments.push(text.clone()),
-            Some(Token::Word(word)) => arguments.push(word.value.clone()),
-            _ => return Err(c.error()),
-        }
-        c.at += 1;
+        arguments.push(setting_parameter(c)?);
         let _ = c.token(&Token::Comma);
     }
     c.expect_end()?;

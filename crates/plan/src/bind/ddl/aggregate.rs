@@ -44,7 +44,7 @@ impl DdlBinder<'_> {
                 return Err(invalid("basetype is redundant with aggregate input type specification"));
             }
             (None, None) => return Err(invalid("aggregate input type must be specified")),
-            (None, Some(base)) if base.text().trim_matches('"').eq_ignore_ascii_case("any") => Vec::new(),
+            (None, Some(base)) if base.text().eq_ignore_ascii_case("any") => Vec::new(),
             (None, Some(base)) => {
                 let ty = self.routine_type(&base.data_type(self.source)?)?.without_modifier();
                 vec![Parameter { name: String::new(), ty, mode: Mode::In, default: None }]

@@ -70,8 +70,7 @@ impl DdlBinder<'_> {
                 }
             }
         }
-        let value =
-            |name: &str| Some(options.iter().find(|o| o.name == name)?.text().trim_matches('"').to_owned());
+        let value = |name: &str| Some(options.iter().find(|o| o.name == name)?.text());
         if value("locale").is_some() && value("lc_collate").or(value("lc_ctype")).is_some() {
             return Err(
                 conflict().with_detail("LOCALE cannot be specified together with LC_COLLATE or LC_CTYPE.")

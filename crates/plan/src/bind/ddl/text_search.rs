@@ -37,7 +37,7 @@ fn token_types(names: &[String]) -> Result<std::collections::BTreeMap<u32, &'sta
 }
 
 fn option(setting: &Setting) -> SearchOption {
-    SearchOption { name: setting.name.clone(), value: setting.text().trim_matches('"').to_owned() }
+    SearchOption { name: setting.name.clone(), value: setting.text() }
 }
 
 /// Stored expressions name the extension's dictionary without a schema, so no other may have its name.
