@@ -42,7 +42,7 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Option<BackupStatem
             c.expect_end()?;
             return Ok(Some(BackupStatement { action, place: None, as_of: None, key: None }));
         }
-        "SHOW" if c.word("SCHEDULES") => {
+        "SHOW" if !super::commands::is_at_name(c) && c.word("SCHEDULES") => {
             c.expect_end()?;
             let action = BackupAction::ListSchedules;
             return Ok(Some(BackupStatement { action, place: None, as_of: None, key: None }));

@@ -212,21 +212,11 @@ pub(super) fn read(
             let _ = c.peek_nth(1).is_some() && c.word("SAVEPOINT");
             SessionStatement::Release(c.ident()?)
         }
-        "SET" if c.word("CONSTRAINTS") => return references::set_constraints(&mut c).map(Some),
-        "SET" => set(&mut c)?,
-        "RESET" => {
-            if c.word("ALL") {
-                SessionStatement::Reset(None)
-            } else if c.words(&["TIME", "ZONE"]) {
-                SessionStatement::Reset(Some("timezone".into()))
-            } else if c.words(&["TRANSACTION", "ISOLATION", "LEVEL"]) {
-                SessionStatement::Reset(Some("transaction_isolation".into()))
-            } else if c.words(&["SESSION", "AUTHORIZATION"]) {
-                SessionStatement::Reset(Some("session_authorization".into()))
-            } else {
-                SessionStatement::Reset(Some(c.dotted()?.join(".")))
-            }
+        "SET" if !is_at_name(&c) && c.word("CONSTRAINTS") => {
+            return references::set_constraints(&mut c).map(Some);
         }
+        "SET" => set(&mut c)?,
+        "RESET" => SessionStatement::Reset(reset_name(&mut c)?),
         "SHOW" => show(&mut c)?,
         "DEALLOCATE" => {
             let _ = c.peek_nth(1).is_some() && c.word("PREPARE");
@@ -407,6 +397,10 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     if c.words(&["SESSION", "CHARACTERISTICS", "AS", "TRANSACTION"]) {
         return Ok(SessionStatement::SetSessionCharacteristics(modes(c)?));
     }
+    let local = !is_at_name(c) && c.one_of(&["LOCAL", "SESSION"]) == Some("LOCAL");
+    if is_at_name(c) {
+        return assignment(c, local);
+    }
     if c.word("TRANSACTION") {
         if c.word("SNAPSHOT") {
             let name = super::types::string(c)?;
@@ -419,10 +413,6 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
             return Ok(SessionStatement::SetTransaction(modes));
         }
         return Ok(SessionStatement::SetTransaction(modes(c)?));
-    }
-    let local = c.word("LOCAL");
-    if !local && !matches!(c.tokens.get(c.at + 1).map(|t| &t.token), Some(Token::Eq)) {
-        c.word("SESSION");
     }
     if c.words(&["TIME", "ZONE"]) {
         return Ok(SessionStatement::Set { name: "timezone".into(), value: zone_value(c)?, local });
@@ -444,7 +434,35 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     if c.word("SCHEMA") {
         return Ok(SessionStatement::Set { name: "search_path".into(), value: list_value(c, true)?, local });
     }
-    let name = c.dotted()?.join(".").to_lowercase();
+    assignment(c, local)
+}
+
+/// `true` if the next word begins the name of a setting, like `session.user_id`, whatever else it can mean.
+pub(super) fn is_at_name(c: &Cursor<'_>) -> bool {
+    matches!(c.peek_nth(1), Some(Token::Period | Token::Eq))
+}
+
+/// The name of a setting, which some have in words. Quotes do not keep its case.
+fn setting_name(c: &mut Cursor<'_>) -> Result<String> {
+    let in_words = c.optional_choice(&[
+        ("TIME ZONE", "timezone"),
+        ("TRANSACTION ISOLATION LEVEL", "transaction_isolation"),
+        ("SESSION AUTHORIZATION", "session_authorization"),
+    ]);
+    match in_words {
+        Some(name) => Ok(name.to_owned()),
+        None => Ok(c.dotted()?.join(".").to_ascii_lowercase()),
+    }
+}
+
+/// The setting after RESET. `None` is ALL.
+pub(super) fn reset_name(c: &mut Cursor<'_>) -> Result<Option<String>> {
+    if c.word("ALL") { Ok(None) } else { setting_name(c).map(Some) }
+}
+
+/// `name {= | TO} value`
+fn assignment(c: &mut Cursor<'_>, local: bool) -> Result<SessionStatement> {
+    let name = setting_name(c)?;
     c.refuse("SET ... ", &["FROM CURRENT"])?;
     if !(c.token(&Token::Eq) || c.word("TO")) && name != "role" {
         return Err(c.error());
@@ -478,8 +496,12 @@ fn zone_value(c: &mut Cursor<'_>) -> Result<Option<String>> {
     }
     if c.word("INTERVAL") {
         let value = setting_value(c)?;
-        let _ = c.words(&["HOUR", "TO", "MINUTE"]);
-        return Ok(value.map(|v| format!("INTERVAL '{v}'")));
+        // A bare number counts the last of the fields.
+        let has_fields = c.words(&["HOUR", "TO", "MINUTE"]);
+        return Ok(value.map(|v| {
+            let unit = if has_fields && v.trim().parse::<i32>().is_ok() { " minutes" } else { "" };
+            format!("INTERVAL '{v}{unit}'")
+        }));
     }
     setting_value(c)
 }
@@ -515,19 +537,10 @@ fn show(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     if c.word("ALL") {
         return Ok(SessionStatement::ShowAll);
     }
-    if c.words(&["TIME", "ZONE"]) {
-        return Ok(SessionStatement::Show("timezone".into()));
-    }
-    if c.words(&["TRANSACTION", "ISOLATION", "LEVEL"]) {
-        return Ok(SessionStatement::Show("transaction_isolation".into()));
-    }
-    if c.words(&["SESSION", "AUTHORIZATION"]) {
-        return Ok(SessionStatement::Show("session_authorization".into()));
-    }
     if c.words(&["CLUSTER", "SETTING"]) {
         return Ok(SessionStatement::ShowCluster(c.dotted()?.join(".").to_lowercase()));
     }
-    Ok(SessionStatement::Show(c.dotted()?.join(".").to_lowercase()))
+    setting_name(c).map(SessionStatement::Show)
 }
 
 pub(super) fn table_name(c: &mut Cursor<'_>) -> Result<TableName> {

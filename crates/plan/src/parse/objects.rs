@@ -171,8 +171,7 @@ pub(super) fn alter_database(c: &mut Cursor<'_>) -> Result<Option<Command>> {
         let is_reset = c.word("RESET");
         if is_reset || !c.is_phrase("SET TABLESPACE") && c.word("SET") {
             let (setting, value) = match is_reset {
-                true if c.word("ALL") => (None, None),
-                true => (Some(c.dotted()?.join(".").to_lowercase()), None),
+                true => (super::commands::reset_name(c)?, None),
                 false => super::commands::setting(c).map(|(name, value)| (Some(name), value))?,
             };
             c.expect_end()?;

@@ -39,10 +39,11 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let if_exists = kind != Placed::Database && c.words(&["IF", "EXISTS"]);
     let name = any_target_table(c).map(|target| target.name);
     let at = c.position();
-    let (name, placement) = match name {
-        Ok(name) if c.words(&["SET", "PLACEMENT"]) => (name, Some(options(c)?)),
-        Ok(name) if c.words(&["RESET", "PLACEMENT"]) => (name, None),
-        Ok(_) if c.words(&["CONFIGURE", "ZONE"]) => {
+    // A setting may be named `placement.something`.
+    let (name, placement) = match name.ok().filter(|_| c.peek_nth(2) != Some(&Token::Period)) {
+        Some(name) if c.words(&["SET", "PLACEMENT"]) => (name, Some(options(c)?)),
+        Some(name) if c.words(&["RESET", "PLACEMENT"]) => (name, None),
+        Some(_) if c.words(&["CONFIGURE", "ZONE"]) => {
             let hint = "Say SET PLACEMENT (voters = ..., regions = ..., leader = ...).";
             return Err(SqlError::unsupported("CONFIGURE ZONE").with_hint(hint).with_position(at));
         }

@@ -4,7 +4,7 @@ use meridian_catalog::GrantOptions;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
-use super::commands::{Command, setting};
+use super::commands::{Command, reset_name, setting};
 use super::cursor::Cursor;
 use crate::role::RoleOptions;
 use crate::session::Password;
@@ -151,7 +151,7 @@ fn alter(c: &mut Cursor<'_>) -> Result<RoleSyntax> {
         return Ok(RoleSyntax::Set { role, database, setting: Some(name), value });
     }
     if c.word("RESET") {
-        let setting = if c.word("ALL") { None } else { Some(c.dotted()?.join(".")) };
+        let setting = reset_name(c)?;
         return Ok(RoleSyntax::Set { role, database, setting, value: None });
     }
     if database.is_some() {

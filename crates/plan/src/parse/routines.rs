@@ -6,7 +6,7 @@ use sqlparser::ast;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::commands::{Command, TableName, setting, table_name};
+use super::commands::{Command, TableName, reset_name, setting, table_name};
 use super::cursor::{Cursor, is_word};
 use super::domains::with_parser;
 use super::{parser, slice};
@@ -359,9 +359,12 @@ fn option(c: &mut Cursor<'_>, options: &mut RoutineOptions) -> Result<bool> {
         return Err(c.unsupported("FROM CURRENT for another setting than search_path"));
     } else if c.word("SET") {
         let (name, value) = setting(c)?;
+        options.takes_path &= name != "search_path";
         options.settings.push((name, value));
     } else if c.word("RESET") {
-        options.settings.push((c.dotted()?.join("."), None));
+        let name = reset_name(c)?.unwrap_or_else(|| "all".to_owned());
+        options.takes_path &= !matches!(name.as_str(), "search_path" | "all");
+        options.settings.push((name, None));
     } else {
         return Ok(false);
     }

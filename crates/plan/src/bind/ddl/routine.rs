@@ -209,15 +209,7 @@ impl DdlBinder<'_> {
                 routine.volatility = options.volatility.unwrap_or(routine.volatility);
                 routine.is_strict = options.is_strict.unwrap_or(routine.is_strict);
                 routine.is_definer = options.is_definer.unwrap_or(routine.is_definer);
-                for (name, value) in &options.settings {
-                    routine
-                        .settings
-                        .retain(|(known, _)| known != name && !(name == "all" && value.is_none()));
-                    routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
-                }
-                if options.takes_path {
-                    self.give_current_path(&mut routine);
-                }
+                self.change_settings(&mut routine, options);
                 let Planning { parallel, cost, rows, .. } = options.planning.clone();
                 routine.planning.is_leakproof =
                     self.is_leakproof(options.is_leakproof)?.unwrap_or(routine.planning.is_leakproof);
@@ -231,7 +223,15 @@ impl DdlBinder<'_> {
         Ok(Ddl::ReplaceObject(Object::Routine(Arc::new(routine))))
     }
 
-    fn give_current_path(&self, routine: &mut RoutineDesc) {
+    /// Applies the SET and RESET clauses in their order.
+    fn change_settings(&self, routine: &mut RoutineDesc, options: &crate::parse::RoutineOptions) {
+        for (name, value) in &options.settings {
+            routine.settings.retain(|(known, _)| known != name && !(name == "all" && value.is_none()));
+            routine.settings.extend(value.clone().map(|value| (name.clone(), value)));
+        }
+        if !options.takes_path {
+            return;
+        }
         let schemas: Vec<String> =
             self.ctx.search_path.iter().map(|name| meridian_catalog::quote_ident(name)).collect();
         routine.settings.retain(|(name, _)| name != "search_path");
@@ -288,12 +288,7 @@ impl DdlBinder<'_> {
             volatility: new.options.volatility.unwrap_or(RoutineVolatility::Volatile),
             is_strict: new.options.is_strict.unwrap_or(false),
             is_definer: new.options.is_definer.unwrap_or(false),
-            settings: new
-                .options
-                .settings
-                .iter()
-                .filter_map(|(n, v)| Some((n.clone(), v.clone()?)))
-                .collect(),
+            settings: Vec::new(),
             planning: Planning {
                 is_leakproof: self.is_leakproof(new.options.is_leakproof)?.unwrap_or(false),
                 ..new.options.planning.clone()
@@ -302,9 +297,7 @@ impl DdlBinder<'_> {
             atomic: None,
             memo: Memo::default(),
         };
-        if new.options.takes_path {
-            self.give_current_path(&mut desc);
-        }
+        self.change_settings(&mut desc, &new.options);
         if desc.returns == Returns::Trigger && desc.inputs().next().is_some() {
             return Err(invalid("trigger functions cannot have declared arguments").with_hint(
                 "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",

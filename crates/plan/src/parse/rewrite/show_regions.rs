@@ -9,7 +9,7 @@ use crate::parse::{RegionName, lexer};
 /// Replaces such a statement by its query. Returns the database that the statement names, if any.
 pub(super) fn expand(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Option<RegionName>> {
     let mut c = Cursor::new(tokens, source);
-    if !c.word("SHOW") {
+    if !c.word("SHOW") || crate::parse::commands::is_at_name(&c) {
         return Ok(None);
     }
     let is_goal = c.words(&["SURVIVAL", "GOAL", "FROM", "DATABASE"]);
