@@ -474,7 +474,11 @@ fn read_syntax(
     }
     // The parts of these statements are rewritten when they are parsed.
     if !["PREPARE", "DECLARE", "EXECUTE"].iter().any(|word| c.is_word(word)) {
+        // A routine keeps the text of its body, which is cut out by the positions of unchanged tokens.
+        let body_start = routines::body_start(c);
+        let mut body = tokens.split_off(body_start);
         rewrite::for_sqlparser(&mut tokens, source, clauses)?;
+        tokens.append(&mut body);
     }
     if let Some(command) = commands::read(&tokens, source, range)? {
         return Ok(Syntax::Command(command));

@@ -107,6 +107,10 @@ pub(super) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
             _ if !may_have_body => {}
             Token::LParen if is_rule => depth += 1,
             Token::RParen if is_rule => depth = depth.saturating_sub(1),
+            // Behind a dot or AS, CASE and END are names.
+            _ if depth > 0
+                && (tokens[at - 1].token == Token::Period || is_word(&tokens[at - 1].token, "AS"))
+                && !is_rule => {}
             token if is_word(token, "ATOMIC") && is_word(&tokens[at - 1].token, "BEGIN") => depth += 1,
             token if depth > 0 && is_word(token, "CASE") => depth += 1,
             token if depth > 0 && is_word(token, "END") => depth -= 1,
@@ -114,6 +118,15 @@ pub(super) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
         }
     }
     tokens.len()
+}
+
+/// The index at which a routine's body without quotes begins. For other statements, the number of tokens.
+pub(super) fn body_start(mut c: Cursor<'_>) -> usize {
+    if c.one_of(&["CREATE OR REPLACE", "CREATE"]).is_none() || c.one_of(&["FUNCTION", "PROCEDURE"]).is_none()
+    {
+        return c.tokens.len();
+    }
+    c.find_unnested(|c| c.is_word("RETURN") || c.is_phrase("BEGIN ATOMIC"))
 }
 
 /// A body without quotes, up to the statement's end, as the statements that a body in quotes would have.
@@ -263,7 +276,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
         is_return: false,
         options: RoutineOptions::default(),
     };
-    if !is_procedure && c.word("RETURNS") {
+    if !is_procedure && !c.is_phrase("RETURNS NULL") && c.word("RETURNS") {
         if c.word("TABLE") {
             c.expect(&Token::LParen)?;
             for mut column in parameters(&c.group()?, c.source)? {
