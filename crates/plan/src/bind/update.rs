@@ -128,9 +128,19 @@ impl Binder<'_> {
 
     /// Returns the target table, its alias, and whether the write goes to its partitions.
     fn write_target(&mut self, t: &TableFactor, write: Write) -> Result<(TableRef, Option<String>, bool)> {
-        let TableFactor::Table { name, alias, args: None, .. } = t else {
+        let TableFactor::Table { name, alias, args: None, sample, with_ordinality, .. } = t else {
             return Err(SqlError::unsupported("a write to something other than a table"));
         };
+        // sqlparser reads a target like any item of FROM.
+        let misplaced = [
+            (sample.is_some(), "TABLESAMPLE"),
+            (*with_ordinality, "WITH ORDINALITY"),
+            (alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()), "a list of column aliases"),
+        ];
+        if let Some((_, clause)) = misplaced.into_iter().find(|(is_given, _)| *is_given) {
+            let message = format!("syntax error: {clause} is not allowed on the target of UPDATE or DELETE");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position_of(name)));
+        }
         let table = self.target(name, write)?;
         let routed = self.is_routed(&table, name)?;
         Ok((table, target_alias(name, alias.as_ref().map(|a| &a.name)), routed))
