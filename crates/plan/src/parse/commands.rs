@@ -45,7 +45,7 @@ pub(crate) enum Command {
     /// `ALTER INDEX ... ATTACH PARTITION`
     AttachIndex { index: TableName, partition: TableName },
     /// `ALTER INDEX ... SET/RESET (...)`
-    IndexParameters { index: TableName, parameters: Vec<(String, Option<String>)> },
+    IndexParameters { index: TableName, if_exists: bool, parameters: Vec<(String, Option<String>)> },
     /// `PREPARE`
     Prepare { name: String, types: Vec<sqlparser::ast::DataType>, statement: Arc<ParsedStatement> },
     /// `DECLARE`

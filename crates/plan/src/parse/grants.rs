@@ -92,6 +92,9 @@ pub(super) fn read(revoke: bool, c: &mut Cursor<'_>) -> Result<Command> {
     let start = c.at;
     let privileges = privileges(c)?;
     if !c.word("ON") {
+        if options {
+            return Err(c.error());
+        }
         // Words without an object are roles.
         c.at = start;
         return memberships(revoke, GrantOptions::default(), c);
@@ -211,7 +214,7 @@ fn target(c: &mut Cursor<'_>) -> Result<GrantTarget> {
 }
 
 fn grantee(c: &mut Cursor<'_>) -> Result<Grantee> {
-    if c.word("PUBLIC") {
+    if super::roles::public(c) {
         return Ok(None);
     }
     let _ = c.word("GROUP");

@@ -41,6 +41,8 @@ pub(crate) enum PolicyAction {
     Switch {
         enabled: Option<bool>,
         forced: Option<bool>,
+        /// `ALTER TABLE IF EXISTS`
+        if_exists: bool,
     },
 }
 
@@ -80,7 +82,7 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Command> {
 }
 
 /// Reads the actions of `ALTER TABLE name` if all are about `ROW LEVEL SECURITY`. Otherwise the cursor does not move.
-pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Option<Command> {
+pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -> Option<Command> {
     let (mut ahead, mut enabled, mut forced) = (*c, None, None);
     loop {
         match ahead.one_of(&["ENABLE", "DISABLE", "FORCE", "NO FORCE"])? {
@@ -98,7 +100,8 @@ pub(super) fn of_table(table: &TableName, c: &mut Cursor<'_>) -> Option<Command>
         }
     }
     *c = ahead;
-    let syntax = PolicySyntax { table: table.clone(), action: PolicyAction::Switch { enabled, forced } };
+    let syntax =
+        PolicySyntax { table: table.clone(), action: PolicyAction::Switch { enabled, forced, if_exists } };
     Some(Command::Policy(Box::new(syntax), "ALTER TABLE"))
 }
 
@@ -133,7 +136,7 @@ fn rest(c: &mut Cursor<'_>) -> Result<PolicyRest> {
     if c.word("TO") {
         let mut roles = Vec::new();
         loop {
-            roles.push(if c.word("PUBLIC") { None } else { Some(role_name(c)?) });
+            roles.push(if super::roles::public(c) { None } else { Some(role_name(c)?) });
             if !c.token(&Token::Comma) {
                 break;
             }

@@ -107,6 +107,13 @@ pub(super) fn role_name(c: &mut Cursor<'_>) -> Result<RoleName> {
     Ok(RoleName::Named(name, position))
 }
 
+/// Reads PUBLIC if it follows. No role can have that name, so it may stand in quotes.
+pub(super) fn public(c: &mut Cursor<'_>) -> bool {
+    let follows = matches!(c.peek(), Some(Token::Word(word)) if super::cursor::folded(word) == "public");
+    c.at += usize::from(follows);
+    follows
+}
+
 pub(super) fn role_names(c: &mut Cursor<'_>) -> Result<Vec<RoleName>> {
     let mut names = vec![role_name(c)?];
     while c.token(&Token::Comma) {

@@ -36,6 +36,8 @@ pub(crate) enum TriggerAction {
         with_keys: bool,
         /// `ALTER TABLE ONLY`: the triggers of partitions do not change.
         only: bool,
+        /// `ALTER TABLE IF EXISTS`
+        if_exists: bool,
     },
 }
 
@@ -99,7 +101,12 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
 }
 
 /// Reads `ENABLE TRIGGER` or `DISABLE TRIGGER` after `ALTER TABLE name`, if one follows.
-pub(super) fn of_table(table: &TableName, only: bool, c: &mut Cursor<'_>) -> Result<Option<Command>> {
+pub(super) fn of_table(
+    table: &TableName,
+    only: bool,
+    if_exists: bool,
+    c: &mut Cursor<'_>,
+) -> Result<Option<Command>> {
     let enabled = if c.words(&["ENABLE", "TRIGGER"]) {
         Enabled::AtOrigin
     } else if c.words(&["ENABLE", "REPLICA", "TRIGGER"]) {
@@ -114,7 +121,7 @@ pub(super) fn of_table(table: &TableName, only: bool, c: &mut Cursor<'_>) -> Res
     let with_keys = c.word("ALL");
     let name = if with_keys || c.word("USER") { None } else { Some(c.ident()?) };
     c.expect_end()?;
-    let action = TriggerAction::Enable { name, enabled, with_keys, only };
+    let action = TriggerAction::Enable { name, enabled, with_keys, only, if_exists };
     let syntax = TriggerSyntax { table: table.clone(), action };
     Ok(Some(Command::Trigger(Box::new(syntax), "ALTER TABLE")))
 }

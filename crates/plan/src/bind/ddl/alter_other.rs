@@ -70,7 +70,7 @@ impl DdlBinder<'_> {
                 self.rename_index(table, index, new)
             }
             (Some(Relation::Index(..)), ViewAction::SetOptions(list)) => {
-                self.set_index_parameters(name, &list)
+                self.set_index_parameters(name, false, &list)
             }
             _ => return Ok(None),
         };

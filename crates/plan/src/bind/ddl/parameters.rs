@@ -167,6 +167,7 @@ impl DdlBinder<'_> {
     pub(super) fn set_index_parameters(
         &mut self,
         name: &TableName,
+        if_exists: bool,
         changes: &[(String, Option<String>)],
     ) -> Result<Ddl> {
         let (table, id) = match self.resolver.find_relation(&name.parts)? {
@@ -174,6 +175,11 @@ impl DdlBinder<'_> {
             Some(_) => {
                 let message = format!("\"{}\" is not an index", name.parts.last().map_or("", String::as_str));
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None if if_exists => {
+                let notice = format!("relation \"{}\" does not exist, skipping", name.parts.join("."));
+                self.effects.notices.push(notice);
+                return Ok(Ddl::Nothing);
             }
             None => return Err(undefined_table(&name.parts).at(name.position)),
         };

@@ -16,8 +16,10 @@ impl DdlBinder<'_> {
     pub(super) fn policy_statement(&mut self, s: &PolicySyntax) -> Result<Ddl> {
         let table = match self.resolver.stored_table(&s.table.parts, s.table.position) {
             Err(e)
-                if matches!(s.action, PolicyAction::Drop { if_exists: true, .. })
-                    && super::drop::is_missing(&e) =>
+                if matches!(
+                    s.action,
+                    PolicyAction::Drop { if_exists: true, .. } | PolicyAction::Switch { if_exists: true, .. }
+                ) && super::drop::is_missing(&e) =>
             {
                 self.effects.notices.push(format!("{}, skipping", e.message));
                 return Ok(Ddl::Nothing);
@@ -37,7 +39,7 @@ impl DdlBinder<'_> {
             Err(_) => Ok(()),
         };
         match &s.action {
-            PolicyAction::Switch { enabled, forced } => {
+            PolicyAction::Switch { enabled, forced, .. } => {
                 security.enabled = enabled.unwrap_or(security.enabled);
                 security.forced = forced.unwrap_or(security.forced);
             }

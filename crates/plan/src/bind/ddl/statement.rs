@@ -21,8 +21,8 @@ impl DdlBinder<'_> {
             Command::AttachIndex { index, partition } => {
                 (self.attach_index(index, partition)?, "ALTER INDEX")
             }
-            Command::IndexParameters { index, parameters } => {
-                (self.set_index_parameters(index, parameters)?, "ALTER INDEX")
+            Command::IndexParameters { index, if_exists, parameters } => {
+                (self.set_index_parameters(index, *if_exists, parameters)?, "ALTER INDEX")
             }
             Command::Rebuild {
                 what: what @ crate::parse::Rebuilt::Order { table, index: Some(index) },

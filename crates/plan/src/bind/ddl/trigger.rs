@@ -44,8 +44,11 @@ impl DdlBinder<'_> {
     pub(super) fn trigger_statement(&mut self, s: &TriggerSyntax) -> Result<Ddl> {
         let (table, kind) = match self.with_triggers(&s.table) {
             Err(e)
-                if matches!(s.action, TriggerAction::Drop { if_exists: true, .. })
-                    && super::drop::is_missing(&e) =>
+                if matches!(
+                    s.action,
+                    TriggerAction::Drop { if_exists: true, .. }
+                        | TriggerAction::Enable { if_exists: true, .. }
+                ) && super::drop::is_missing(&e) =>
             {
                 self.effects.notices.push(format!("{}, skipping", e.message));
                 return Ok(Ddl::Nothing);
@@ -124,7 +127,7 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                     .with_detail("This operation is not supported for views."));
             }
-            TriggerAction::Enable { name, enabled, with_keys, only } => {
+            TriggerAction::Enable { name, enabled, with_keys, only, .. } => {
                 let has_keys =
                     !table.foreign_keys.is_empty() || !self.ctx.snapshot.keys_to(table.id).is_empty();
                 if *with_keys && has_keys && !who.is_superuser() {

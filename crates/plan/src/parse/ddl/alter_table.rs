@@ -47,7 +47,7 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<Syntax> {
     let if_exists = c.phrase("IF EXISTS");
     let start = c.at;
     let table = any_target_table(c)?;
-    if let Some(command) = policies::of_table(&table.name, c) {
+    if let Some(command) = policies::of_table(&table.name, if_exists, c) {
         return Ok(Syntax::Command(command));
     }
     if c.end_of_item() == c.tokens.len()
@@ -67,7 +67,7 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<Syntax> {
 /// Reads an action that must stand alone, if one follows.
 fn single_action(c: &mut Cursor<'_>, target: &TargetTable, if_exists: bool) -> Result<Option<Command>> {
     let table = &target.name;
-    if let Some(command) = triggers::of_table(table, target.only, c)? {
+    if let Some(command) = triggers::of_table(table, target.only, if_exists, c)? {
         return Ok(Some(command));
     }
     for read in [partitions::of_table, hints::of_table, regions::of_table] {

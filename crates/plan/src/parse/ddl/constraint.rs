@@ -85,7 +85,10 @@ pub(in crate::parse) fn attributes(c: &mut Cursor<'_>) -> Result<Attributes> {
         let (start, position) = (c.at, c.position());
         let own = timing(c)?;
         if c.at > start {
-            said.timing = said.timing.filter(|_| own == Timing::Immediate).or(Some(own));
+            said.timing = said
+                .timing
+                .filter(|earlier| own == Timing::Immediate || *earlier == Timing::Deferred)
+                .or(Some(own));
         } else if let Some(enforced) = enforcement(c) {
             if said.enforced.replace(enforced) == Some(!enforced) {
                 let message = "conflicting constraint properties";

@@ -111,12 +111,12 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Syntax> {
     } else if c.phrase("ATTACH PARTITION") {
         Ok(Syntax::Command(Command::AttachIndex { index, partition: table_name(c)? }))
     } else if let Some(parameters) = storage::parameter_changes(c)? {
-        Ok(Syntax::Command(Command::IndexParameters { index, parameters }))
+        Ok(Syntax::Command(Command::IndexParameters { index, if_exists, parameters }))
     } else if c.is_phrase("SET TABLESPACE") {
         c.at += 1;
         storage::tablespace(c)?;
         // The index lies in the only tablespace already.
-        Ok(Syntax::Command(Command::IndexParameters { index, parameters: Vec::new() }))
+        Ok(Syntax::Command(Command::IndexParameters { index, if_exists, parameters: Vec::new() }))
     } else if c.word("ALTER") {
         Ok(Syntax::Command(crate::parse::defined::index_target(c, index, if_exists)?))
     } else {
