@@ -35,7 +35,7 @@
 //! | | `ORDER BY a USING OPERATOR(pg_catalog.<)` | `ORDER BY a USING <` |
 //! | | `'1 day'::interval PRECEDING` | `('1 day')::interval PRECEDING` |
 //! | [`exclusion`] | `OVER (ROWS 1 PRECEDING EXCLUDE TIES)` | `OVER (# ROWS 1 PRECEDING)` |
-//! | [`whole_rows`] | `t.* IS NULL` | `t.# IS NULL` |
+//! | [`whole_rows`] | `t.* IS NULL`, `f(t.*)` | `t.# IS NULL`, `f(t.#)` |
 //! | | `SELECT (t.*)`, `ROW((t.*), 1)` | `SELECT t.*`, `ROW(t.*, 1)` |
 //! | [`names`] | `GROUP BY cube`, `OVER (day)`, `text.label` | the same, without a key word |
 //! | [`insert`] | `INSERT INTO t OVERRIDING USER VALUE ...` | `INSERT INTO t ...` + |

@@ -22,6 +22,7 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
                 && (compares(tokens, at + 1)
                     || is_compared(tokens, at - 2)
                     || stands_alone(tokens, at)
+                    || is_argument(tokens, at)
                     || is_key(tokens, at))
         {
             let word =
@@ -129,6 +130,18 @@ fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
         && is(star + 1, &Token::RParen)
         && !open.checked_sub(1).is_some_and(is_function)
         && (compares(tokens, star + 2) || is(star + 2, &Token::Period) || is_compared(tokens, open))
+}
+
+/// `true` for a whole argument of a function. A function in FROM takes only expressions.
+fn is_argument(tokens: &[TokenWithSpan], star: usize) -> bool {
+    let is_beside = |at: usize, end: &Token| has_at(tokens, at, end) || has_at(tokens, at, &Token::Comma);
+    let opens_call = |open: usize| {
+        matches!(tokens[..open].last().map(|t| &t.token), Some(Token::Word(w)) if w.keyword == Keyword::NoKeyword)
+            && !["SELECT", "WITH"].iter().any(|word| is_at(tokens, open + 1, word))
+    };
+    name_start(tokens, star).checked_sub(1).is_some_and(|before| is_beside(before, &Token::LParen))
+        && is_beside(star + 1, &Token::RParen)
+        && enclosing(tokens, star).is_some_and(opens_call)
 }
 
 /// `true` for an item of ORDER BY, GROUP BY or PARTITION BY.
