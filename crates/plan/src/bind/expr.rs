@@ -425,8 +425,8 @@ impl Binder<'_> {
         // A comparison with the constant NULL needs no equality, which `json` lacks.
         let lacks_equality =
             |ty: DataType| !ty.is_comparable() && lookup_operator("=", Some(&ty), &ty).is_err();
-        let mut sides = [(&l, &r), (&r, &l)].into_iter();
-        if let Some((value, _)) = sides.find(|&(value, other)| is_null(other) && lacks_equality(value.ty())) {
+        let (value, other) = if is_null(&r) { (&l, &r) } else { (&r, &l) };
+        if is_null(other) && lacks_equality(value.ty()) {
             self.check_stored_call("IS DISTINCT FROM NULL for a type without equality", position)?;
             return Ok(Expr::IsNull { input: Box::new(value.clone()), negated: !negated });
         }
