@@ -4,12 +4,13 @@ use std::fmt::Write;
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
-    ColumnId, Direction, Excluded, ExpressionDesc, ForeignKeyDesc, IndexColumn, IndexDesc, KeyAction,
-    Matching, Object, Relation, TableDesc, TableRef, Timing, objects, quote_ident,
+    ColumnId, Direction, EXTENSIONS, Excluded, ExpressionDesc, ForeignKeyDesc, IndexColumn, IndexDesc,
+    KeyAction, Matching, Object, Relation, TableDesc, TableRef, Timing, extension_of_type, objects,
+    quote_ident,
 };
-use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
-use super::reg::split_name;
+use super::reg::{schema_off_path, split_name};
 use super::visible::{find_relation, is_visible};
 use super::{CatalogFunction, Pretty, Scope, in_form};
 use crate::pg_catalog::constraints;
@@ -153,10 +154,8 @@ fn class_clause(table: &TableDesc, index: &IndexDesc, at: usize, scope: Scope<'_
 fn class_text(class: u32, scope: Scope<'_>) -> String {
     // The objects of an extension are numbered from a multiple of ten on.
     let extension = meridian_catalog::extensions::needed_extension(meridian_catalog::ObjectId(class));
-    let schema = extension.and_then(|e| scope.snapshot.extension_schema(scope.session.database(), e));
-    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(id));
-    match schema.filter(|schema| !super::reg::search_schemas(scope).contains(&schema.name)) {
-        Some(schema) => format!("{}.{}", quote_ident(&schema.name), opclass_name(class)),
+    match extension.and_then(|extension| schema_off_path(extension, scope)) {
+        Some(schema) => format!("{schema}.{}", opclass_name(class)),
         None => opclass_name(class).to_owned(),
     }
 }
@@ -257,6 +256,21 @@ fn deferral(index: &IndexDesc) -> &'static str {
     }
 }
 
+/// An operator of an exclusion constraint, with the schema of its extension where the search path does not have it.
+fn exclusion_operator(symbol: &str, ty: &DataType, scope: Scope<'_>) -> String {
+    let ty = ty.base();
+    let extension = match ty.element() {
+        // In PostgreSQL, the operator classes of intarray take only that extension's own `&&`.
+        Some(DataType::Int4) if symbol == "&&" => EXTENSIONS.iter().find(|e| e.name == "intarray"),
+        Some(_) => None,
+        None => extension_of_type(&ty),
+    };
+    match extension.and_then(|extension| schema_off_path(extension, scope)) {
+        Some(schema) => format!("OPERATOR({schema}.{symbol})"),
+        None => symbol.to_owned(),
+    }
+}
+
 fn exclusion_def(
     table: &TableRef,
     index: &IndexDesc,
@@ -267,7 +281,9 @@ fn exclusion_def(
     let count = index.columns.len();
     let part = |(at, c): (usize, &IndexColumn)| {
         let class = class_clause(table, index, at, scope);
-        format!("{}{class} WITH {}", column_name(table, c.column, pretty), excluded.operator(at, count))
+        let ty = table.part_type(table.ordinal(c.column));
+        let operator = exclusion_operator(excluded.operator(at, count), ty, scope);
+        format!("{}{class} WITH {operator}", column_name(table, c.column, pretty))
     };
     let key: Vec<String> = index.columns.iter().enumerate().map(part).collect();
     let mut out = format!("EXCLUDE USING {} ({})", index.method.name(), key.join(", "));

@@ -1,8 +1,8 @@
 //! Names of objects as numbers and back: `regclass`, `regtype` and their kin.
 
 use meridian_catalog::{
-    CatalogSnapshot, Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of, extension_of_type,
-    objects, quote_ident, row_type,
+    CatalogSnapshot, EXTENSIONS, Extension, Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of,
+    extension_of_type, objects, quote_ident, row_type,
 };
 use meridian_datum::commit_timestamp;
 use meridian_datum::plain::text_search::SearchKind;
@@ -92,7 +92,7 @@ pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &d
         DataType::RegType => type_text_in(oid, scope),
         DataType::RegProc => match super::routine::routine(scope, oid) {
             Some(routine) => Some(routine_text(routine, scope)),
-            None => procs::by_oid(oid, session.postgres_version()).map(procs::Proc::written_name),
+            None => procs::by_oid(oid, session.postgres_version()).map(|p| builtin_function_text(p, scope)),
         },
         DataType::RegNamespace => schema_name(snapshot, oid).map(|n| quote_ident(&n)),
         DataType::RegRole => role_name(scope, oid).map(|n| quote_ident(&n)),
@@ -136,25 +136,37 @@ pub(super) fn base_type(of: &Datum, scope: Scope<'_>) -> Datum {
     ty.map(|ty| ty.oid()).or_else(|| type_text_in(oid, scope).map(|_| oid)).map(i64::from).into()
 }
 
+/// The quoted schema of an extension, if the search path does not have it.
+pub(super) fn schema_off_path(extension: &Extension, scope: Scope<'_>) -> Option<String> {
+    let id = scope.snapshot.extension_schema(scope.session.database(), extension)?;
+    let schema = scope.snapshot.schema_by_id(id)?;
+    (!search_schemas(scope).contains(&schema.name)).then(|| quote_ident(&schema.name))
+}
+
+/// The same for the extension that a function comes with.
+pub(super) fn function_schema_off_path(function: &procs::Proc, scope: Scope<'_>) -> Option<String> {
+    schema_off_path(EXTENSIONS.iter().find(|e| Some(e.object) == function.extension)?, scope)
+}
+
+/// The name of a built-in function. Those of extensions have a schema.
+pub(super) fn builtin_function_text(function: &procs::Proc, scope: Scope<'_>) -> String {
+    match function_schema_off_path(function, scope) {
+        Some(schema) => format!("{schema}.{}", quote_ident(function.name)),
+        None => function.written_name(),
+    }
+}
+
 /// The name of a built-in type. Those of extensions have a schema.
 pub(super) fn builtin_type_text(ty: &DataType, scope: Scope<'_>) -> String {
-    let extension = extension_of_type(ty);
-    let schema = extension.and_then(|e| scope.snapshot.extension_schema(scope.session.database(), e));
-    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(id));
-    match schema.filter(|s| !search_schemas(scope).contains(&s.name)) {
-        Some(schema) => format!("{}.{ty}", quote_ident(&schema.name)),
+    match extension_of_type(ty).and_then(|extension| schema_off_path(extension, scope)) {
+        Some(schema) => format!("{schema}.{ty}"),
         None => ty.to_string(),
     }
 }
 
 /// An expression of a descriptor with the names that types and labels have now.
 pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
-    let schema_of = |extension: &meridian_catalog::Extension| {
-        let schema = scope
-            .snapshot
-            .schema_by_id(scope.snapshot.extension_schema(scope.session.database(), extension)?)?;
-        (!search_schemas(scope).contains(&schema.name)).then(|| quote_ident(&schema.name))
-    };
+    let schema_of = |extension: &Extension| schema_off_path(extension, scope);
     let text = meridian_catalog::extensions::with_schemas(
         &super::shown_text(text, scope.snapshot, scope.session),
         &schema_of,
@@ -171,11 +183,8 @@ pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
 
 /// The name of a function that an extension has brought, with the extension's schema where the search path does not have it.
 fn function_text(name: &str, scope: Scope<'_>) -> String {
-    let made = scope.snapshot.database(scope.session.database()).map(|d| &d.notes.extensions);
-    let schema = made.and_then(|made| made.get(extension_of(name)?.name));
-    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(*id));
-    match schema.filter(|s| !search_schemas(scope).contains(&s.name)) {
-        Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(name)),
+    match extension_of(name).and_then(|extension| schema_off_path(extension, scope)) {
+        Some(schema) => format!("{schema}.{}", quote_ident(name)),
         None => quote_ident(name),
     }
 }
@@ -349,10 +358,7 @@ impl Names<'_> {
         let mut parts = split_name(text)?;
         let name = parts.pop().unwrap_or_default();
         let qualified = parts.pop();
-        let is_found = |p: &&procs::Proc| match meridian_catalog::EXTENSIONS
-            .iter()
-            .find(|e| Some(e.object) == p.extension)
-        {
+        let is_found = |p: &&procs::Proc| match EXTENSIONS.iter().find(|e| Some(e.object) == p.extension) {
             Some(extension) => self.has_extension(extension, qualified.as_deref()),
             None => qualified.as_deref().unwrap_or("pg_catalog") == p.schema(),
         };
@@ -425,11 +431,7 @@ impl Names<'_> {
         extension_of_type(ty).is_none_or(|extension| self.has_extension(extension, schema))
     }
 
-    pub(super) fn has_extension(
-        &self,
-        extension: &meridian_catalog::Extension,
-        schema: Option<&str>,
-    ) -> bool {
+    pub(super) fn has_extension(&self, extension: &Extension, schema: Option<&str>) -> bool {
         let made = self.snapshot.extension_schema(self.database, extension);
         let Some(own) = made.and_then(|id| self.snapshot.schema_by_id(id)) else { return false };
         schema.map_or_else(|| self.search_path.contains(&own.name), |schema| own.name == schema)

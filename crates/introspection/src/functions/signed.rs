@@ -4,7 +4,9 @@ use meridian_catalog::{EXTENSIONS, Object, ObjectId, OperatorDesc, quote_ident};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::Scope;
-use super::reg::{Names, routine_text, search_schemas, split_name, type_text_in, undefined};
+use super::reg::{
+    Names, builtin_function_text, routine_text, search_schemas, split_name, type_text_in, undefined,
+};
 use super::routine::routine;
 use crate::built_in::{operators, procs};
 
@@ -20,7 +22,7 @@ fn with_types(name: &str, types: &[u32], scope: Scope<'_>) -> String {
 pub(super) fn procedure_text(oid: u32, scope: Scope<'_>) -> Option<String> {
     let Some(routine) = routine(scope, oid) else {
         return procs::by_oid(oid, scope.session.postgres_version())
-            .map(|p| with_types(&p.written_name(), &p.args, scope));
+            .map(|p| with_types(&builtin_function_text(p, scope), &p.args, scope));
     };
     let types: Vec<u32> = routine.inputs().map(|p| p.ty.oid()).collect();
     Some(with_types(&routine_text(routine, scope), &types, scope))

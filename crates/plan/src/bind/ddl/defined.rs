@@ -161,7 +161,10 @@ impl DdlBinder<'_> {
             Some(_) => DataType::Int4,
             None => ty.of_values(),
         };
-        let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
+        let (schema, bare) = crate::parse::dotted::split(name);
+        let is_of_extension = schema.is_some_and(|schema| self.resolver.is_of_extension(&schema, &bare));
+        let name =
+            if is_of_extension { bare.as_str() } else { name.strip_prefix("pg_catalog.").unwrap_or(name) };
         let args = types.iter().map(|ty| Expr::column(0, example(ty))).collect();
         let result = self.with_binder(|b| b.call_named(name, args, 0))?.ty().without_modifier();
         let meant = types.iter().find(|ty| is_polymorphic(ty) && example(ty) == result);
