@@ -110,8 +110,12 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
         };
     };
     if let Some(relation) = scope.snapshot.relation_of_type(&ty) {
-        return class_text(relation.0, scope)
-            .map(|name| if ty.is_array() { format!("{name}[]") } else { name });
+        let relation = objects::relation(scope.snapshot, relation.0)?;
+        let mut name = quote_ident(relation.name());
+        if !visible::is_visible_row_type(&relation, scope) {
+            name = format!("{}.{name}", quote_ident(relation.schema_name(scope.snapshot)));
+        }
+        return Some(if ty.is_array() { format!("{name}[]") } else { name });
     }
     let Some(object) = scope.snapshot.object(ObjectId(ty.user_type()?.oid)) else {
         return crate::pg_catalog::type_name(oid);
@@ -193,15 +197,7 @@ fn function_text(name: &str, scope: Scope<'_>) -> String {
 pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
     let name = quote_ident(&routine.head.name);
     let schema = scope.snapshot.schema_by_id(routine.head.schema).map_or("public", |s| s.name.as_str());
-    let is_alike = |p: &procs::Proc| p.args.iter().copied().eq(routine.inputs().map(|input| input.ty.oid()));
-    let is_built_in = procs::by_name(&routine.head.name).any(|p| {
-        p.extension.is_none() && p.exists_in(scope.session.postgres_version()) && is_alike(p) && p.is_listed()
-    });
-    if !is_built_in && visible::is_visible_routine(routine, scope) {
-        name
-    } else {
-        format!("{}.{name}", quote_ident(schema))
-    }
+    if visible::is_visible_routine(routine, scope) { name } else { format!("{}.{name}", quote_ident(schema)) }
 }
 
 pub(super) fn class_text(oid: u32, scope: Scope<'_>) -> Option<String> {
@@ -447,7 +443,9 @@ impl Names<'_> {
 
     /// A user's type, or the array over one: `mood`, `app.mood[]`, `_mood`.
     fn user_type(&self, text: &str) -> Result<Option<u32>> {
-        let base = text.split_once('[').map_or(text, |(base, _)| base);
+        // A quoted name may have brackets in it.
+        let from = text.rfind('"').unwrap_or(0);
+        let base = text[from..].find('[').map_or(text, |at| &text[..from + at]);
         let parts = split_name(base)?;
         let (schema, name) = match parts.as_slice() {
             [name] => (None, name.as_str()),

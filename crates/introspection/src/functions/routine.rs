@@ -76,7 +76,9 @@ fn result(r: &RoutineDesc, scope: Scope<'_>) -> Option<String> {
     }
     let ty = match &r.returns {
         Returns::Value(ty) => type_name(ty, scope),
-        Returns::RowOf(id) => class_text(id.0, scope).unwrap_or_else(|| "record".to_owned()),
+        Returns::RowOf(id) => type_text_in(id.0, scope)
+            .or_else(|| class_text(id.0, scope))
+            .unwrap_or_else(|| "record".to_owned()),
         Returns::EventTrigger => "event_trigger".to_owned(),
         Returns::Trigger => "trigger".to_owned(),
     };
@@ -230,7 +232,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             Some(super::trigger::definition(
                 &trigger,
                 t,
-                scope.snapshot,
+                scope,
                 trigger_function_text(&trigger, scope),
                 pretty,
             ))

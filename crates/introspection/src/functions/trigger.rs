@@ -3,18 +3,18 @@
 use std::fmt::Write;
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnId, TableDesc, Timing, TriggerDesc, TriggerEvent, quote_ident,
-    trigger_function_name,
+    ColumnId, TableDesc, Timing, TriggerDesc, TriggerEvent, quote_ident, trigger_function_name,
 };
 use meridian_datum::Datum;
 
-use super::{Pretty, in_form};
+use super::reg::class_text;
+use super::{Pretty, Scope, in_form};
 
 /// The statement that makes a trigger. `function` is the name of a user's function, as the session has to write it.
 pub(crate) fn definition(
     trigger: &TriggerDesc,
     table: &TableDesc,
-    catalog: &CatalogSnapshot,
+    scope: Scope<'_>,
     function: Option<String>,
     pretty: Option<Pretty>,
 ) -> String {
@@ -39,11 +39,9 @@ pub(crate) fn definition(
             _ => word.to_owned(),
         });
     }
-    let schema = catalog.schema_name(table);
-    let of = match pretty.is_some() && schema == "public" {
-        true => quote_ident(&table.name),
-        false => format!("{}.{}", quote_ident(schema), quote_ident(&table.name)),
-    };
+    let qualified =
+        || format!("{}.{}", quote_ident(scope.snapshot.schema_name(table)), quote_ident(&table.name));
+    let of = pretty.and_then(|_| class_text(table.id.0, scope)).unwrap_or_else(qualified);
     let kind = if trigger.constraint.is_some() { "CONSTRAINT TRIGGER" } else { "TRIGGER" };
     let each = if trigger.is_of_rows { "ROW" } else { "STATEMENT" };
     let mut out =

@@ -1,11 +1,11 @@
 //! Visibility: which object an unqualified name finds.
 
 use meridian_catalog::objects::RelationRef;
-use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, objects};
+use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of_type, objects};
 use meridian_datum::plain::text_search::SearchKind;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
-use super::reg::{parse_reg, search_schemas};
+use super::reg::{function_schema_off_path, parse_reg, schema_off_path, search_schemas};
 use super::{CatalogFunction, Scope};
 use crate::built_in::{operators, procs};
 use crate::pg_catalog::type_name;
@@ -34,20 +34,53 @@ pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
     false
 }
 
-/// Whether an unqualified name finds the user's type.
-pub(super) fn is_visible_type(object: &Object, scope: Scope<'_>) -> bool {
-    let (snapshot, head) = (scope.snapshot, object.head());
-    let Some(database) = snapshot.database(scope.session.database()) else { return false };
-    let path = search_schemas(scope);
-    let mut schemas = path.iter().filter_map(|s| snapshot.schema(database.id, s));
-    let first = schemas.find_map(|s| snapshot.type_in(s.id, &head.name));
-    first.is_some_and(|first| first.id() == head.id)
+/// `true` if a schema has a built-in type, a user's type or a row type of this name.
+fn has_type(schema: &str, name: &str, scope: Scope<'_>) -> bool {
+    if schema == "pg_catalog" {
+        let is_it = |ty: DataType| ty.extension().is_none() && &*ty.pg_name() == name;
+        return DataType::from_name(name).is_some_and(is_it);
+    }
+    let snapshot = scope.snapshot;
+    let found = snapshot.database(scope.session.database()).and_then(|d| snapshot.schema(d.id, schema));
+    found.is_some_and(|schema| {
+        snapshot.type_in(schema.id, name).is_some()
+            || matches!(
+                snapshot.relation_in(schema.id, name),
+                Some(Relation::Table(_) | Relation::Object(Object::View(_)))
+            )
+    })
 }
 
-/// Whether the search path leads to it first among those of its signature.
+/// `true` if the search path has the schema `own`, and a type of this name before it.
+fn is_type_hidden(path: &[String], own: &str, name: &str, scope: Scope<'_>) -> bool {
+    let place = path.iter().position(|schema| schema == own).unwrap_or(0);
+    path[..place].iter().any(|schema| has_type(schema, name, scope))
+}
+
+/// Whether an unqualified name finds the relation's row type.
+pub(super) fn is_visible_row_type(relation: &RelationRef<'_>, scope: Scope<'_>) -> bool {
+    let own = relation.schema_name(scope.snapshot);
+    is_visible(relation, scope) && !is_type_hidden(&search_schemas(scope), own, relation.name(), scope)
+}
+
+/// Whether an unqualified name finds the user's type.
+pub(super) fn is_visible_type(object: &Object, scope: Scope<'_>) -> bool {
+    let (head, path) = (object.head(), search_schemas(scope));
+    let own = scope.snapshot.schema_by_id(head.schema);
+    own.is_some_and(|own| path.contains(&own.name) && !is_type_hidden(&path, &own.name, &head.name, scope))
+}
+
+/// Whether the search path leads to it first among those of its signature. Built-in functions come first.
 pub(super) fn is_visible_routine(routine: &RoutineDesc, scope: Scope<'_>) -> bool {
     let snapshot = scope.snapshot;
     let Some(database) = snapshot.database(scope.session.database()) else { return false };
+    let is_alike = |p: &procs::Proc| p.args.iter().copied().eq(routine.inputs().map(|input| input.ty.oid()));
+    let is_built_in = procs::by_name(&routine.head.name).any(|p| {
+        p.extension.is_none() && p.exists_in(scope.session.postgres_version()) && is_alike(p) && p.is_listed()
+    });
+    if is_built_in {
+        return false;
+    }
     let signature = routine.signature();
     let path = search_schemas(scope);
     let mut schemas = path.iter().filter_map(|s| snapshot.schema(database.id, s));
@@ -143,18 +176,24 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             // The type of a relation's rows has its name.
             let own = snapshot.user_type(oid).and_then(|t| t.user_type().map(|t| t.oid));
             if let Some(relation) = own.and_then(|own| objects::relation(snapshot, own)) {
-                return Ok(Datum::Bool(is_visible(&relation, scope)));
+                return Ok(Datum::Bool(is_visible_row_type(&relation, scope)));
             }
             match snapshot.user_type(oid).and_then(|t| snapshot.object(ObjectId(t.user_type()?.oid))) {
                 Some(object) => Datum::Bool(is_visible_type(object, scope)),
                 None if own == Some(meridian_datum::commit_timestamp::OID) => Datum::Bool(false),
-                None => exists(type_name(oid).is_some()),
+                None => match DataType::from_oid(oid, -1).and_then(|ty| extension_of_type(&ty)) {
+                    Some(extension) => Datum::Bool(schema_off_path(extension, scope).is_none()),
+                    None => exists(type_name(oid).is_some()),
+                },
             }
         }
         F::FunctionIsVisible => match super::routine::routine(scope, oid(&args[0])) {
             Some(routine) => Datum::Bool(is_visible_routine(routine, scope)),
             None => procs::by_oid(oid(&args[0]), scope.session.postgres_version())
-                .map(|p| search_schemas(scope).iter().any(|schema| schema == p.schema()))
+                .map(|p| {
+                    search_schemas(scope).iter().any(|schema| schema == p.schema())
+                        && function_schema_off_path(p, scope).is_none()
+                })
                 .into(),
         },
         F::SearchConfigIsVisible => {
