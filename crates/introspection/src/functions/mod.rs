@@ -50,6 +50,7 @@ pub use session::{SYSTEM_USER, SessionInfo, open_path, shows_regions};
 pub(crate) use signature::signatures;
 pub use signature::{lookup_catalog_function, within_database};
 pub use size::{PAGE_BYTES, bytes_per_row, in_pages};
+pub(crate) use unqualified::lexeme_length;
 pub(crate) use view::{as_view, materialized_def, shown, view_def};
 
 use crate::pg_catalog::descriptions;

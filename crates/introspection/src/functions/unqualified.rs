@@ -20,7 +20,7 @@ impl Lexeme<'_> {
 }
 
 /// The length of the lexeme with which `rest` begins.
-fn length(rest: &str) -> usize {
+pub(crate) fn lexeme_length(rest: &str) -> usize {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     match rest.chars().next() {
         Some(quote @ ('\'' | '"')) => {
@@ -41,7 +41,7 @@ fn outer_lexemes(query: &str) -> Vec<Lexeme<'_>> {
     // The depth inside the outermost subquery that is open.
     let mut subquery: Option<usize> = None;
     while at < query.len() {
-        let (start, text) = (at, &query[at..at + length(&query[at..])]);
+        let (start, text) = (at, &query[at..at + lexeme_length(&query[at..])]);
         at += text.len();
         if text.trim().is_empty() {
             begins_line |= text == "\n";

@@ -6,12 +6,14 @@ use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, IndexState, KeyAction,
     Matching, NotNullConstraint, TableDesc, TableRef, Timing, VirtualTable, interleave_oid, primary_key_oid,
+    quote_ident,
 };
 use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, int, ints, oid, text};
 use super::{Context, Rows};
 use crate::built_in::operators;
+use crate::functions::lexeme_length;
 
 /// One constraint of a table.
 #[derive(Clone, Debug)]
@@ -295,29 +297,49 @@ fn not_null_rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// The columns that an expression's text mentions, in the order of their first mention.
+/// The lexemes of a stored expression. A comment is one, and so are `::` and `=>`.
+fn lexemes(expr: &str) -> Vec<&str> {
+    let (mut all, mut rest) = (Vec::new(), expr.trim_start());
+    while !rest.is_empty() {
+        let length = match rest.get(..2) {
+            Some("/*") => rest.find("*/").map_or(rest.len(), |end| end + 2),
+            Some("::" | "=>") => 2,
+            _ => lexeme_length(rest),
+        };
+        all.push(&rest[..length]);
+        rest = rest[length..].trim_start();
+    }
+    all
+}
+
+/// The name that a lexeme stands for. Stored expressions quote every name that could be a key word.
+fn name_in(lexeme: &str) -> Option<String> {
+    match lexeme.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) => Some(quoted.replace("\"\"", "\"")),
+        None => Some(quote_ident(lexeme)).filter(|name| name == lexeme),
+    }
+}
+
+/// The columns that a stored expression mentions, in the order of their first mention.
 pub(super) fn mentioned(expr: &str, table: &TableRef) -> Vec<ColumnId> {
-    let (mut found, mut previous) = (Vec::new(), ' ');
-    let mut chars = expr.chars().peekable();
-    while let Some(c) = chars.next() {
-        let mut word = String::new();
-        match c {
-            '\'' => while chars.next().is_some_and(|c| c != '\'') {},
-            '"' => word.extend(chars.by_ref().take_while(|c| *c != '"')),
-            c if c.is_alphabetic() || c == '_' => {
-                word.extend(c.to_lowercase());
-                while let Some(c) = chars.next_if(|c| c.is_alphanumeric() || *c == '_' || *c == '$') {
-                    word.extend(c.to_lowercase());
-                }
-            }
-            _ => {}
+    let (lexemes, mut found) = (lexemes(expr), Vec::new());
+    for (at, lexeme) in lexemes.iter().enumerate() {
+        let Some(name) = name_in(lexeme) else { continue };
+        let before = |steps: usize| at.checked_sub(steps).map_or("", |place| lexemes[place]);
+        // Types, collations, fields, functions and parameters may have the name of a column.
+        let may_be_column = match before(1) {
+            "::" | ")" | "COLLATE" | "NAME" | "AS" => false,
+            "(" => before(2) != "EXTRACT",
+            "." => name_in(before(2)).is_some_and(|row| row == "new" || row == "old" || row == table.name),
+            // Only the name of a type has several words in lower case.
+            other => !other.starts_with(|c: char| c.is_ascii_lowercase()),
+        };
+        if !may_be_column || matches!(lexemes.get(at + 1).copied(), Some("(" | "." | "=>")) {
+            continue;
         }
-        // A type or a function may have the name of a column.
-        let is_column = !word.is_empty() && previous != ':' && chars.peek() != Some(&'(');
-        let column = table.columns.iter().find(|column| is_column && !column.hidden && column.name == word);
+        let column = table.columns.iter().find(|column| !column.hidden && column.name == name);
         let new = column.map(|column| column.id).filter(|id| !found.contains(id));
         found.extend(new);
-        previous = c;
     }
     found
 }
