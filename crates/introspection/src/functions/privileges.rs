@@ -6,14 +6,16 @@
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
     AccessList, Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Part, Privileges, RoleId, Securable,
-    VIRTUAL_SCHEMAS, objects,
+    VIRTUAL_SCHEMAS, objects, relation_name,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
-use super::visible::{class, column_number};
+use super::visible::{class, column_number, composite};
 use super::{CatalogFunction, Scope, SessionInfo};
+use crate::built_in::listing::LANGUAGES;
+use crate::built_in::procs;
 use crate::pg_catalog::maker::texts;
-use crate::pg_catalog::{mentioned_roles, role_name, schema_oid};
+use crate::pg_catalog::{addresses, mentioned_roles, role_name, schema_oid};
 
 /// One of the wanted privileges, and whether it must come with the right to pass it on.
 type Wanted = (Privileges, bool);
@@ -102,11 +104,22 @@ fn relation(
     let Some(oid) = oid else { return Ok(Datum::Null) };
     let part = match column {
         None => Part::Whole,
-        Some(column) => match column_number(oid, column, scope)? {
+        Some(column) => match column_number(oid, column, scope) {
             Some(number) => Part::Column(ColumnId(number)),
-            None => return Ok(Datum::Null),
+            // System columns, and those of other kinds of relations, have the privileges of the whole.
+            None if addresses::has_column(scope, oid, column) => Part::Whole,
+            None => {
+                let Some(name) = column.as_str() else { return Ok(Datum::Null) };
+                let of_type = || composite(oid, scope).map(|ty| ty.head().name.as_str());
+                let relation = relation_name(scope.snapshot, oid).or_else(of_type).unwrap_or_default();
+                let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+            }
         },
     };
+    if let Some(ty) = composite(oid, scope) {
+        return Ok(Datum::Bool(who.is_superuser() || who.owns(scope.snapshot, ty.id())));
+    }
     Ok(match objects::relation(scope.snapshot, oid) {
         Some(RelationRef::Virtual(v)) => with_virtual(&who, v.readers.include(&who, scope.snapshot), &wanted),
         Some(RelationRef::Index(t, _)) => may(scope, &who, t.id.into(), Part::Whole, &wanted),
@@ -193,8 +206,14 @@ fn named_object(
     };
     // An array has the privileges of its elements' type.
     let id = ObjectId(snapshot.user_type(oid).and_then(|ty| Some(ty.user_type()?.oid)).unwrap_or(oid));
+    let exists = || match reg {
+        DataType::RegProcedure => procs::by_oid(oid, session.postgres_version()).is_some(),
+        // Languages are asked about by the same function.
+        _ => super::reg::type_text_in(oid, scope).is_some() || LANGUAGES.line(oid).is_some(),
+    };
     Ok(match snapshot.object(id) {
         Some(Object::Routine(_) | Object::Type(_)) => may(scope, who, id, Part::Whole, wanted),
+        _ if !who.is_superuser() && !exists() => Datum::Null,
         _ => Datum::Bool(wanted.iter().any(|(_, grant)| !grant || who.is_superuser())),
     })
 }

@@ -3,7 +3,7 @@
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of_type, objects};
 use meridian_datum::plain::text_search::SearchKind;
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result};
 
 use super::reg::{function_schema_off_path, parse_reg, schema_off_path, search_schemas};
 use super::{CatalogFunction, Scope};
@@ -98,12 +98,21 @@ fn exists(found: bool) -> Datum {
     if found { Datum::Bool(true) } else { Datum::Null }
 }
 
+/// The composite type that has this oid among the relations. Its fields are the columns.
+pub(super) fn composite(relation: u32, scope: Scope<'_>) -> Option<&Object> {
+    scope
+        .snapshot
+        .objects_with(relation)
+        .find(|o| matches!(o, Object::Type(t) if t.relation() == Some(relation)))
+}
+
 /// An argument that is a name or an oid. A name that does not exist is an error, an oid that does not exist is NULL.
 pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
     match d {
         Datum::Int(oid) => {
             let oid = *oid as u32;
-            Ok(objects::relation(scope.snapshot, oid).is_some().then_some(oid))
+            let exists = objects::relation(scope.snapshot, oid).is_some() || composite(oid, scope).is_some();
+            Ok(exists.then_some(oid))
         }
         other => {
             let path = super::open_path(scope.snapshot, scope.session);
@@ -122,9 +131,9 @@ pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
     }
 }
 
-/// The id of a column that a name or a number means; `None` for a number that no column has.
-pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
-    let Some(object) = objects::relation(scope.snapshot, class) else { return Ok(None) };
+/// The id of the column of a table or a view that a name or a number means.
+pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Option<u32> {
+    let object = objects::relation(scope.snapshot, class)?;
     let named = |name: &str| match &object {
         RelationRef::Table(t) => t.column_by_name(name).map(|(_, c)| c.id.0),
         RelationRef::Virtual(v) => v
@@ -145,16 +154,9 @@ pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Res
     };
     match column {
         Datum::Int(number) => {
-            Ok(u32::try_from(*number).ok().map(|n| scope.snapshot.numbered(class, n).0).filter(|id| has(*id)))
+            u32::try_from(*number).ok().map(|n| scope.snapshot.numbered(class, n).0).filter(|id| has(*id))
         }
-        other => {
-            let name = other.as_str().unwrap_or_default();
-            let undefined = || {
-                let message = format!("column \"{name}\" of relation \"{}\" does not exist", object.name());
-                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-            };
-            named(name).map(Some).ok_or_else(undefined)
-        }
+        other => named(other.as_str().unwrap_or_default()),
     }
 }
 
@@ -164,11 +166,9 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     Ok(match function {
         F::TableIsVisible => {
             let relation = oid(&args[0]);
-            // A composite type has a row among the relations, whose columns are its fields.
-            let is_of = |o: &&Object| matches!(o, Object::Type(t) if t.relation() == Some(relation));
             match objects::relation(snapshot, relation) {
                 Some(found) => Datum::Bool(is_visible(&found, scope)),
-                None => snapshot.objects_with(relation).find(is_of).map(|o| is_visible_type(o, scope)).into(),
+                None => composite(relation, scope).map(|o| is_visible_type(o, scope)).into(),
             }
         }
         F::TypeIsVisible => {

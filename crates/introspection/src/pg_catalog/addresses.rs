@@ -85,6 +85,19 @@ fn rows_with(scope: Scope<'_>, table: &VirtualTable, column: &str, id: u32) -> V
     rows
 }
 
+/// `true` if `pg_attribute` lists a column of this name or number that was not dropped.
+pub(crate) fn has_column(scope: Scope<'_>, relation: u32, column: &Datum) -> bool {
+    let table = virtual_table("pg_catalog", "pg_attribute").expect("it is declared");
+    let (at, wanted) = match column {
+        // The number was cast to an oid, and those of system columns are negative.
+        Datum::Int(number) => (position(&table, "attnum"), Datum::from(*number as i32)),
+        name => (position(&table, "attname"), name.clone()),
+    };
+    let dropped = position(&table, "attisdropped");
+    let rows = rows_with(scope, &table, "attrelid", relation);
+    rows.iter().any(|row| row[at] == wanted && row[dropped] == Datum::Bool(false))
+}
+
 impl<'a> Row<'a> {
     fn find(scope: Scope<'a>, catalog: &str, oid: u32) -> Option<Row<'a>> {
         let &(_, kind, prefix) = KINDS.iter().find(|(own, ..)| *own == catalog)?;
