@@ -9,14 +9,29 @@ use meridian_datum::{ArrayValue, DataType, Datum, Result};
 use super::reg::{builtin_type_text, type_text_in};
 use super::visible::resolve_class;
 use super::{CatalogFunction, Scope};
+use crate::pg_catalog::views::{DELETE, INSERT, UPDATE};
 use crate::pg_catalog::{addresses, role_name, views};
 
 pub(super) fn array(element: DataType, elements: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::new(element, elements)))
 }
 
-/// What may be done to a table: 4 update, 8 insert, 16 delete (`1 << CmdType`).
-const ALL_EVENTS: i64 = 28;
+/// The commands that can write a relation, or its column at a position.
+fn commands(
+    relation: Option<RelationRef<'_>>,
+    column: Option<usize>,
+    counts_triggers: &Datum,
+    scope: Scope<'_>,
+) -> i64 {
+    match relation {
+        Some(RelationRef::Table(t)) if t.materialized.is_none() => UPDATE | INSERT | DELETE,
+        Some(RelationRef::Object(Object::View(v))) => {
+            let columns = column.map_or(0..v.columns.len(), |at| at..at + 1);
+            views::commands(scope.snapshot, v, columns, counts_triggers.as_bool() == Some(true))
+        }
+        _ => 0,
+    }
+}
 
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     use CatalogFunction as F;
@@ -33,19 +48,13 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             Some(RelationRef::Virtual(_) | RelationRef::Object(_)) | None => Datum::Null,
         },
         F::RelationIsUpdatable => {
-            let is_updatable = match resolve_class(&args[0], scope)? {
-                Some(RelationRef::Object(Object::View(v))) => views::is_updatable(scope.snapshot, v),
-                relation => matches!(relation, Some(RelationRef::Table(_))),
-            };
-            Datum::Int(if is_updatable { ALL_EVENTS } else { 0 })
+            Datum::Int(commands(resolve_class(&args[0], scope)?, None, &args[1], scope))
         }
-        F::ColumnIsUpdatable => Datum::Bool(match resolve_class(&args[0], scope)? {
-            Some(RelationRef::Object(Object::View(v))) => {
-                let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
-                at.is_some_and(|at| views::is_column_updatable(scope.snapshot, v, at))
-            }
-            relation => matches!(relation, Some(RelationRef::Table(_))),
-        }),
+        F::ColumnIsUpdatable => {
+            let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+            let found = commands(resolve_class(&args[0], scope)?, at, &args[2], scope);
+            Datum::Bool(at.is_some() && found & UPDATE != 0 && found & DELETE != 0)
+        }
         F::DescribeObject => {
             let address = [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32);
             addresses::describe(scope, address.into())?.into()

@@ -1,6 +1,7 @@
 //! Views in `pg_catalog` and `information_schema`.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_catalog::objects::RelationRef;
@@ -24,24 +25,59 @@ pub(crate) fn views(ctx: Context<'_>) -> impl Iterator<Item = (&ViewDesc, &Arc<S
     })
 }
 
-/// Whether rows can be written through a view, by PostgreSQL's rules.
+/// The bits of `pg_relation_is_updatable`.
+pub(crate) const UPDATE: i64 = 4;
+pub(crate) const INSERT: i64 = 8;
+pub(crate) const DELETE: i64 = 16;
+
+/// The commands that can write some of these columns of a view, by PostgreSQL's rules. DELETE needs no column.
+pub(crate) fn commands(
+    snapshot: &CatalogSnapshot,
+    view: &ViewDesc,
+    columns: Range<usize>,
+    counts_triggers: bool,
+) -> i64 {
+    const EVENTS: [(TriggerEvent, i64); 3] =
+        [(TriggerEvent::Update, UPDATE), (TriggerEvent::Insert, INSERT), (TriggerEvent::Delete, DELETE)];
+    let mut columns: Vec<usize> = columns.collect();
+    let (mut view, mut above) = (view, Vec::new());
+    // `passed` are the commands that the views above hand down.
+    let (mut found, mut passed) = (0, UPDATE | INSERT | DELETE);
+    // CREATE OR REPLACE can make views select from each other.
+    while !above.contains(&view.head.id) {
+        for (event, bit) in EVENTS {
+            if counts_triggers
+                && view
+                    .head
+                    .notes
+                    .triggers
+                    .iter()
+                    .any(|t| t.time == TriggerTime::Instead && t.is_about(event))
+            {
+                found |= passed & bit;
+            }
+        }
+        let Some(base) = view.base else { break };
+        let sources = columns.iter().filter_map(|at| view.columns.get(*at)?.source);
+        columns = sources.map(|source| (source.0 as usize).wrapping_sub(1)).collect();
+        if columns.is_empty() {
+            passed = DELETE;
+        }
+        let Some(below) = snapshot.object(base).and_then(as_view) else { return found | passed };
+        above.push(view.head.id);
+        view = below;
+    }
+    found
+}
+
+/// Whether rows can be written through a view without triggers.
 pub(crate) fn is_updatable(snapshot: &CatalogSnapshot, view: &ViewDesc) -> bool {
-    (0..view.columns.len()).any(|at| is_column_updatable(snapshot, view, at))
+    commands(snapshot, view, 0..view.columns.len(), false) & UPDATE != 0
 }
 
 /// Whether a column of such a view can be written.
 pub(crate) fn is_column_updatable(snapshot: &CatalogSnapshot, view: &ViewDesc, column: usize) -> bool {
-    let (mut view, mut column, mut above) = (view, column, Vec::new());
-    // CREATE OR REPLACE can make views select from each other.
-    while !above.contains(&view.head.id) {
-        let Some(source) = view.columns.get(column).and_then(|c| c.source) else { return false };
-        let Some(below) = view.base.and_then(|id| snapshot.object(id)).and_then(as_view) else {
-            return view.base.is_some();
-        };
-        above.push(view.head.id);
-        (view, column) = (below, (source.0 as usize).wrapping_sub(1));
-    }
-    false
+    commands(snapshot, view, column..column + 1, false) & UPDATE != 0
 }
 
 /// `WITH (...)` as `pg_class.reloptions` has it.
