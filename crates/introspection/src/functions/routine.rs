@@ -101,7 +101,8 @@ fn setting_value(name: &str, value: &str) -> String {
 /// A dollar quote that the text does not have in it.
 fn dollars(r: &RoutineDesc) -> String {
     let mut tag = if r.is_procedure { "$procedure".to_owned() } else { "$function".to_owned() };
-    while r.body.contains(&format!("{tag}$")) {
+    // A body that ends with the tag would borrow the dollar sign of the closing quote.
+    while r.body.contains(&tag) {
         tag.push('x');
     }
     format!("{tag}$")

@@ -5,6 +5,7 @@ use meridian_datum::Datum;
 
 use super::shape::name_type;
 use super::{catalog, concerns, schema_of, viewer};
+use crate::functions::shown_text;
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
 use crate::pg_catalog::{Context, Rows};
 
@@ -101,7 +102,9 @@ pub(super) fn parameters(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 yes_no(false),
                 if parameter.name.is_empty() { Datum::Null } else { text(&*parameter.name) },
                 text(number.to_string()),
-                default.map_or(Datum::Null, text),
+                default.map_or(Datum::Null, |stored| {
+                    text(&*shown_text(stored, ctx.scope.snapshot, ctx.scope.session))
+                }),
             ]);
             name_type(&mut rows, ctx, table, "udt", &parameter.ty);
         }

@@ -5,6 +5,7 @@ use meridian_datum::Datum;
 
 use super::{catalog, viewer};
 use crate::functions::routine::trigger_function_text;
+use crate::functions::shown_text;
 use crate::pg_catalog::maker::{Maker, int, text};
 use crate::pg_catalog::{Context, Rows, views};
 
@@ -55,7 +56,9 @@ pub(super) fn triggers(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                     text(schema),
                     text(&*t.name),
                     int(triggers[..=at].iter().filter(is_alike).count()),
-                    condition.map_or(Datum::Null, text),
+                    condition.map_or(Datum::Null, |stored| {
+                        text(&*shown_text(stored, ctx.scope.snapshot, ctx.scope.session))
+                    }),
                     text(crate::functions::trigger::action(
                         trigger,
                         trigger_function_text(trigger, ctx.scope),

@@ -5,8 +5,8 @@
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
-    CatalogSnapshot, DatabaseId, Notes, Object, ObjectId, Part, RoleId, SchemaId, Space, VirtualTable,
-    objects, virtual_table,
+    CatalogSnapshot, DatabaseId, EXTENSIONS, Notes, Object, ObjectId, Part, RoleId, SchemaId, Space,
+    VirtualTable, objects, virtual_table,
 };
 use meridian_datum::Datum;
 
@@ -180,7 +180,15 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
                     .find_map(|notes| comment(notes, Part::Constraint(id)))
             }
         },
-        TRIGGER => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Trigger(id))),
+        TRIGGER => {
+            let of_views = snapshot.objects_with(id).map(|o| &o.head().notes);
+            snapshot
+                .tables_with(id)
+                .map(|t| &t.notes)
+                .chain(of_views)
+                .find_map(|notes| comment(notes, Part::Trigger(id)))
+        }
+        EXTENSION => EXTENSIONS.iter().find(|e| databases::extension_oid(e) == id).map(|e| e.comment),
         POLICY => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Policy(id))),
         DATABASE => snapshot.database_by_id(DatabaseId(id)).and_then(|d| comment(&d.notes, Part::Whole)),
         ROLE => snapshot.roles().get(RoleId(id)).and_then(|role| role.comment.as_deref()),
@@ -218,9 +226,9 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             of_system_schema(scope, id)
         }
         CatalogFunction::ObjectDescription if args.len() == 1 => {
-            [CLASS_OID, TYPE, NAMESPACE, CONSTRAINT, POLICY]
-                .iter()
-                .find_map(|class| of_class(snapshot, *class, id))
+            let of_object = snapshot.object(ObjectId(id)).and_then(|o| comment(&o.head().notes, Part::Whole));
+            let others = [CLASS_OID, NAMESPACE, CONSTRAINT, POLICY, TRIGGER, EXTENSION];
+            of_object.or_else(|| others.iter().find_map(|class| of_class(snapshot, *class, id)))
         }
         CatalogFunction::ObjectDescription => {
             named().filter(|class| !is_shared(*class)).and_then(|class| of_class(snapshot, class, id))

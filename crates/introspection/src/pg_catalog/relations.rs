@@ -146,6 +146,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Datum::Float4(1.0),
             flag(false),
             match s.head.notes.hints.get(&(Part::Whole, Hint::Unlogged)) {
+                _ if s.head.id.is_temporary() => text("t"),
                 Some(letter) => text(&**letter),
                 None => owner.map_or_else(|| text("p"), |table| persistence(table)),
             },

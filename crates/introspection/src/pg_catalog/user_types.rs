@@ -8,6 +8,7 @@ use meridian_datum::{DataType, Datum, EnumLabel};
 
 use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, Rows, databases, types};
+use crate::functions::shown_text;
 
 /// The functions of types by their oids: input, output, receive, send, analyze, subscript.
 type Functions = [u32; 6];
@@ -127,7 +128,7 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 }
 
 fn push(ctx: Context<'_>, rows: &mut Maker, r: Row<'_>, relation: u32) {
-    let default = || r.domain.and_then(|d| d.default.as_deref()).map_or(Datum::Null, text);
+    let default = r.domain.and_then(|d| d.default.as_deref());
     let [input, output, receive, send, analyze, subscript] = r.functions.map(oid);
     rows.push([
         oid(r.oid),
@@ -154,8 +155,9 @@ fn push(ctx: Context<'_>, rows: &mut Maker, r: Row<'_>, relation: u32) {
         int(r.domain.map_or(-1, |d| d.base.type_modifier())),
         flag(r.domain.is_some_and(|d| d.not_null)),
         oid(r.domain.map_or(0, |d| d.base.oid())),
-        default(),
-        default(),
+        default
+            .map_or(Datum::Null, |stored| text(&*shown_text(stored, ctx.scope.snapshot, ctx.scope.session))),
+        default.map_or(Datum::Null, text),
         oid(r.domain.map_or(0, |d| types::collation_of(&d.base))),
         oid(relation),
     ]);
