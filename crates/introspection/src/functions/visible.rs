@@ -37,7 +37,7 @@ pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
 /// `true` if a schema has a built-in type, a user's type or a row type of this name.
 fn has_type(schema: &str, name: &str, scope: Scope<'_>) -> bool {
     if schema == "pg_catalog" {
-        let is_it = |ty: DataType| ty.extension().is_none() && &*ty.pg_name() == name;
+        let is_it = |ty: DataType| ty.extension().is_none() && ty.pg_name() == name;
         return DataType::from_name(name).is_some_and(is_it);
     }
     let snapshot = scope.snapshot;
