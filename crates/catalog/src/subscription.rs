@@ -6,13 +6,14 @@
 //! Invariant: who begins to follow writes a token of its own into the second record, and applies changes only while it is there.
 
 use bytes::Bytes;
-use meridian_datum::SqlError;
+use meridian_datum::{SqlError, SqlState};
 use meridian_kv_api::SiteStatus;
-use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
+use meridian_types::{Duration, Gate, NodeId, Timestamp, TtInterval};
 use prost::Message;
 
 use crate::descriptor::TableRef;
 use crate::ids::{DatabaseId, TableId};
+use crate::role::RoleId;
 use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// For how long a node follows a subscription without saying so again.
@@ -44,8 +45,10 @@ pub struct Subscription {
     pub database: DatabaseId,
     /// Its name, which is unique in the database.
     pub name: String,
-    /// Who has made it; changes are applied in this role.
+    /// The name that its owner had on becoming that. [`Subscription::owner_in`] has the present one.
     pub owner: String,
+    /// Its owner. `None` for a name without a role, and in records from before `Gate::Sql6`: the name counts then.
+    pub role: Option<RoleId>,
     /// How to connect to the publisher.
     pub connection: String,
     /// The slot there.
@@ -73,7 +76,7 @@ pub struct Subscription {
     pub options: SubscriptionOptions,
 }
 
-/// The options of a subscription that need [`Gate::Sql4`](meridian_types::Gate::Sql4) unless they have their defaults,
+/// The options of a subscription that need [`Gate::Sql4`] unless they have their defaults,
 /// which are what PostgreSQL 15 does.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct SubscriptionOptions {
@@ -155,6 +158,35 @@ impl Subscription {
         Subscription { is_enabled: false, follower: None, error: Some(error), ..self }
     }
 
+    /// The present name of its owner, with whose privileges changes are applied.
+    ///
+    /// # Errors
+    /// 42704 if that role is gone. Its name must not count as a superuser's, nor as a later role's.
+    pub fn owner_in<'a>(&'a self, catalog: &'a CatalogSnapshot) -> Result<&'a str, SqlError> {
+        let name = match self.role {
+            Some(id) => catalog.roles().get(id).map(|role| role.name.as_str()),
+            None if self.options.is_delegated && catalog.roles().named(&self.owner).is_none() => None,
+            None => Some(self.owner.as_str()),
+        };
+        name.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{}\" does not exist", self.owner))
+                .with_hint("Give the subscription another owner.")
+        })
+    }
+
+    /// The oid of its owner.
+    pub fn owner_id(&self, catalog: &CatalogSnapshot) -> RoleId {
+        self.role.unwrap_or_else(|| catalog.roles().id_of(&self.owner))
+    }
+
+    /// Makes the role of this name its owner. A node of an earlier release would drop the id, and follow the name.
+    pub fn give_to(&mut self, catalog: &CatalogSnapshot, owner: &str) {
+        let role = catalog.roles().named(owner);
+        owner.clone_into(&mut self.owner);
+        self.role = role.filter(|_| catalog.has(Gate::Sql6)).map(|role| role.id);
+        self.options.is_delegated = role.is_some_and(|role| !role.attributes.superuser);
+    }
+
     /// `ENABLE` or `DISABLE`. Either ends the alert about an inherited subscription.
     pub fn enable(&mut self, is_enabled: bool, site: &SiteStatus) {
         self.is_enabled = is_enabled;
@@ -192,6 +224,7 @@ impl Subscription {
             database,
             name: name.to_owned(),
             owner: record.owner,
+            role: record.role.map(RoleId),
             connection: record.connection,
             slot: record.slot,
             publications: record.publications,
@@ -214,6 +247,7 @@ impl Subscription {
         let record = SubscriptionRecord {
             oid: self.oid,
             owner: self.owner.clone(),
+            role: self.role.map(|role| role.0),
             connection: self.connection.clone(),
             slot: self.slot.clone(),
             publications: self.publications.clone(),
@@ -354,6 +388,8 @@ struct SubscriptionRecord {
     options: Option<SubscriptionOptions>,
     #[prost(fixed64, optional, tag = "400")]
     caught_up: Option<u64>,
+    #[prost(uint32, optional, tag = "620")]
+    role: Option<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -408,6 +444,7 @@ mod tests {
             database: DatabaseId(2),
             name: "s".into(),
             owner: "o".into(),
+            role: None,
             connection: "c".into(),
             slot: Some("l".into()),
             publications: vec!["p".into(), "q".into()],

@@ -8,7 +8,7 @@ use meridian_catalog::{DatabaseId, FOLLOW_LEASE, Followed, Follower, Subscriptio
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking};
-use meridian_types::{Key, NodeId, Timestamp, TtInterval};
+use meridian_types::{Key, NodeId, Span, Timestamp, TtInterval};
 
 use crate::kv_error::sql_error;
 use crate::records;
@@ -95,6 +95,53 @@ impl Subscriptions {
             _ => None,
         };
         rows.into_iter().filter_map(subscription).collect()
+    }
+
+    /// All of them, with the changes of [`Subscriptions::alter_in`]. The others are read outside of `txn`, whose commit
+    /// would otherwise conflict with each renewal of a follower's lease.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn list_for(&self, txn: Option<&dyn KvTxn>) -> Result<Vec<Subscription>> {
+        let mut all = self.list().await?;
+        let Some(txn) = txn else { return Ok(all) };
+        for one in &mut all {
+            if !Subscriptions::is_altered_in(txn, one) {
+                continue;
+            }
+            let row = txn.get(key(one.database, &one.name), Locking::PLAIN).await.map_err(sql_error)?;
+            if let Some(row) = row {
+                *one = self.decode(one.database, &one.name, &row)?;
+            }
+        }
+        Ok(all)
+    }
+
+    /// Changes one as a part of a client's transaction, which keeps its record locked.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn alter_in(
+        &self,
+        txn: &dyn KvTxn,
+        of: &Subscription,
+        change: impl FnOnce(&mut Subscription),
+    ) -> Result<()> {
+        let key = key(of.database, &of.name);
+        let row = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
+        let found = row.map(|row| Subscription::decode(of.database, &of.name, &row)).transpose()?;
+        let Some(mut subscription) = found.filter(|found| (found.oid, found.version) == (of.oid, of.version))
+        else {
+            return Err(SqlError::conflict("another statement has changed a subscription"));
+        };
+        change(&mut subscription);
+        subscription.version += 1;
+        txn.write(vec![KvWrite { key, value: Some(subscription.encode()) }]).await.map_err(sql_error)
+    }
+
+    /// `true` if `txn` may have called [`Subscriptions::alter_in`] for this one.
+    pub fn is_altered_in(txn: &dyn KvTxn, of: &Subscription) -> bool {
+        txn.may_have_written(&Span::point(&key(of.database, &of.name)))
     }
 
     /// How far one is.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    AccessList, CatalogChange, CatalogSnapshot, DatabaseDesc, HasDependents, Job, Notes, ObjectId, Part,
+    AccessList, CatalogChange, CatalogSnapshot, DatabaseDesc, HasDependents, Notes, ObjectId, Part,
     Privileges, RoleDesc, RoleId, Securable,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
-use meridian_exec::outdated_plan;
+use meridian_exec::{Subscriptions, outdated_plan};
 use meridian_plan::ddl::{GrantList, Granted};
 use meridian_plan::role::RoleChange;
 use meridian_plan::session::Password;
@@ -76,11 +76,14 @@ impl DdlServices {
     }
 
     /// A role's oid follows from its name, as it did before roles had any of their own, unless another role has it. Nor may
-    /// it get the id of a dropped role whose job is unfinished, because that job would go on with its privileges.
+    /// it get the id of a dropped role that has left a job or a subscription, which would go on with its privileges.
     async fn new_role_id(&self, name: &str, catalog: &CatalogSnapshot) -> Result<RoleId> {
         let id = RoleId::of_name(name);
-        let is_mandated = |job: &Job| !job.state.is_over() && job.session.role == Some(id);
-        let is_taken = catalog.roles().get(id).is_some() || self.jobs().await?.iter().any(is_mandated);
+        let store = Subscriptions::new(self.kv.clone());
+        let (jobs, subscriptions) = futures::future::try_join(self.jobs(), store.list()).await?;
+        let is_taken = catalog.roles().get(id).is_some()
+            || jobs.iter().any(|job| !job.state.is_over() && job.session.role == Some(id))
+            || subscriptions.iter().any(|subscription| subscription.role == Some(id));
         if is_taken { Ok(RoleId(self.allocate().await?)) } else { Ok(id) }
     }
 }

@@ -152,3 +152,47 @@ async fn buckets_of_doubles_change_once_all_nodes_agree() {
     world.factory.services().open_gate(Gate::Sql6).await.unwrap();
     assert_eq!(value(&mut root, query).await, "30");
 }
+
+const SUBSCRIBE: &str =
+    "create subscription s connection 'dbname=none' publication p with (connect = false, slot_name = none)";
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_of_an_earlier_release_follows_its_renamed_owner() {
+    let world = World::at(Gate::Sql5).await;
+    let mut root = world.session().await;
+    for sql in ["create role ann superuser", SUBSCRIBE, "alter subscription s owner to ann"] {
+        run(&mut root, sql).await;
+    }
+    fails(&mut root, "drop role ann", "2BP01").await;
+    fails(&mut root, "alter role ann rename to bea", "0A000").await;
+    world.factory.services().open_gate(Gate::Sql6).await.unwrap();
+    run(&mut root, "alter role ann rename to bea").await;
+    run(&mut root, "create role ann").await;
+    assert_eq!(value(&mut root, "select subowner::regrole::text from pg_subscription").await, "bea");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_whose_owner_was_rolled_back_passes_to_no_namesake() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    let block = ["begin", "create role ann superuser", "alter subscription s owner to ann", "rollback"];
+    for sql in [SUBSCRIBE].into_iter().chain(block).chain(["create role ann login"]) {
+        run(&mut root, sql).await;
+    }
+    fails(&mut session_of(&world, "ann", "defaultdb").await, "alter subscription s disable", "42501").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_database_is_not_dropped_before_its_subscriptions() {
+    let world = World::new().await;
+    let mut root = world.session().await;
+    run(&mut root, "create database other").await;
+    let mut other = in_database(&world, "other").await;
+    run(&mut other, SUBSCRIBE).await;
+    other.terminate().await;
+    fails(&mut root, "drop database other", "55006").await;
+    let mut other = in_database(&world, "other").await;
+    run(&mut other, "drop subscription s").await;
+    other.terminate().await;
+    run(&mut root, "drop database other").await;
+}

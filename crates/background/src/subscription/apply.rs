@@ -140,13 +140,14 @@ impl Applier {
     /// privileges of the subscription's owner. `None` ends that.
     fn act_for(&mut self, table: Option<TableRef>) -> Result<()> {
         let owner = table.map(|table| table.owner.clone());
-        let owner = owner.filter(|owner| *owner != self.subscription.owner);
+        let owner = owner.filter(|owner| **owner != *self.session.view().user);
         if owner == self.acting_as {
             return Ok(());
         }
         if let Some(owner) = &owner {
             let catalog = self.session.snapshot();
-            let who = Authority::of(&catalog, &self.subscription.owner, "", self.session.view().is_unlisted);
+            let subscriber = self.subscription.owner_in(&catalog)?;
+            let who = Authority::of(&catalog, subscriber, "", self.session.view().is_unlisted);
             who.check_gives_to(&catalog, owner, PostgresVersion::V18)?;
         }
         let restricted = owner.as_deref().map(|role| Owner { role: role.into(), is_restricted: true });

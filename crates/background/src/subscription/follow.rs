@@ -70,8 +70,11 @@ async fn keep_following(
     followed: Followed,
 ) {
     let (token, lag) = (followed.token, Lag::default());
+    // A session knows its role by name, so a renamed owner needs another session.
+    let owner = || subscription.owner_in(&sessions.services().catalog.latest()).ok().map(str::to_owned);
+    let first_owner = owner();
     let keep = async {
-        loop {
+        while owner() == first_owner {
             tokio::time::sleep(Duration::from(FOLLOW_LEASE) / 4).await;
             match store.renew(&subscription, token, lag.caught_up()).await {
                 // Another statement says how, or another node does it.
@@ -89,7 +92,7 @@ async fn keep_following(
     // An ALTER SUBSCRIPTION that the stream notices before the lease does is no failure.
     let is_superseded = ended.as_ref().is_some_and(|e| e.state == SqlState::OBJECT_IN_USE)
         && store.renew(&subscription, token, None).await.is_err_and(|e| e.state == SqlState::OBJECT_IN_USE);
-    let error = ended.filter(|_| !is_superseded).map(|e| {
+    let error = ended.filter(|_| !is_superseded && owner() == first_owner).map(|e| {
         tracing::warn!(error = %e, subscription = subscription.name, "a subscription can't be followed");
         (e.to_string(), is_of_changes)
     });
@@ -131,15 +134,10 @@ async fn follow(
     if import::is_import(subscription, &catalog) {
         settings.extend(import::SETTINGS.map(|(name, value)| setting(name, value)));
     }
-    let login = LoginBehind::of_owner(&catalog, &subscription.owner);
-    if login == LoginBehind::Unlisted && subscription.options.is_delegated {
-        let message = format!("role \"{}\" does not exist", subscription.owner);
-        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            .with_hint("Give the subscription another owner."));
-    }
+    let owner = subscription.owner_in(&catalog)?;
     let behalf = OnBehalf {
-        role: subscription.owner.clone(),
-        login,
+        role: owner.to_owned(),
+        login: LoginBehind::of_owner(&catalog, owner),
         database,
         search_path: SearchPath::Catalog,
         settings,

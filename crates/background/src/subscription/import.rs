@@ -11,7 +11,9 @@ pub(super) const SETTINGS: [(&str, &str); 2] = [("import_rows", "on"), ("send_st
 /// `true` for a superuser's subscription with the name of an import.
 pub(super) fn is_import(subscription: &Subscription, catalog: &CatalogSnapshot) -> bool {
     subscription.name.starts_with(IMPORT_PREFIX)
-        && Authority::of(catalog, &subscription.owner, "", !subscription.options.is_delegated).is_superuser()
+        && subscription
+            .owner_in(catalog)
+            .is_ok_and(|owner| Authority::of(catalog, owner, "", true).is_superuser())
 }
 
 /// `true` if rows with so many columns leave one to its default, which is code of the table's owner.

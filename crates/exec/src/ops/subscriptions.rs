@@ -54,7 +54,7 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
             number(s.database.0),
             lsn(stmt, 0)?,
             text(&s.name),
-            number(stmt.catalog.roles().id_of(&s.owner).0),
+            number(s.owner_id(&stmt.catalog).0),
             Datum::Bool(s.is_enabled),
             Datum::Bool(false),
             Datum::Bool(s.options.streams),

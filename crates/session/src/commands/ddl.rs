@@ -192,6 +192,7 @@ impl Session {
         // Fails if an advisory lock of this session may have passed to another.
         self.client.locks.bound()?;
         Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
+        Box::pin(self.include_subscriptions(ddl, planned)).await?;
         let before = self.snapshot();
         let outcome = if is_part {
             self.run_ddl_in_block(ddl, plan, sink).await?

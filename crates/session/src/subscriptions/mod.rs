@@ -1,5 +1,6 @@
 //! CREATE, ALTER and DROP SUBSCRIPTION, and the checks that they share with the workers of `meridian_background`.
 
+mod dependents;
 pub mod rights;
 mod statements;
 

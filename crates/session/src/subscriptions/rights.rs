@@ -49,13 +49,31 @@ pub(super) fn check_waiver(who: &Authority, needs_no_password: bool) -> Result<(
     }
 }
 
+/// Refuses to let `who` give a subscription to the role `owner`.
+pub(super) fn check_new_owner(
+    who: &Authority,
+    catalog: &CatalogSnapshot,
+    (database, version): (&str, PostgresVersion),
+    subscription: &Subscription,
+    owner: &str,
+) -> Result<()> {
+    let Some(role) = catalog.roles().named(owner) else {
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{owner}\" does not exist")));
+    };
+    // Since PostgreSQL 16 other roles may own one.
+    if !role.attributes.superuser && !version.is_18() {
+        let message = format!("permission denied to change owner of subscription \"{}\"", subscription.name);
+        return Err(denied(message).with_hint("The owner of a subscription must be a superuser."));
+    }
+    who.check_gives_to(catalog, owner, version)?;
+    check_may_create(who, catalog, database)
+}
+
 /// The publisher of a subscription, as its owner may reach it.
 pub fn target_of(subscription: &Subscription, catalog: &CatalogSnapshot) -> Result<Target> {
     let mut target: Target = subscription.connection.parse().map_err(publisher_error)?;
-    let is_superuser = match catalog.roles().named(&subscription.owner) {
-        Some(owner) => owner.attributes.superuser,
-        None => !subscription.options.is_delegated,
-    };
+    let owner = catalog.roles().named(subscription.owner_in(catalog)?);
+    let is_superuser = owner.is_none_or(|owner| owner.attributes.superuser);
     target.needs_password = !is_superuser && !subscription.options.needs_no_password;
     if target.needs_password && target.password.as_deref().is_none_or(str::is_empty) {
         return Err(SqlError::new(SqlState::PROHIBITED_SQL_STATEMENT_ATTEMPTED, "password is required")

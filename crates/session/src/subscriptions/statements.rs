@@ -16,7 +16,7 @@ use meridian_services::modes::read_only_violation;
 use meridian_services::settings::parse_bool;
 use meridian_types::Gate;
 
-use super::rights::{check_may_create, check_may_subscribe, check_waiver, target_of};
+use super::rights::{check_may_create, check_may_subscribe, check_new_owner, check_waiver, target_of};
 use super::{publisher_error, quoted_list};
 use crate::api::{ResultSink, Severity};
 use crate::client::Client;
@@ -207,7 +207,7 @@ async fn published(publisher: &mut Connection, publications: &[String]) -> Resul
 }
 
 impl Client {
-    fn subscriber(&self, catalog: &Arc<CatalogSnapshot>) -> Authority {
+    pub(super) fn subscriber(&self, catalog: &Arc<CatalogSnapshot>) -> Authority {
         let role = self.role();
         Authority::of(catalog, &role, &self.database, self.identity.is_unlisted && role == self.identity.user)
     }
@@ -302,9 +302,15 @@ impl Client {
         };
         let who = self.subscriber(catalog);
         let version = self.settings.effective().postgres_version;
-        if !who.is(&known.owner) {
+        if !who.is_superuser() && !known.owner_in(catalog).is_ok_and(|owner| who.is(owner)) {
             let message = format!("must be owner of subscription {name}");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        // The statement has a transaction of its own, which would wait for the client's lock for ever.
+        if txn.writing_kv().is_some_and(|kv| Subscriptions::is_altered_in(&*kv, &known)) {
+            return Err(SqlError::unsupported(
+                "changing a subscription after REASSIGN OWNED in one transaction",
+            ));
         }
         if !matches!(statement.action, SubscriptionAction::Drop { .. }) {
             check_waiver(&who, known.options.needs_no_password)?;
@@ -396,22 +402,9 @@ impl Client {
                     "session_user" => self.settings.effective().session_user.to_string(),
                     _ => owner.clone(),
                 };
-                let Some(is_superuser) = catalog.roles().named(&owner).map(|role| role.attributes.superuser)
-                else {
-                    let message = format!("role \"{owner}\" does not exist");
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                };
-                // Since PostgreSQL 16 other roles may own one.
-                if !is_superuser && !version.is_18() {
-                    let message = format!("permission denied to change owner of subscription \"{name}\"");
-                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-                        .with_hint("The owner of a subscription must be a superuser."));
-                }
-                who.check_gives_to(catalog, &owner, version)?;
-                check_may_create(&who, catalog, &self.database)?;
+                check_new_owner(&who, catalog, (&*self.database, version), &known, &owner)?;
                 let change = |s: &mut Subscription| {
-                    s.owner.clone_from(&owner);
-                    s.options.is_delegated = !is_superuser;
+                    s.give_to(catalog, &owner);
                     Ok(())
                 };
                 store.alter(database, name, change).await
@@ -455,13 +448,14 @@ impl Client {
         }
         check_unique(publications)?;
         let slot = options.slot.clone().unwrap_or_else(|| Some(name.to_owned()));
-        let subscription = Subscription {
+        let mut subscription = Subscription {
             oid: meridian_catalog::CatalogStore::allocate_oid(&*self.shared.cluster)
                 .await
                 .map_err(|e| e.into_sql(meridian_exec::sql_error))?,
             database,
             name: name.to_owned(),
-            owner: self.role().to_string(),
+            owner: String::new(),
+            role: None,
             connection: connection.to_owned(),
             slot: slot.clone(),
             publications: publications.to_vec(),
@@ -475,6 +469,7 @@ impl Client {
             lineage: self.shared.kv.site().stamp(),
             options: newer,
         };
+        subscription.give_to(catalog, &self.role());
         target_of(&subscription, catalog)?;
         if options.connects == Some(false) {
             let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
