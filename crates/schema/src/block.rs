@@ -103,6 +103,12 @@ impl DdlServices {
                     if !changes.is_empty() {
                         self.apply(statement, committed, changes, &mut outcome).await?;
                     }
+                    // AFTER triggers must draw from the restarted sequences.
+                    let restarted = outcome.after.clone().filter(|_| !restart.is_empty());
+                    let step = restarted.map(|catalog| {
+                        self.step_of(statement, catalog, &statement.planned).in_place_of(statement)
+                    });
+                    crate::truncate::after_triggers(step.as_ref().unwrap_or(statement), tables).await?;
                     return Ok(outcome);
                 }
                 Ddl::CreateTable(table) => {

@@ -32,7 +32,7 @@ tunable! {
 }
 
 impl DdlServices {
-    /// Empties tables. Returns the catalog changes that complete the statement.
+    /// Empties tables. Returns the catalog changes, which must precede [`after_triggers`].
     pub(crate) async fn truncate(
         &self,
         statement: &Statement,
@@ -40,17 +40,11 @@ impl DdlServices {
         restart: &[Arc<SequenceDesc>],
         split_points: &mut Vec<Key>,
     ) -> Result<Vec<CatalogChange>> {
-        let triggers: Vec<Triggers> =
-            tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
-        for triggers in &triggers {
+        for triggers in &triggers_of(statement, tables) {
             triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
         }
         rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
         let mut changes = self.empty(statement, tables, split_points).await?;
-        for triggers in &triggers {
-            triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
-        }
-        statement.settle().await?;
         changes.extend(self.restart(&self.to_restart(statement, restart).await?).await?);
         Ok(changes)
     }
@@ -135,6 +129,18 @@ impl DdlServices {
             .filter(|(s, counter)| counter.is_some() || s.first != s.start || s.head.id.is_temporary());
         Ok(used.map(|(sequence, _)| sequence.clone()).collect())
     }
+}
+
+fn triggers_of(statement: &Statement, tables: &[TableRef]) -> Vec<Triggers> {
+    tables.iter().filter_map(|table| Triggers::of(statement, table)).collect()
+}
+
+/// Runs the AFTER triggers of a TRUNCATE.
+pub(crate) async fn after_triggers(statement: &Statement, tables: &[TableRef]) -> Result<()> {
+    for triggers in &triggers_of(statement, tables) {
+        triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
+    }
+    statement.settle().await
 }
 
 /// Whether the statement may replace storages. Its triggers and deferred checks would go on reading the old ones, and
