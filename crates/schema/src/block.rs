@@ -166,9 +166,7 @@ impl DdlServices {
                     // ALTER TABLE builds the replacement that a foreign key needs. Of several indexes, any may be the
                     // last one that serves a key.
                     let has_keys = indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty());
-                    if has_keys
-                        && indexes.iter().any(|(table, id)| table.index(*id).is_some_and(|i| i.unique))
-                    {
+                    if has_keys && indexes.iter().any(|(table, id)| table.exceeds_finder(*id)) {
                         let alter = |(table, index): &(meridian_catalog::TableRef, _)| Ddl::AlterTable {
                             table: table.clone(),
                             actions: vec![AlterAction::DropUnique { index: *index }],

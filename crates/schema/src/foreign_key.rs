@@ -193,12 +193,11 @@ pub(crate) fn remove_index(table: &mut TableDesc, id: IndexId) -> bool {
     false
 }
 
-/// Whether a foreign key finds its rows by an index alone that can't stay for it, since it is unique.
+/// Whether a foreign key finds its rows by an index alone that can't stay for it as a hidden one.
 pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
     let mut rest = table.clone();
     rest.indexes.retain(|i| i.id != id);
-    let is_unique = table.index(id).is_some_and(|i| i.unique);
-    is_unique && table.indexed_keys().any(|k| rest.finder(k).is_none())
+    table.exceeds_finder(id) && table.indexed_keys().any(|k| rest.finder(k).is_none())
 }
 
 /// The changes that give each foreign key an index again, on the catalog that a DROP ... CASCADE has left.

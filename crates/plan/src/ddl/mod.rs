@@ -336,10 +336,8 @@ impl Ddl {
     pub fn may_replace_key_index(&self, catalog: &CatalogSnapshot) -> bool {
         match self {
             Ddl::DropIndex { indexes } => {
-                let is_unique =
-                    |(table, id): &(TableRef, IndexId)| table.index(*id).is_some_and(|i| i.unique);
                 indexes.len() > 1
-                    && indexes.iter().any(is_unique)
+                    && indexes.iter().any(|(table, id)| table.exceeds_finder(*id))
                     && indexes.iter().any(|(table, _)| !table.foreign_keys.is_empty())
             }
             Ddl::Drop(dropped) => dropped.parts.iter().any(|(id, part)| {
