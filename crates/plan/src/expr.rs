@@ -452,9 +452,17 @@ impl Expr {
         self.any(&mut |e| matches!(e, Expr::Call { function, .. } if function.def.expands()))
     }
 
-    /// `true` for a NULL on its way into a NOT NULL domain: an error for each row, and none without rows.
+    /// `true` for a NULL on its way into a domain that is NOT NULL, or whose checks may refuse it. That is an error for
+    /// each row, and none without rows.
     pub fn is_refused_null(&self) -> bool {
-        matches!(self, Expr::Domain { input, rules } if rules.not_null && input.as_const().is_some_and(Datum::is_null))
+        let Expr::Domain { input, rules } = self else { return false };
+        let mut tests_for_null = |e: &Expr| match e {
+            Expr::IsNull { negated, .. } => *negated,
+            Expr::Not(inner) => matches!(**inner, Expr::IsNull { .. }),
+            _ => matches!(e, Expr::Coalesce { .. } | Expr::IsDistinct { .. } | Expr::IsBool { .. }),
+        };
+        input.as_const().is_some_and(Datum::is_null)
+            && (rules.not_null || rules.checks.iter().any(|(_, check)| check.any(&mut tests_for_null)))
     }
 
     /// Whether a subquery is in it.

@@ -387,7 +387,9 @@ impl AlterAction {
     /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
     pub fn is_of_session(&self) -> bool {
         match self {
-            AlterAction::AddColumn { default: Some(e), .. } => e.is_volatile() && is_of_session(e),
+            AlterAction::AddColumn { default: Some(e), .. } => {
+                (e.is_volatile() || e.is_refused_null()) && is_of_session(e)
+            }
             AlterAction::SetType { using, text, .. } => text.is_none() || is_of_session(using),
             AlterAction::SetExpression { value: Some(value), .. } => is_of_session(value),
             AlterAction::AddCheck(NewCheck { condition, not_valid: false, .. })
