@@ -13,11 +13,11 @@
 use std::sync::Arc;
 
 use meridian_catalog::{IndexDesc, Job, JobPhase, JobWork, Source, TableDesc, TableRef, Transition};
-use meridian_datum::{DataType, Formats, Result};
+use meridian_datum::{DataType, Formats, Result, ValueSetting};
 use meridian_exec::Statement;
 use meridian_exec::table::{Entries, Occasion, all_entries};
 use meridian_kv_api::Locking;
-use meridian_plan::{Expr, PlannedStatement};
+use meridian_plan::{ContextReads, Expr, PlannedStatement};
 
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running};
@@ -41,8 +41,18 @@ pub(crate) fn needs_formats<'e>(
         let is_similarity =
             |e: &Expr| matches!(e, Expr::Call { function, .. } if function.def.extension == "pg_trgm");
         converts_text && conversion.any(&mut |e| has_other_format(&e.ty(), own))
+            || conversion.any(&mut |e| reads_other_format(e, own))
             || own.similarity != Formats::default().similarity && conversion.any(&mut |e| is_similarity(e))
     })
+}
+
+/// `true` for a call that reads a changed format, although none of its types has that format.
+fn reads_other_format(e: &Expr, own: &Formats) -> bool {
+    let (Expr::Call { function, .. } | Expr::AnyAll { function, .. }) = e else { return false };
+    let searches = function.def.name == "get_current_ts_config"
+        || ContextReads::of([e]).settings().any(|setting| setting == ValueSetting::TextSearch);
+    own.quotes_all_identifiers
+        || searches && (own.has_users_text_search || own.text_search != Formats::default().text_search)
 }
 
 fn has_other_format(ty: &DataType, own: &Formats) -> bool {
@@ -57,6 +67,8 @@ fn has_other_format(ty: &DataType, own: &Formats) -> bool {
         DataType::Interval => own.interval_style != default.interval_style,
         DataType::Bytea => own.escapes_bytea,
         DataType::Float4 | DataType::Float8 => own.extra_float_digits < 1,
+        // The geometric types print floats.
+        DataType::Plain(_) if own.extra_float_digits < 1 => true,
         _ if ty.is_composite() => ty.fields().iter().any(|field| has_other_format(&field.ty, own)),
         _ => {
             own.text_search != default.text_search
