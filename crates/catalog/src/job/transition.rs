@@ -164,6 +164,7 @@ impl Transition {
         let mut table = TableDesc { notes: current.notes.clone(), owner: current.owner.clone(), ..table };
         if is_made {
             table.notes.conversions = self.after.notes.conversions;
+            table.notes.dropped_columns.extend(&self.after.notes.dropped_columns);
             table.repeat_hints(&self.before, &self.after);
         }
         table
