@@ -399,6 +399,7 @@ async fn a_change_that_must_lock_says_so_beforehand() {
             "alter table t add foreign key (p) references p",
             "rewrites a table",
         ),
+        ("alter table t add c int", "alter table t add check (to_jsonb(t) ? 'c')", "has created or changed"),
         ("select 1", "alter table t alter b type text using current_user", "cannot compute the new rows"),
         ("create table q (id int primary key)", "alter table t add q int references q", ""),
     ] {

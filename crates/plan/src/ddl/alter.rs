@@ -2,7 +2,7 @@
 
 use meridian_catalog::{
     Bound, CatalogSnapshot, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull,
-    SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing,
+    SchemaId, SequenceDesc, TableDesc, TableId, TableRef, Timing, quote_ident,
 };
 use meridian_datum::DataType;
 
@@ -504,7 +504,20 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
     };
     let is_job =
         || moves_rows() || actions.iter().any(|action| action.reads_rows() || takes_key_index(action));
+    // A job that moves no row evaluates its checks on the old columns. A scaffold has the new ones.
+    let reads_changed_row = |check: &str| {
+        let changes = |action: &AlterAction| match action {
+            AlterAction::SetExpression { value: None, .. } => true,
+            AlterAction::AddColumn { .. } | AlterAction::DropColumn { .. } => reads_whole_row(table, check),
+            _ => false,
+        };
+        is_job() && !moves_rows() && actions.iter().any(changes)
+    };
     actions.iter().any(|action| match action {
+        AlterAction::AddCheck(check) => reads_changed_row(&check.expr),
+        AlterAction::ValidateCheck { name, .. } => {
+            table.checks.iter().any(|check| check.name == *name && reads_changed_row(&check.expr))
+        }
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
         AlterAction::SetExpression { column, .. } => {
@@ -521,6 +534,11 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
         AlterAction::SetHint(..) => moves_rows(),
         _ => false,
     })
+}
+
+/// `false` unless a stored expression names its table's row as one value. A constant may make it `true` too.
+pub fn reads_whole_row(table: &TableDesc, text: &str) -> bool {
+    text.contains(&format!("{}.*", quote_ident(&table.name)))
 }
 
 /// The indexes that the actions make, where that is all they do.

@@ -11,7 +11,8 @@ mod relabel;
 mod table;
 
 pub use alter::{
-    AlterAction, FamilyChange, RenamedText, needs_transaction, numbers_online, only_unique, writers_wait,
+    AlterAction, FamilyChange, RenamedText, needs_transaction, numbers_online, only_unique, reads_whole_row,
+    writers_wait,
 };
 pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind, CopySkipping, CopyVerbosity};
 pub use relabel::relabelled;

@@ -15,7 +15,7 @@ use meridian_datum::{DataType, Datum};
 use meridian_exec::table::TableWriter;
 use meridian_keys::JobId;
 use meridian_kv_api::txn_name;
-use meridian_plan::ddl::{AlterAction, numbers_online, writers_wait};
+use meridian_plan::ddl::{AlterAction, numbers_online, reads_whole_row, writers_wait};
 use meridian_plan::with_columns_replaced;
 
 use super::method::{Obstacle, Site, host_of};
@@ -303,10 +303,10 @@ impl Design {
         };
         let expanded = with_columns_replaced(text, &mut expand).map_err(|_| Obstacle::Uncommitted)?;
         let text = expanded.as_deref().unwrap_or(text);
-        let mut obstacle = None;
+        // A reference to the whole row would have the stored columns. Earlier releases have stored it as a bare name.
+        let mut obstacle = reads_whole_row(own, text).then_some(Obstacle::Uncommitted);
         let mut replace = |name: &str| {
             let Some((_, column)) = own.column_by_name(name) else {
-                // A reference to the whole row would have the stored columns.
                 obstacle = obstacle.take().or((name == own.name).then_some(Obstacle::Uncommitted));
                 return None;
             };
