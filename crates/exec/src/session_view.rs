@@ -235,6 +235,14 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// for ends with the statement.
     async fn advisory(&self, call: AdvisoryCall, key: Option<AdvisoryKey>, stmt: &Statement) -> Result<bool>;
 
+    /// The transaction's advisory locks as they are, for an exception handler.
+    fn mark_advisory_locks(&self) -> u64 {
+        0
+    }
+
+    /// Releases the advisory locks that the transaction has taken since a mark.
+    async fn roll_back_advisory_locks(&self, _mark: u64) {}
+
     /// Takes the lock that a transaction needs to write a table or a sequence. `false` if it would have to wait.
     fn try_lock_for_writing(&self, _: ObjectId) -> bool {
         true

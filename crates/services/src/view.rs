@@ -435,6 +435,14 @@ impl SessionView for View {
         self.locks.lock(wanted, waits, patience, stmt).await
     }
 
+    fn mark_advisory_locks(&self) -> u64 {
+        self.locks.savepoint()
+    }
+
+    async fn roll_back_advisory_locks(&self, mark: u64) {
+        self.locks.roll_back_to(mark).await;
+    }
+
     fn try_lock_for_writing(&self, object: ObjectId) -> bool {
         self.write_locks.try_lock(object, Courtesy::Closures).is_ok()
     }

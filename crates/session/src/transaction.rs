@@ -212,6 +212,7 @@ impl Session {
                 t.pass(Transition::Fail);
                 // Without a savepoint the block cannot recover, so its locks are released before ROLLBACK.
                 let is_over = t.attempt.savepoints.is_empty();
+                let advisory_locks = t.attempt.savepoints.last().and_then(|(_, mark)| mark.advisory_locks);
                 let kv = if is_over { t.attempt.kv.take() } else { None };
                 if let Some(kv) = kv {
                     kv.rollback().await;
@@ -223,6 +224,9 @@ impl Session {
                     self.client.close_portals(&self.txn, &mut self.portals, false);
                     self.client.end_id().await;
                     self.client.locks.end_transaction().await;
+                } else if let Some(savepoint) = advisory_locks {
+                    // The block can go on only from that savepoint or an earlier one.
+                    self.client.locks.roll_back_to(savepoint).await;
                 }
             }
             Some(_) => self.roll_back().await,

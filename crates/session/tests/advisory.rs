@@ -112,6 +112,54 @@ async fn a_lock_of_a_transaction_ends_with_it() {
 }
 
 #[tokio::test]
+async fn a_rollback_releases_the_locks_since_its_savepoint() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    let take = "pg_advisory_xact_lock(1), pg_advisory_xact_lock(2)";
+    let body = format!("begin perform {take}; raise 'no'; exception when others then null; end");
+    run(&mut a, &format!("create function caught() returns void language plpgsql as $$ {body} $$")).await;
+    run(
+        &mut a,
+        &format!("create function owned() returns void security definer language plpgsql as $$ {body} $$"),
+    )
+    .await;
+    for work in [
+        format!("savepoint s; select {take}; rollback to s"),
+        format!("savepoint s; savepoint t; select {take}; release t; rollback to s"),
+        format!("savepoint s; select {take}; select 1 / 0"),
+        format!("do $$ {body} $$"),
+        "select caught()".to_owned(),
+        "select owned()".to_owned(),
+    ] {
+        run(&mut a, "begin; select pg_advisory_xact_lock(1)").await;
+        let out = run_block(&mut a, &work).await;
+        assert_eq!(out.contains("ERROR"), work.contains("1 / 0"), "{out}");
+        assert!(!does(&mut b, "pg_try_advisory_xact_lock(1)").await, "{work}");
+        assert!(does(&mut b, "pg_try_advisory_xact_lock(2)").await, "{work}");
+        run(&mut a, "rollback").await;
+    }
+}
+
+#[tokio::test]
+async fn a_replayed_rollback_releases_no_later_lock() {
+    let world = World::new().await;
+    let (mut a, mut b) = (world.session().await, world.session().await);
+    run(&mut a, "create table t (a int primary key)").await;
+    run(&mut a, "begin; savepoint s; select pg_advisory_xact_lock(1); rollback to s").await;
+    run(&mut a, "select pg_advisory_xact_lock(1); insert into t values (1)").await;
+    let waiting = tokio::spawn(async move { run(&mut b, "select pg_advisory_lock(1)").await });
+    let mut c = world.session().await;
+    while !shown(&mut c).await.contains("ExclusiveLock | f") {
+        tokio::task::yield_now().await;
+    }
+    assert!(world.kv.wound(a.attempt_id().unwrap()));
+    run(&mut a, "insert into t values (2)").await;
+    assert!(!waiting.is_finished());
+    run(&mut a, "commit").await;
+    waiting.await.unwrap();
+}
+
+#[tokio::test]
 async fn a_statement_that_is_run_again_has_its_locks_once() {
     let world = World::new().await;
     let (mut a, mut b) = (world.session().await, world.session().await);

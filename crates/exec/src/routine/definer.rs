@@ -148,6 +148,14 @@ impl SessionView for AsOwner {
         self.session.restore_settings(mark);
     }
 
+    fn mark_advisory_locks(&self) -> u64 {
+        self.session.mark_advisory_locks()
+    }
+
+    async fn roll_back_advisory_locks(&self, mark: u64) {
+        self.session.roll_back_advisory_locks(mark).await;
+    }
+
     fn owner(&self) -> Option<&Owner> {
         Some(&self.owner)
     }

@@ -39,6 +39,7 @@ struct Mark {
     savepoint: (Arc<dyn KvTxn>, Savepoint),
     deferred: DeferredMark,
     settings: SessionMark,
+    advisory_locks: u64,
     schema: SchemaBefore,
 }
 
@@ -247,6 +248,7 @@ impl Host for Within<'_> {
             savepoint: (stmt.txn.clone(), stmt.txn.savepoint()),
             deferred: stmt.deferred.mark(),
             settings: stmt.session.mark_settings(),
+            advisory_locks: stmt.session.mark_advisory_locks(),
             schema: stmt.deferred.commands().before_next(),
         };
         self.marks.push(mark);
@@ -264,6 +266,7 @@ impl Host for Within<'_> {
         if mark.schema.get().is_some() {
             stmt.deferred.commands().ask("ROLLBACK", Command::Undo(mark.schema)).await?;
         }
+        stmt.session.roll_back_advisory_locks(mark.advisory_locks).await;
         Ok(())
     }
 

@@ -10,7 +10,7 @@
 //!
 //! Work that runs again has its locks once. A retry keeps the locks, and sets only their counts back. The next attempt
 //! finds its calls done, and the transaction's end releases the locks that it has not asked for again. Locks of a
-//! transaction are counted twice, which its end makes good.
+//! transaction end with it, or with a rollback to a savepoint from before their first call.
 //!
 //! Invariants: nothing that a session's transactions commit while it has a lock takes effect after its holder's lease; a
 //! holder's lease is extended only by a transaction that commits before its end, so that nobody sees it end and grow again.

@@ -34,7 +34,8 @@ type Place = (AdvisoryKey, bool);
 struct Held {
     request: LockRequest,
     by_session: u64,
-    by_transaction: u64,
+    /// The number of the transaction's first call for it; `None` if it is not the transaction's.
+    by_transaction: Option<u64>,
 }
 
 /// How often the running attempt has each session-level lock, as its statements see it. Zeros are not stored.
@@ -67,6 +68,9 @@ struct State {
     doubt: Timestamp,
     /// Counts requests.
     number: u64,
+    /// Counts the calls for locks of transactions. A retry does not set it back, so the rollbacks that it repeats
+    /// release no lock that the client has taken later.
+    transaction_calls: u64,
     counts: LockCounts,
 }
 
@@ -139,7 +143,7 @@ impl SessionLocks {
     /// 0A000 if the session has one of them for itself too, so that it cannot pass to a prepared transaction.
     pub fn of_transaction(&self) -> Result<Vec<Left>, SqlError> {
         let state = self.state.lock();
-        let own = state.held.iter().filter(|(_, held)| held.by_transaction > 0);
+        let own = state.held.iter().filter(|(_, held)| held.by_transaction.is_some());
         let own: Vec<Left> = own.map(|((key, _), held)| (*key, held.request)).collect();
         let is_of_session = |place: Place| state.held.get(&place).is_some_and(|held| held.by_session > 0);
         if own.iter().any(|(key, _)| is_of_session((*key, true)) || is_of_session((*key, false))) {
@@ -162,7 +166,7 @@ impl SessionLocks {
     /// The locks that are held, each with the number of times that the session has taken it for itself.
     pub fn counts(&self) -> Vec<(Wanted, u64)> {
         let count = |(&(key, is_exclusive), held): (&Place, &Held)| {
-            (Wanted { key, is_exclusive, is_of_transaction: held.by_transaction > 0 }, held.by_session)
+            (Wanted { key, is_exclusive, is_of_transaction: held.by_transaction.is_some() }, held.by_session)
         };
         self.state.lock().held.iter().map(count).collect()
     }
@@ -235,7 +239,7 @@ impl SessionLocks {
         let mut state = self.state.lock();
         state.asked = None;
         if let Ok(true) = got {
-            state.held.insert(place, Held { request, by_session: 0, by_transaction: 0 });
+            state.held.insert(place, Held { request, by_session: 0, by_transaction: None });
             self.count(&mut state, wanted);
         } else if state.held.is_empty() {
             state.incarnation = None;
@@ -263,7 +267,8 @@ impl SessionLocks {
         let place = (wanted.key, wanted.is_exclusive);
         let held = state.held.get_mut(&place).expect("the lock is held");
         if wanted.is_of_transaction {
-            held.by_transaction += 1;
+            state.transaction_calls += 1;
+            held.by_transaction.get_or_insert(state.transaction_calls);
             self.has_end.store(true, Ordering::SeqCst);
         } else {
             let count = state.counts.of(place);
@@ -399,6 +404,26 @@ impl SessionLocks {
         }
     }
 
+    /// The present moment, for [`Self::roll_back_to`].
+    pub fn savepoint(&self) -> u64 {
+        self.state.lock().transaction_calls
+    }
+
+    /// Releases the locks that the transaction has first taken since a savepoint.
+    pub async fn roll_back_to(&self, savepoint: u64) {
+        let gone = {
+            let mut state = self.state.lock();
+            if state.transaction_calls == savepoint {
+                return;
+            }
+            for held in state.held.values_mut() {
+                held.by_transaction = held.by_transaction.filter(|call| *call <= savepoint);
+            }
+            take_unused(&mut state)
+        };
+        Box::pin(self.give_up(gone)).await;
+    }
+
     /// The transaction has ended, and its locks with it. So have those that an earlier attempt at its statement took, and
     /// the last one did not.
     pub async fn end_transaction(&self) {
@@ -410,7 +435,7 @@ impl SessionLocks {
             self.has_end.store(false, Ordering::SeqCst);
             let State { held, counts, .. } = &mut *state;
             for (place, held) in held.iter_mut() {
-                (held.by_session, held.by_transaction) = (held.by_session.min(counts.of(*place)), 0);
+                (held.by_session, held.by_transaction) = (held.by_session.min(counts.of(*place)), None);
             }
             let kept = held.iter().map(|(place, held)| (*place, held.by_session));
             *counts = LockCounts(Arc::new(kept.filter(|(_, count)| *count > 0).collect()));
@@ -425,7 +450,7 @@ impl SessionLocks {
 fn take_unused(state: &mut State) -> Vec<Left> {
     let mut unused = Vec::new();
     state.held.retain(|(key, _), held| {
-        let is_used = held.by_session > 0 || held.by_transaction > 0;
+        let is_used = held.by_session > 0 || held.by_transaction.is_some();
         if !is_used {
             unused.push((*key, held.request));
         }

@@ -24,6 +24,8 @@ pub(crate) struct Checkpoint {
     pub(crate) released_in: Option<Arc<dyn KvTxn>>,
     /// `Some` once the transaction has been carried over a schema change since.
     pub(crate) origin: Option<Origin>,
+    /// Set only for a savepoint. A rollback to it releases the advisory locks that the transaction has taken since.
+    pub(crate) advisory_locks: Option<u64>,
     pub(crate) modes: Modes,
     settings: SettingsMark,
     /// The number of portals that had been created.
@@ -75,6 +77,7 @@ impl Client {
             kv: None,
             released_in: None,
             origin: None,
+            advisory_locks: None,
             modes: t.modes.clone(),
             settings: self.settings.lock().mark(),
             portals: portals.created(),
@@ -88,7 +91,7 @@ impl Client {
         }
     }
 
-    /// Returns to a checkpoint. The caller has undone the rows, for which the first three fields are.
+    /// Returns to a checkpoint. The caller undoes the rows and the locks, for which the first four fields are.
     pub(crate) fn restore(
         &mut self,
         txn: &mut Txn,
@@ -101,6 +104,7 @@ impl Client {
             kv: _,
             released_in: _,
             origin: _,
+            advisory_locks: _,
             modes,
             settings,
             portals: created,

@@ -51,6 +51,7 @@ impl Client {
     ) {
         let (mut mark, t) = (self.checkpoint(txn, temporary, portals), &mut *txn);
         mark.kv = t.attempt.kv.as_ref().map(|kv| kv.savepoint());
+        mark.advisory_locks = Some(self.locks.savepoint());
         t.attempt.savepoints.push((name.to_owned(), mark));
     }
 
@@ -114,8 +115,12 @@ impl Client {
         let (name, mut mark) = txn.attempt.savepoints.remove(at);
         txn.return_to_origin(mark.origin.take().filter(|_| mark.kv.is_some()));
         self.restore(txn, temporary, portals, &mark, Undo::Savepoint);
+        let advisory_locks = mark.advisory_locks;
         txn.attempt.savepoints.push((name, mark));
         Box::pin(txn.trim_scaffolds()).await;
+        if let Some(savepoint) = advisory_locks {
+            self.locks.roll_back_to(savepoint).await;
+        }
         Ok(())
     }
 }
